@@ -23,6 +23,12 @@ pub fn is_proxied_address(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [127, 64..=71 | 96..=127, ..])
 }
 
+/// Returns whether an address is that of a cloud's metadata service, which has the credentials of the
+/// host. It could not tell a pod from the host. Some clouds have their DNS server there.
+pub fn is_metadata_service(remote: std::net::SocketAddrV4) -> bool {
+    remote.ip().octets() == [169, 254, 169, 254] && remote.port() != 53
+}
+
 /// Returns the first address of the /24 of a pod. It stands for the pod's node, and no pod has it.
 pub fn range_of(pod: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from(pod.to_bits() & !0xff)

@@ -2,13 +2,16 @@
 //! `steer why` all follow [`allows`].
 
 use crate::Protocol;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The node condition that is true if the node routes its containers, and so enforces policies. Agents
 /// of earlier releases do not report it.
 pub const POD_NETWORK: &str = "PodNetwork";
+
+/// What the DNS server of a host counts as in egress rules. It is no pod, so no selector finds it.
+pub const CLUSTER_DNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(169, 254, 1, 0), 53);
 
 /// A set of addresses. Clones are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,6 +4,7 @@
 //! the [`proxy`] accepts, picks a ready endpoint, and relays the bytes, to another host through a
 //! tunnel. If the endpoint is a container, [`pod_sockets`] gets a socket from inside its network
 //! namespace. The same sockets serve probes ([`health`]) and port forwarding ([`port_stream`]).
+//! On a host with a [`router`], the kernel carries the traffic of containers, and the proxy only the rest.
 //!
 //! Nothing here reads the API. `facade/src/network` turns Services and EndpointSlices into the specs
 //! of the proxy and the zone of the name server. To support a further field of a Service, add it to
@@ -15,9 +16,13 @@ mod address_range;
 pub mod descriptors;
 pub mod dns;
 pub mod health;
+pub mod links;
+pub mod netlink;
+pub mod packets;
 pub mod pod_sockets;
 pub mod port_stream;
 pub mod proxy;
+pub mod router;
 pub mod tls;
 
 pub use address_range::AddressRange;

@@ -30,12 +30,18 @@ pub enum Wanted {
     /// The pod's network device, which takes the packets of other pods. It is valid while the
     /// connection is open.
     Device = b'D',
+    /// A netlink socket for devices and routes. Only a pod that waits for a router has one.
+    Routing = b'R',
+    /// A netlink socket that lists the pod's connections.
+    Diagnosis = b'C',
 }
 
 impl Wanted {
     /// Returns the request that a byte stands for.
     pub fn from_byte(byte: u8) -> Option<Self> {
-        [Wanted::Tcp, Wanted::TcpV6, Wanted::Udp, Wanted::Device].into_iter().find(|wanted| *wanted as u8 == byte)
+        [Wanted::Tcp, Wanted::TcpV6, Wanted::Udp, Wanted::Device, Wanted::Routing, Wanted::Diagnosis]
+            .into_iter()
+            .find(|wanted| *wanted as u8 == byte)
     }
 }
 
@@ -64,7 +70,7 @@ pub fn request(pod: Ipv4Addr, wanted: Wanted) -> io::Result<UnixStream> {
     descriptors::send(socket.as_fd(), &[wanted as u8], None).map(|()| socket)
 }
 
-async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<OwnedFd> {
+pub(crate) async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<OwnedFd> {
     let shim = tokio::net::UnixStream::from_std(request(pod, wanted)?)?;
     let (_, socket) = shim.async_io(Interest::READABLE, || descriptors::receive(shim.as_fd(), &mut [0])).await?;
     socket.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "the shim of the pod sent no socket"))

@@ -84,6 +84,7 @@ impl NodeFinder {
             };
         }
         for (key, node) in snapshot.changed_since::<Node>(&self.seen) {
+            self.context.apply_node(&key.name, node.as_deref());
             match node {
                 Some(node) => {
                     self.nodes.put_node(node);

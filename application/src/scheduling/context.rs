@@ -4,10 +4,10 @@ use super::demand::Demand;
 use super::index::demands::FilterSelection;
 use super::profile::Profile;
 use super::runtime_classes::RuntimeClasses;
-use crate::network::policy::Policies;
+use crate::network::policy::{Policies, is_routed};
 use std::ops::Deref;
 use std::sync::Arc;
-use steersman_domain::{Kind, Object, Pod, RuntimeClass};
+use steersman_domain::{Kind, Node, Object, Pod, RuntimeClass, Str};
 
 /// Scheduler profiles, runtime classes and defaults.
 #[derive(Clone, Debug, Default)]
@@ -72,6 +72,18 @@ impl SchedulingContext {
     /// Records a NetworkPolicy or its deletion. Returns whether the object is one.
     pub fn apply_policy(&mut self, object: &Object, exists: bool) -> bool {
         object.kind() == Kind::DYNAMIC && self.runtimes.policies.apply(object, exists).is_some()
+    }
+
+    /// Records a node, or with `None` its deletion. Policies restrict scheduling only while some node is routed,
+    /// since their pods could not run otherwise. Returns whether that has changed.
+    pub fn apply_node(&mut self, name: &Str, node: Option<&Node>) -> bool {
+        let routed = &mut self.runtimes.routed_nodes;
+        let had_none = routed.is_empty();
+        match node.is_some_and(is_routed) {
+            true => routed.insert(name.clone()),
+            false => routed.remove(name),
+        };
+        had_none != routed.is_empty()
     }
 
     /// Replaces all NetworkPolicies.

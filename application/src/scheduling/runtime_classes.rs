@@ -2,7 +2,7 @@
 
 use crate::network::attachment::CONTAINER;
 use crate::network::policy::Policies;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::{Pod, RuntimeClass, Str};
 
@@ -13,6 +13,7 @@ pub struct RuntimeClasses {
     default_runtime: Str,
     /// Only the container runtime enforces them. They need no version: each pod is checked anew.
     pub(super) policies: Policies,
+    pub(super) routed_nodes: BTreeSet<Str>,
     /// Incremented by each change; invalidates results that were computed from an older state.
     version: u64,
 }
@@ -40,7 +41,7 @@ impl RuntimeClasses {
 
     /// Returns whether a pod needs a node that enforces NetworkPolicies.
     pub(super) fn isolates(&self, pod: &Pod) -> bool {
-        self.policies.selects(pod) && self.handler(pod) == CONTAINER
+        !self.routed_nodes.is_empty() && self.policies.selects(pod) && self.handler(pod) == CONTAINER
     }
 
     /// Adds or updates a RuntimeClass.
@@ -58,6 +59,7 @@ impl RuntimeClasses {
     /// Removes all runtime classes.
     pub(super) fn clear(&mut self) {
         self.classes.clear();
+        self.routed_nodes.clear();
         self.version += 1;
     }
 

@@ -46,6 +46,7 @@ pub struct ClusterBuilder {
     pub(super) listen: Option<SocketAddr>,
     pub(super) address: Option<IpAddr>,
     pub(super) tunnel_port: u16,
+    pub(super) routed_network: bool,
     pub(super) nodes: u16,
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
@@ -98,6 +99,7 @@ impl ClusterBuilder {
             listen: None,
             address: None,
             tunnel_port: 0,
+            routed_network: false,
             nodes: 1,
             max_pods: None,
             pod_max_pids: None,
@@ -210,6 +212,16 @@ impl ClusterBuilder {
     #[must_use]
     pub fn tunnel_port(mut self, port: u16) -> Self {
         self.tunnel_port = port;
+        self
+    }
+
+    /// Connects containers to a router of this host. They then reach those of other routed nodes, their
+    /// Services run in the kernel, and NetworkPolicies are enforced. Off by default.
+    ///
+    /// It needs a data directory, nftables, and a program that calls [`crate::init`].
+    #[must_use]
+    pub fn routed_network(mut self, is_routed: bool) -> Self {
+        self.routed_network = is_routed;
         self
     }
 

@@ -6,7 +6,7 @@ use super::simulated::simulated_size;
 use super::{Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::Certificates;
 use crate::live::TokioSpawner;
-use crate::network::{DataPath, PathOptions};
+use crate::network::{DataPath, PathOptions, RouterOptions};
 use crate::nodes::local::{Mailboxes, NodePorts, NodeShare, ProcessNode};
 use crate::nodes::machine;
 use crate::nodes::names::StoredNodes;
@@ -17,7 +17,6 @@ use steersman_domain::Str;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::Authority;
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
-use steersman_network::AddressRange;
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
 pub(super) fn node_names(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> (Vec<Str>, Vec<Str>) {
@@ -87,9 +86,8 @@ async fn start_data_path(
     authority: &Arc<Authority>,
     core: &Core,
     cluster: &Cluster,
-    address: IpAddr,
-    port: u16,
-    remote_range: AddressRange,
+    options: &ClusterBuilder,
+    data_dir: &DataDirLease,
     certificates: &mut Certificates,
 ) -> Result<DataPath, StartError> {
     let names = &cluster.names;
@@ -107,18 +105,24 @@ async fn start_data_path(
     });
     let options = PathOptions {
         nodes: names.clone(),
-        address,
-        port,
+        address: advertised_ip(cluster, options),
+        port: options.tunnel_port,
         agents: core.logs.clone(),
         reviewer: Reviewer::Local(cluster.service.clone()),
-        remote_range,
+        remote_range: data_dir.addresses.remote_range(),
+        router: RouterOptions {
+            is_wanted: options.routed_network,
+            data_dir: data_dir.dir.path().to_owned(),
+            shim: options.shim.clone(),
+            block: data_dir.addresses.block(),
+        },
         keys,
         fingerprint: authority.fingerprint(),
         client: core.client(),
         clock: core.clock.clone(),
         entropy: core.entropy.clone(),
     };
-    Ok(DataPath::start(options).await?)
+    DataPath::start(options).await
 }
 
 /// Takes the names that are new to this server from machines that have joined under them.
@@ -142,9 +146,7 @@ pub(super) async fn start_nodes(
     claim_new_names(cluster, core).await?;
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
-        let remote_range = data_dir.addresses.remote_range();
-        let path =
-            start_data_path(authority, core, cluster, host, options.tunnel_port, remote_range, certificates).await?;
+        let path = start_data_path(authority, core, cluster, options, data_dir, certificates).await?;
         core.meters.add_of_node(&names[0], path.proxy().clone());
         cluster.data_path = Some(path);
     }
@@ -159,7 +161,7 @@ pub(super) async fn start_nodes(
         functions: Some(cluster.functions.clone()),
         mailboxes: Mailboxes { board: cluster.functions.board.clone(), remote: None, open: None },
         meters: core.meters.clone(),
-        proxy: cluster.data_path.as_ref().map(|path| (path.proxy().clone(), path.ports())),
+        proxy: cluster.data_path.as_ref().map(|path| (path.pods(), path.ports())),
         default_runtime: core.config.default_runtime.clone(),
         usage_window: options.autoscaling.window,
         metrics: options.metrics.clone(),

@@ -3,30 +3,37 @@
 //! It watches Services, EndpointSlices and Nodes, updates the proxy, and reports ports that cannot
 //! be bound. It does not decide which pods are ready: the slices do.
 
+mod health_ports;
+mod links;
 mod naming;
 mod path;
 mod peers;
+mod pods;
 mod proxy_lock;
 mod specs;
 mod threads;
 
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
-use async_trait::async_trait;
 pub use path::PathError;
-pub(crate) use path::{DataPath, PathOptions};
+pub(crate) use path::{DataPath, PathOptions, RouterOptions};
+pub(crate) use pods::LocalPods;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};
+use steersman_application::controllers::nodes::pod_ranges::assigned_range;
+use steersman_application::network::policy::is_routed;
+use steersman_domain::container_network::is_proxied_address;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{
     Condition, EndpointSlice, Event, EventSource, Key, Kind, MicroTime, Node, Object, ObjectMeta, ObjectReference,
-    Service, Stored, Str, Uid, names,
+    Service, Stored, Str, names,
 };
-use steersman_driver::node_agent::TrafficDrain;
-use steersman_network::proxy::{PodUid, PortReport, PortState, Proxy, ServiceKey};
+use steersman_network::proxy::{Exposure, PortReport, PortState, Proxy, ServiceKey};
+use steersman_network::router::Router;
 use tokio::sync::mpsc;
 
 /// Delay before the objects are listed again after an API error.
@@ -42,47 +49,40 @@ struct Network {
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     reports: mpsc::Receiver<PortReport>,
+    health_ports: health_ports::HealthPorts,
+    /// Dropped once all Services are applied.
+    listed: Option<tokio::sync::oneshot::Sender<()>>,
 }
 
-/// Nodes whose pods this process reaches directly. Traffic to all others goes through their agents.
-struct LocalNodeNames(Vec<Str>);
+/// The nodes of this process, and their router if they have one.
+struct LocalNodeNames(Vec<Str>, Option<Arc<Router>>);
 
 impl LocalNodeNames {
     fn contains(&self, node: &str) -> bool {
         self.0.iter().any(|local| local == node)
     }
-}
 
-/// The proxy as the drain port of the agents.
-pub(crate) struct ProxyDrain(pub(crate) Arc<Proxy>);
-
-fn pod_uid(uid: &Uid) -> PodUid {
-    PodUid::from(uid.as_str())
-}
-
-#[async_trait]
-impl TrafficDrain for ProxyDrain {
-    async fn endpoint_down(&self, pod: &Uid) {
-        self.0.endpoint_down(&pod_uid(pod));
+    fn has(&self, endpoint: &steersman_domain::Endpoint) -> bool {
+        endpoint.node_name.as_deref().is_some_and(|node| self.contains(node))
     }
 
-    async fn endpoint_up(&self, pod: &Uid) {
-        self.0.endpoint_up(&pod_uid(pod));
+    /// Returns whether this host reaches a pod by its address. Traffic to all others goes through their agents.
+    fn reaches(&self, node: &str, pod: Ipv4Addr) -> bool {
+        self.contains(node)
+            || self.1.as_ref().and_then(|router| router.node_of(pod)).is_some_and(|owner| *owner == *node)
     }
 
-    async fn drain(&self, pod: &Uid, deadline: Duration) {
-        let drain = self.0.drain(&pod_uid(pod));
-        if let Err(open) = drain.idle_within(deadline).await {
-            tracing::debug!(%pod, connections = open.connections, "connections were still open after the drain");
-        }
-    }
-
-    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
-        if tokio::time::timeout(deadline, self.0.drain(&pod_uid(pod)).quiet()).await.is_err() {
-            tracing::debug!(%pod, "requests were still in flight after the drain");
+    /// Returns the exposure of a Service that has only its virtual IP.
+    fn exposure(&self) -> Exposure {
+        Exposure {
+            listens_on_virtual_ip: !self.1.as_ref().is_some_and(|router| router.serves_host()),
+            ..Exposure::default()
         }
     }
 }
+
+/// The label of Services that another proxy serves.
+const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 
 /// The objects that determine the proxy's tables.
 #[derive(Default)]
@@ -117,13 +117,16 @@ impl Network {
         let mut nodes = self.open(&mut tables, Kind::Node).await?;
         self.update_nodes(&tables);
         let keys: Vec<ServiceKey> = tables.services.keys().cloned().collect();
-        for key in self.proxy.metrics().into_keys().filter(|key| !tables.services.contains_key(&owner(key))) {
-            self.proxy.remove(&key);
+        // Host ports belong to no Service.
+        let is_gone = |key: &ServiceKey| !key.name.starts_with('/') && !tables.services.contains_key(&owner(key));
+        for key in self.proxy.metrics().into_keys().filter(is_gone) {
+            self.apply(&tables, &key);
         }
         self.names.retain(|key| tables.services.contains_key(key));
         for key in keys {
             self.apply(&tables, &key);
         }
+        self.listed = None;
         loop {
             let changes = tokio::select! {
                 biased;
@@ -136,16 +139,23 @@ impl Network {
                 }
             };
             let mut touched: Vec<ServiceKey> = changes.iter().filter_map(|c| tables.apply(c)).collect();
-            if changes.iter().any(|c| c.key().kind == Kind::Node) {
-                self.update_nodes(&tables);
+            if changes.iter().any(|c| c.key().kind == Kind::Node) && self.update_nodes(&tables) {
+                touched.extend(tables.services.keys().cloned());
             }
             // The status of a Service can name the address of a node before the node is known here.
             if changes.iter().any(|c| c.key().kind == Kind::Node && self.local.contains(&c.key().name)) {
-                touched
-                    .extend(tables.services.iter().filter(|(_, s)| s.is_load_balancer()).map(|(key, _)| key.clone()));
+                touched.extend(
+                    tables
+                        .services
+                        .iter()
+                        .filter(|(_, s)| s.is_load_balancer() || !s.spec.external_ips().is_empty())
+                        .map(|(key, _)| key.clone()),
+                );
             }
             touched.sort();
             touched.dedup();
+            // Deleted ones first, since a new Service may have the address of one.
+            touched.sort_by_key(|key| tables.services.contains_key(key));
             for key in touched {
                 self.apply(&tables, &key);
             }
@@ -161,18 +171,33 @@ impl Network {
         self.client.watch(&selection, page.revision).await
     }
 
-    /// Updates the known addresses of other nodes.
-    fn update_nodes(&self, tables: &Tables) {
+    /// Updates the known addresses of other nodes. Returns whether the routes to them have changed.
+    fn update_nodes(&self, tables: &Tables) -> bool {
         for node in tables.nodes.values().filter(|node| !self.local.contains(&node.metadata.name)) {
             self.peers.put(node);
         }
         self.peers.retain(|name| tables.nodes.contains_key(name));
+        let Some(router) = &self.local.1 else { return false };
+        let (own, others): (Vec<_>, Vec<_>) =
+            tables.nodes.values().partition(|node| self.local.contains(&node.metadata.name));
+        let routed = others.into_iter().filter(|node| is_routed(node));
+        let others =
+            routed.filter_map(|node| Some((assigned_range(node)?, node.metadata.name.as_str().into()))).collect();
+        let mut has_changed = false;
+        let routed = router.change_ranges(|ranges| {
+            ranges.own.extend(own.into_iter().filter_map(|node| assigned_range(node)));
+            has_changed = ranges.others != others;
+            ranges.others = others;
+        });
+        routed.unwrap_or_else(|error| tracing::warn!(%error, "cannot route to other nodes"));
+        has_changed
     }
 
     fn apply(&mut self, tables: &Tables, key: &ServiceKey) {
         let service = tables.services.get(key).map(Arc::as_ref);
         let slices: Vec<&Arc<EndpointSlice>> = tables.slices.get(key).into_iter().flat_map(BTreeMap::values).collect();
-        let spec = service.and_then(|service| {
+        let proxied = service.filter(|service| service.metadata.labels.get(PROXY_NAME).is_none());
+        let spec = proxied.and_then(|service| {
             let mut spec = specs::service_spec(key, service, &slices, &self.local)?;
             self.names.add_dns_endpoint(&mut spec, service);
             Some(spec)
@@ -186,13 +211,26 @@ impl Network {
         for removed in &changes.removed {
             self.proxy.remove(removed);
         }
-        let hosts =
-            service.map(|service| specs::host_addresses(service, &tables.nodes, &self.local)).unwrap_or_default();
-        let remote = changes.remote.iter().map(|spec| (spec, &[][..]));
-        for (spec, hosts) in spec.iter().map(|spec| (spec, &hosts[..])).chain(remote) {
-            if let Err(error) = self.proxy.apply_on(spec, hosts) {
+        let exposure =
+            service.map(|service| specs::exposure(service, &slices, &tables.nodes, &self.local)).unwrap_or_default();
+        let plain = self.local.exposure();
+        let remote = changes.remote.iter().map(|spec| (spec, &plain));
+        for (spec, exposure) in spec.iter().map(|spec| (spec, &exposure)).chain(remote) {
+            if let Err(error) = self.proxy.apply_on(spec, exposure) {
                 tracing::warn!(%error, "cannot proxy a Service");
             }
+        }
+        let health_port =
+            proxied.and_then(|service| service.spec.health_check_node_port().try_into().ok()).unwrap_or(0);
+        let endpoints = if health_port == 0 { 0 } else { specs::local_endpoints(&slices, &self.local) };
+        self.health_ports.set(key, health_port, endpoints);
+        let Some(router) = &self.local.1 else { return };
+        let ports = spec.as_ref().map(|spec| specs::routed_ports(spec, &slices)).unwrap_or_default();
+        // An agent learns the range of Services from their addresses.
+        let address = spec.map(|spec| spec.virtual_ip).filter(|address| is_proxied_address(*address));
+        let routed = address.map_or(Ok(()), |address| router.serve_host_at((address.to_bits() & !0xfff).into(), 20));
+        if let Err(error) = routed.and(router.set_service(&key.to_string(), ports)) {
+            tracing::warn!(%error, service = %key, "cannot route a Service");
         }
     }
 

@@ -171,7 +171,7 @@ impl DnsNames {
         }
         for port in spec.ports.iter_mut().filter(|port| port.endpoints.is_empty()) {
             port.endpoints = vec![Endpoint {
-                pod: PodUid::from("steersman-dns"),
+                pod: PodUid::from(PodUid::DNS),
                 address: self.server.address(),
                 node: None,
                 state: EndpointState::Ready,
@@ -220,7 +220,7 @@ mod tests {
     #[tokio::test]
     async fn remote_pods_get_a_stable_local_address() {
         let mut names = names().await;
-        let local_nodes = LocalNodeNames(vec!["here".into()]);
+        let local_nodes = LocalNodeNames(vec!["here".into()], None);
         let key = ServiceKey::new("data", "db");
         let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
         let slice = |there: &str| -> Arc<EndpointSlice> {
@@ -256,7 +256,7 @@ mod tests {
         };
         let (namespace, name) = DNS_SERVICE;
         let key = ServiceKey::new(namespace, name);
-        let local = LocalNodeNames(Vec::new());
+        let local = LocalNodeNames(Vec::new(), None);
         for (selector, stands) in [(json!({}), 1), (json!({"k8s-app": "kube-dns"}), 0)] {
             let service = service(selector);
             let mut spec = super::super::specs::service_spec(&key, &service, &[], &local).expect("an address");

@@ -3,25 +3,31 @@
 
 use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
+use super::pods::{LocalPods, Routing};
 use super::proxy_lock::ProxyLock;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network};
+use super::{LocalNodeNames, Network, links};
 use crate::live::spawn;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steersman_application::client::Client;
-use steersman_domain::ports::{Clock, Entropy};
-use steersman_domain::{CLUSTER_DOMAIN, Str};
+use steersman_application::client::{Client, Selection};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::ports::{Clock, Entropy, Scope};
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{CLUSTER_DOMAIN, Kind, Str};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_http::tunnel::{Monitoring, Reviewer, TunnelKeys, serve_node};
 use steersman_network::AddressRange;
 use steersman_network::dns::{DnsServer, Zone};
 use steersman_network::proxy::{Proxy, ProxyConfig};
+use steersman_network::router::{Mesh, Router};
+use steersman_runtime::OpenError;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 /// Lists the DNS resolvers of this host.
@@ -62,6 +68,7 @@ pub(crate) struct PathOptions {
     pub(crate) reviewer: Reviewer,
     /// Range of local stand-in addresses for pods on other hosts, as first address and count.
     pub(crate) remote_range: AddressRange,
+    pub(crate) router: RouterOptions,
     pub(crate) keys: Arc<TunnelKeys>,
     /// Fingerprint of the cluster's CA. It is part of the lock's name.
     pub(crate) fingerprint: String,
@@ -70,9 +77,19 @@ pub(crate) struct PathOptions {
     pub(crate) entropy: Arc<dyn Entropy>,
 }
 
+/// What a router needs.
+pub(crate) struct RouterOptions {
+    pub(crate) is_wanted: bool,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) shim: Vec<OsString>,
+    /// The address block of the data directory, which names the host's device.
+    pub(crate) block: u16,
+}
+
 /// A running data path. Dropping it ends it at once.
 pub(crate) struct DataPath {
     proxy: Arc<Proxy>,
+    pods: Arc<LocalPods>,
     ports: BTreeMap<Str, u16>,
     loops: Vec<JoinHandle<()>>,
     refusal: watch::Receiver<Option<String>>,
@@ -83,8 +100,8 @@ impl DataPath {
     /// Starts the data path. Virtual addresses are served as soon as this process holds the lock.
     ///
     /// # Errors
-    /// When the address is unavailable.
-    pub(crate) async fn start(options: PathOptions) -> Result<Self, PathError> {
+    /// When the address is unavailable, or the host cannot have the router that is wanted.
+    pub(crate) async fn start<E: From<PathError> + From<OpenError>>(options: PathOptions) -> Result<Self, E> {
         let threads = ProxyThreads::start().map_err(PathError::Threads)?;
         let listeners = listen(&options, &threads)?;
         let peers = Arc::new(Peers::new(options.keys.clone()));
@@ -93,9 +110,18 @@ impl DataPath {
             let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
             (Arc::new(proxy), reports)
         };
+        let routing = open_router(&options, &threads)?;
+        routing.iter().for_each(|routing| proxy.use_router(routing.router.clone()));
+        let pods = Arc::new(LocalPods::new(proxy.clone(), routing.clone()));
+        let (listed, services_listed) = oneshot::channel();
         let (revocations, refusal) = follow_revocations(&options);
         let ports = options.nodes.iter().cloned().zip(listeners.iter().map(|(_, port)| *port).cycle()).collect();
-        let mut loops = Vec::new();
+        let (mut loops, mut lists) = follow_pods(&options, &pods, routing.is_some());
+        lists.push(services_listed);
+        if let Some(routing) = routing.clone() {
+            loops.push(threads.handle().spawn(links::run(routing.mesh.clone(), options.keys.clone(), peers.clone())));
+            loops.push(threads.handle().spawn(route(routing, proxy.clone(), pods.clone(), lists)));
+        }
         for (node, (listener, _)) in options.nodes.iter().zip(listeners) {
             let inbound = proxy.clone();
             let tunnel = move |call| accept_tunnel(inbound.clone(), call);
@@ -108,7 +134,9 @@ impl DataPath {
             proxy: proxy.clone(),
             peers,
             names: DnsNames::new(server, StandInAddresses::new(options.remote_range)),
-            local: LocalNodeNames(options.nodes),
+            local: LocalNodeNames(options.nodes, routing.map(|routing| routing.router)),
+            health_ports: Default::default(),
+            listed: Some(listed),
             client: options.client,
             clock: options.clock.clone(),
             entropy: options.entropy,
@@ -122,12 +150,17 @@ impl DataPath {
             std::future::pending::<()>().await;
         });
         loops.extend([locking, spawn(revocations), spawn(network.run())]);
-        Ok(DataPath { proxy, ports, loops, refusal, _threads: threads })
+        Ok(DataPath { proxy, pods, ports, loops, refusal, _threads: threads })
     }
 
     /// Returns the proxy.
     pub(crate) fn proxy(&self) -> &Arc<Proxy> {
         &self.proxy
+    }
+
+    /// Returns the network as the agents of its nodes see it.
+    pub(crate) fn pods(&self) -> Arc<LocalPods> {
+        self.pods.clone()
     }
 
     /// Returns the port of each node.
@@ -153,6 +186,61 @@ impl DataPath {
             task.abort();
         }
         self.proxy.shutdown().await;
+    }
+}
+
+fn open_router(options: &PathOptions, threads: &ProxyThreads) -> Result<Option<Routing>, OpenError> {
+    let _context = threads.handle().enter();
+    let RouterOptions { is_wanted, data_dir, shim, block } = &options.router;
+    let runtimes: Vec<_> =
+        options.nodes.iter().map(|node| data_dir.join("nodes").join(node.as_str()).join("containers")).collect();
+    let Some(holder) = steersman_runtime::hold_router(data_dir, &runtimes, shim, *is_wanted)? else { return Ok(None) };
+    let router = Router::open(holder, &format!("steer{block}")).and_then(|router| {
+        let stand_ins = options.remote_range.first.to_bits() & !0x7fff;
+        router.serve_host_at(stand_ins.into(), 17).map(|()| Arc::new(router))
+    });
+    let router = router.map_err(|error| {
+        OpenError::Invalid(format!(
+            "cannot route the network of pods: {error}; the kernel needs veth, and nftables with nat, ct, numgen and tproxy"
+        ))
+    })?;
+    Ok(Some(Routing { mesh: Arc::new(Mesh::new(router.clone())), router }))
+}
+
+/// Starts the watches of the local pods, and of what isolates them. The receivers resolve once each has listed.
+fn follow_pods(
+    options: &PathOptions,
+    pods: &Arc<LocalPods>,
+    is_routed: bool,
+) -> (Vec<JoinHandle<()>>, Vec<oneshot::Receiver<()>>) {
+    let all_in = |scope| Selection { scope, ..Selection::default() };
+    let own = options.nodes.iter().map(|node| {
+        let bound = FieldRequirement { path: "spec.nodeName".into(), value: node.clone(), equal: true };
+        Selection { fields: FieldSelector(vec![bound]), ..all_in(Scope::kind(Kind::Pod)) }
+    });
+    let policies = [NETWORK_POLICY.scope(), Scope::namespaced(Kind::EndpointSlice, "kube-system")];
+    let follow = |selection| {
+        let (listed, is_listed) = oneshot::channel();
+        let pods = pods.clone();
+        let client = options.client.clone();
+        let clock = options.clock.clone();
+        (spawn(async move { pods.follow(selection, &*client, &*clock, listed).await }), is_listed)
+    };
+    own.chain(policies.into_iter().filter(|_| is_routed).map(all_in)).map(follow).unzip()
+}
+
+/// Loads the router's rules once everything is listed, and then carries its packets.
+async fn route(routing: Routing, proxy: Arc<Proxy>, pods: Arc<LocalPods>, lists: Vec<oneshot::Receiver<()>>) {
+    for list in lists {
+        let _dropped = list.await;
+    }
+    let routed = async {
+        pods.adopt(&routing.router).await?;
+        pods.is_loaded.send_replace(true);
+        tokio::try_join!(routing.mesh.run(), proxy.relay_routed())
+    };
+    if let Err(error) = routed.await {
+        tracing::error!(%error, "the router of this host has failed: restart this program");
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
+use steersman_application::network::policy::is_routed;
 use steersman_domain::Node;
 use steersman_http::tunnel::{Call, OpenFailure, TunnelClient, TunnelKeys, TunnelTarget};
 use steersman_network::proxy::{PodStream, PodUid, Protocol, Proxy, Target, Tunnel, TunnelError};
@@ -11,19 +12,21 @@ use steersman_network::proxy::{PodStream, PodUid, Protocol, Proxy, Target, Tunne
 #[derive(Debug)]
 pub(crate) struct Peers {
     client: TunnelClient,
-    addresses: RwLock<BTreeMap<String, SocketAddr>>,
+    /// With whether the node is routed.
+    addresses: RwLock<BTreeMap<String, (SocketAddr, bool)>>,
+    pub(super) changed: tokio::sync::Notify,
 }
 
 impl Peers {
     pub(crate) fn new(keys: Arc<TunnelKeys>) -> Self {
-        Peers { client: TunnelClient::new(keys), addresses: RwLock::default() }
+        Peers { client: TunnelClient::new(keys), addresses: RwLock::default(), changed: Default::default() }
     }
 
     /// Adds or updates a node.
     pub(super) fn put(&self, node: &Node) {
         let mut addresses = self.addresses.write().unwrap_or_else(PoisonError::into_inner);
         match address(node) {
-            Some(address) => addresses.insert(node.metadata.name.to_string(), address),
+            Some(address) => addresses.insert(node.metadata.name.to_string(), (address, is_routed(node))),
             None => addresses.remove(node.metadata.name.as_str()),
         };
     }
@@ -32,6 +35,16 @@ impl Peers {
     pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
         self.addresses.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| exists(name));
         self.client.retain(exists);
+        self.changed.notify_one();
+    }
+
+    /// Returns the routed nodes with their addresses.
+    pub(super) fn routed(&self) -> Vec<(String, SocketAddr)> {
+        let all = self.addresses.read().unwrap_or_else(PoisonError::into_inner);
+        all.iter()
+            .filter(|(_, (_, is_routed))| *is_routed)
+            .map(|(node, (address, _))| (node.clone(), *address))
+            .collect()
     }
 }
 
@@ -45,7 +58,8 @@ fn address(node: &Node) -> Option<SocketAddr> {
 #[async_trait::async_trait]
 impl Tunnel for Peers {
     async fn open(&self, node: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
-        let address = self.addresses.read().unwrap_or_else(PoisonError::into_inner).get(node).copied();
+        let address =
+            self.addresses.read().unwrap_or_else(PoisonError::into_inner).get(node).map(|(address, _)| *address);
         let unreachable = |reason: String| TunnelError::Unreachable { node: node.to_owned(), reason };
         let address = address.ok_or_else(|| unreachable("the node has no endpoint for pod traffic".into()))?;
         let request = TunnelTarget {

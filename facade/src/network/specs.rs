@@ -1,14 +1,16 @@
 //! Conversion of a Service and its EndpointSlices to the proxy's data types.
 
 use super::LocalNodeNames;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use steersman_domain::{EndpointSlice, Node, Protocol, Service, ServicePort, Str, Uid};
+use steersman_domain::container_network::is_container_address;
+use steersman_domain::{EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
 use steersman_network::proxy::{
-    AppProtocol, Endpoint, EndpointState, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
+    AppProtocol, Endpoint, EndpointState, Exposure, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
     SessionAffinity,
 };
+use steersman_network::router::RoutedPort;
 
 /// Default timeout of session affinity in seconds, as in Kubernetes.
 const AFFINITY_TIMEOUT: u32 = 10_800;
@@ -21,7 +23,7 @@ pub(super) fn service_spec(
     local: &LocalNodeNames,
 ) -> Option<ServiceSpec> {
     let virtual_ip: Ipv4Addr = service.spec.cluster_ip.parse().ok()?;
-    let ports = service.spec.ports.iter().filter_map(|port| port_spec(port, slices, local)).collect();
+    let ports = port_specs(service, slices, local, service.is_local_internally());
     let session_affinity = match service.spec.session_affinity.as_str() {
         "ClientIP" => SessionAffinity::ClientIp { timeout_s: affinity_timeout(service) },
         _ => SessionAffinity::None,
@@ -29,19 +31,92 @@ pub(super) fn service_spec(
     Some(ServiceSpec { key: key.clone(), virtual_ip, ports, session_affinity })
 }
 
-/// Returns the addresses of a load balancer that belong to the nodes of this process.
-pub(super) fn host_addresses(
+/// Returns the addresses of a Service besides its cluster IP, and what their clients reach.
+pub(super) fn exposure(
     service: &Service,
+    slices: &[&Arc<EndpointSlice>],
     nodes: &BTreeMap<Str, Arc<Node>>,
     local: &LocalNodeNames,
-) -> Vec<Ipv4Addr> {
-    if !service.is_balanced_by_hosts() {
-        return Vec::new();
-    }
+) -> Exposure {
+    let balanced = if service.is_balanced_by_hosts() { service.ingress_addresses() } else { Vec::new() };
+    let external = service.spec.external_ips().into_iter().filter_map(|ip| ip.parse().ok());
     let own = || local.0.iter().filter_map(|name| nodes.get(name)).flat_map(|node| &node.status.addresses);
-    let mut addresses = service.ingress_addresses();
-    addresses.retain(|ip| own().any(|own| own.kind == "InternalIP" && own.address.parse() == Ok(*ip)));
-    addresses
+    let is_own = |ip: &Ipv4Addr| own().any(|own| own.kind == "InternalIP" && own.address.parse() == Ok(*ip));
+    let (hosts, routed) = balanced.into_iter().chain(external).collect::<BTreeSet<_>>().into_iter().partition(is_own);
+    let differs = service.is_local_externally() != service.is_local_internally();
+    Exposure {
+        hosts,
+        routed,
+        clients: service.admitted_clients(),
+        outside: differs.then(|| port_specs(service, slices, local, service.is_local_externally())),
+        ..local.exposure()
+    }
+}
+
+/// Returns the ports that the kernel can serve: those of routed containers, without needs that only the proxy meets.
+pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -> Vec<RoutedPort> {
+    let listed = || slices.iter().flat_map(|slice| &slice.endpoints);
+    let serving = listed().filter(|endpoint| endpoint.conditions.serving.unwrap_or(true));
+    let serving: BTreeSet<Ipv4Addr> = serving.filter_map(|endpoint| endpoint.addresses.first()?.parse().ok()).collect();
+    let is_routed = |endpoint: &Endpoint| endpoint.node.is_none() && is_container_address(*endpoint.address.ip());
+    let is_plain = |port: &&PortSpec| {
+        spec.session_affinity == SessionAffinity::None
+            && port.app_protocol.is_none()
+            && port.endpoints.iter().all(is_routed)
+    };
+    let routed = |port: &PortSpec| {
+        let in_state = |state| port.endpoints.iter().filter(move |e| e.state == state).map(|e| e.address);
+        RoutedPort {
+            protocol: port.protocol.into(),
+            address: SocketAddrV4::new(spec.virtual_ip, port.port),
+            ready: in_state(EndpointState::Ready).collect(),
+            terminating: in_state(EndpointState::Draining).filter(|address| serving.contains(address.ip())).collect(),
+        }
+    };
+    spec.ports.iter().filter(is_plain).map(routed).collect()
+}
+
+/// Returns each `hostPort` of a container pod as a Service of its own. Their names start with a slash.
+pub(super) fn host_ports(pod: &Pod, address: Ipv4Addr) -> impl Iterator<Item = (ServiceSpec, Exposure)> {
+    pod.host_ports().filter(move |_| is_container_address(address)).filter_map(move |(port, number)| {
+        let number = u16::try_from(number).ok()?;
+        let host = if port.host_ip.is_empty() { Ipv4Addr::UNSPECIFIED } else { port.host_ip.parse().ok()? };
+        let address = SocketAddrV4::new(address, port.container_port.try_into().ok()?);
+        let spec = PortSpec {
+            name: port.name.as_str().into(),
+            protocol: transport(port.protocol)?,
+            port: number,
+            node_port: host.is_unspecified().then_some(number),
+            app_protocol: None,
+            endpoints: vec![Endpoint {
+                pod: pod.metadata.uid.as_str().into(),
+                address,
+                node: None,
+                state: EndpointState::Ready,
+            }],
+        };
+        let name = format!("/{}/{host}/{number}/{}", pod.metadata.name, port.protocol);
+        let key = ServiceKey::new(pod.metadata.namespace.as_str(), name);
+        let virtual_ip = Ipv4Addr::new(127, 0, 0, 0);
+        let exposure = Exposure { listens_on_virtual_ip: false, hosts: vec![host], ..Exposure::default() };
+        Some((ServiceSpec { key, virtual_ip, ports: vec![spec], session_affinity: SessionAffinity::None }, exposure))
+    })
+}
+
+/// Returns the number of ready endpoints on this host.
+pub(super) fn local_endpoints(slices: &[&Arc<EndpointSlice>], local: &LocalNodeNames) -> usize {
+    let all = slices.iter().flat_map(|slice| &slice.endpoints);
+    let ready = all.filter(|endpoint| local.has(endpoint) && endpoint.conditions.ready.unwrap_or(true));
+    ready.map(|endpoint| &endpoint.addresses).collect::<BTreeSet<_>>().len()
+}
+
+fn port_specs(
+    service: &Service,
+    slices: &[&Arc<EndpointSlice>],
+    local: &LocalNodeNames,
+    is_local: bool,
+) -> Vec<PortSpec> {
+    service.spec.ports.iter().filter_map(|port| port_spec(port, slices, local, is_local)).collect()
 }
 
 fn affinity_timeout(service: &Service) -> u32 {
@@ -60,7 +135,12 @@ pub(super) fn transport(protocol: Protocol) -> Option<Transport> {
 
 /// Returns one port with the endpoints of that port name in the slices. SCTP is rejected by
 /// validation.
-fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], local: &LocalNodeNames) -> Option<PortSpec> {
+fn port_spec(
+    port: &ServicePort,
+    slices: &[&Arc<EndpointSlice>],
+    local: &LocalNodeNames,
+    is_local: bool,
+) -> Option<PortSpec> {
     let protocol = transport(port.protocol)?;
     let mut endpoints = Vec::new();
     for slice in slices {
@@ -69,7 +149,9 @@ fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], local: &LocalNo
         };
         let Some(target) = slice.ports.iter().find(named).and_then(|p| p.port) else { continue };
         let Ok(target) = u16::try_from(target) else { continue };
-        endpoints.extend(slice.endpoints.iter().filter_map(|e| endpoint(e, target, local)));
+        endpoints.extend(
+            slice.endpoints.iter().filter(|e| !is_local || local.has(e)).filter_map(|e| endpoint(e, target, local)),
+        );
     }
     let http = matches!(port.app_protocol.as_deref(), Some("http" | "HTTP" | "kubernetes.io/ws"));
     Some(PortSpec {
@@ -92,7 +174,7 @@ pub(super) fn endpoint(endpoint: &steersman_domain::Endpoint, port: u16, local: 
     };
     let uid = endpoint.target_ref.as_ref().map_or_else(|| Uid::from(endpoint.addresses[0].as_str()), |r| r.uid.clone());
     // An endpoint without a node counts as local, since slices can be written by hand.
-    let node = endpoint.node_name.as_deref().filter(|node| !local.contains(node)).map(Arc::from);
+    let node = endpoint.node_name.as_deref().filter(|node| !local.reaches(node, ip)).map(Arc::from);
     Some(Endpoint { pod: PodUid::from(uid.as_str()), address: SocketAddrV4::new(ip, port), node, state })
 }
 
@@ -117,7 +199,7 @@ mod tests {
             {"addresses": ["127.72.0.4"], "conditions": {"ready": false}, "targetRef": {"uid": "c"}}]}),
         );
         let key = ServiceKey::new("default", "web");
-        let spec = service_spec(&key, &service, &[&Arc::new(slice)], &LocalNodeNames(vec!["here".into()]))
+        let spec = service_spec(&key, &service, &[&Arc::new(slice)], &LocalNodeNames(vec!["here".into()], None))
             .expect("has an address");
         assert_eq!(spec.session_affinity, SessionAffinity::ClientIp { timeout_s: AFFINITY_TIMEOUT });
         let states: Vec<_> =
@@ -133,6 +215,6 @@ mod tests {
     #[test]
     fn a_headless_service_is_not_proxied() {
         let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
-        assert_eq!(service_spec(&ServiceKey::new("a", "b"), &service, &[], &LocalNodeNames(Vec::new())), None);
+        assert_eq!(service_spec(&ServiceKey::new("a", "b"), &service, &[], &LocalNodeNames(Vec::new(), None)), None);
     }
 }

@@ -3,7 +3,7 @@
 use crate::data_dir::Addresses;
 use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
 use crate::live::{TokioSpawner, spawn};
-use crate::network::ProxyDrain;
+use crate::network::LocalPods;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
@@ -30,7 +30,6 @@ use steersman_driver::node_agent::{
 };
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_network::AddressRange;
-use steersman_network::proxy::Proxy;
 use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -65,8 +64,8 @@ pub(crate) struct NodePorts {
     pub(crate) mailboxes: Mailboxes,
     /// Metrics of this process.
     pub(crate) meters: Meters,
-    /// The proxy of this process, and the port of each node for traffic from other nodes.
-    pub(crate) proxy: Option<(Arc<Proxy>, BTreeMap<Str, u16>)>,
+    /// The network of this process, and the port of each node for traffic from other nodes.
+    pub(crate) proxy: Option<(Arc<LocalPods>, BTreeMap<Str, u16>)>,
     pub(crate) default_runtime: Str,
     /// Window over which usage is averaged.
     pub(crate) usage_window: Duration,
@@ -204,7 +203,7 @@ impl NodePorts {
         let mut agent = self.machine_config(share, data_dir);
         agent.pids_limit = self.pod_max_pids.unwrap_or(DEFAULT_MAX_PIDS).min(HIGHEST_MAX_PIDS).into();
         let traffic: Arc<dyn TrafficDrain> = match &self.proxy {
-            Some((proxy, _)) => Arc::new(ProxyDrain(proxy.clone())),
+            Some((pods, _)) => pods.clone(),
             None => Arc::new(NoTraffic),
         };
         let runtimes = processes.into_iter().chain(containers.map(|(runtime, _)| runtime)).chain(others).collect();

@@ -10,7 +10,7 @@ use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
-use crate::network::{DataPath, PathError, PathOptions};
+use crate::network::{DataPath, PathError, PathOptions, RouterOptions};
 use crate::nodes::leftovers::Leftovers;
 use crate::nodes::local::{NodePorts, NodeShare, ProcessNode, RunningNode};
 use crate::nodes::machine;
@@ -85,6 +85,8 @@ pub struct NodeSettings {
     pub images: ImageSettings,
     /// Thresholds of eviction, and resources for the host.
     pub eviction: EvictionSettings,
+    /// See [`crate::ClusterBuilder::routed_network`].
+    pub routed_network: bool,
 }
 
 /// The reason why a node did not join. Nothing is left running.
@@ -163,6 +165,16 @@ fn api_client(config: &RemoteConfig, server: &str) -> Result<Arc<RemoteClient>, 
     Ok(Arc::new(client))
 }
 
+fn router_options(
+    options: &NodeOptions,
+    settings: &NodeSettings,
+    dir: &DataDir,
+    addresses: &Addresses,
+) -> RouterOptions {
+    let data_dir = dir.path().to_owned();
+    RouterOptions { is_wanted: settings.routed_network, data_dir, shim: options.shim.clone(), block: addresses.block() }
+}
+
 /// Returns the metrics of a joined node, and those among them that a renewal of its certificate updates.
 fn meters(path: &DataPath, certificate: &str, clock: Arc<dyn Clock>) -> (Meters, CertificateExpiries) {
     let expiries = CertificateExpiries::new(clock);
@@ -206,13 +218,14 @@ impl JoinedNode {
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
         let logs = Arc::new(LogRegistry::default());
-        let path = DataPath::start(PathOptions {
+        let path = DataPath::start::<JoinError>(PathOptions {
             nodes: vec![name.as_str().into()],
             address,
             port: options.tunnel_port,
             agents: logs.clone(),
             reviewer: Reviewer::Remote(RemoteClient::clone(&client)),
             remote_range: addresses.remote_range(),
+            router: router_options(&options, &settings, &data_dir, &addresses),
             keys: keys.clone(),
             fingerprint: fingerprint(&config.authority),
             client: client.clone(),
@@ -242,7 +255,7 @@ impl JoinedNode {
             spawner: TokioSpawner::new(Handle::current()),
             function_spawner: TokioSpawner::new(Handle::current()),
             logs,
-            proxy: Some((path.proxy().clone(), path.ports())),
+            proxy: Some((path.pods(), path.ports())),
             default_runtime: "process".into(),
             usage_window: options.usage_window,
             metrics: options.metrics.clone(),

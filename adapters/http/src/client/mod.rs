@@ -363,8 +363,10 @@ impl Client for RemoteClient {
         let bytes = self.exchange(Method::GET, &path, Bytes::new(), &key).await?;
         let list: List<'_> = serde_json::from_slice(&bytes)
             .map_err(|e| ApiError::Unavailable(format!("the server's response is not a list: {e}")))?;
-        let items: Result<_, ApiError> =
-            list.items.iter().map(|raw| decode_stored(&key, raw.get().as_bytes())).collect();
+        let invalid = |e| ApiError::Unavailable(format!("the server's response is not a {kind}: {e}"));
+        let decode =
+            |raw: &&RawValue| paths::decode(selection, kind, raw.get().as_bytes()).map(Arc::new).map_err(invalid);
+        let items: Result<_, ApiError> = list.items.iter().map(decode).collect();
         Ok(ListPage { items: items?, revision: list.metadata.resource_version, remaining: 0 })
     }
 
@@ -384,7 +386,7 @@ impl Client for RemoteClient {
         let timed_out =
             || ApiError::Unavailable(format!("the server did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
         let body = tokio::time::timeout(REQUEST_TIMEOUT, open).await.unwrap_or_else(|_| Err(timed_out()))?;
-        Ok(Box::new(watch::RemoteWatch::new(kind, body, after)))
+        Ok(Box::new(watch::RemoteWatch::new(selection.clone(), kind, body, after)))
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {

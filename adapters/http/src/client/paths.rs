@@ -3,6 +3,9 @@
 use form_urlencoded::Serializer;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use steersman_application::client::{ApiError, Selection, Write, WriteOptions};
+use steersman_domain::Stored;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::object::DecodeError;
 use steersman_domain::selector::{FieldSelector, Requirement, Selector};
 use steersman_domain::{Key, Kind, Object, Str};
 
@@ -49,12 +52,29 @@ pub(super) fn options(options: &WriteOptions) -> String {
     query.finish()
 }
 
+/// Returns whether a selection is that of NetworkPolicies, the only kind without a Rust type that nodes read.
+fn is_of_policies(selection: &Selection) -> bool {
+    selection.scope == NETWORK_POLICY.scope()
+}
+
+/// Decodes an object of a selection's kind.
+pub(super) fn decode(selection: &Selection, kind: Kind, json: &[u8]) -> Result<Stored, DecodeError> {
+    let object = match is_of_policies(selection) {
+        true => NETWORK_POLICY.object(serde_json::from_slice(json).map_err(|error| DecodeError(error.to_string()))?)?,
+        false => Object::decode(kind, json)?,
+    };
+    Ok(Stored::new(object.key(), object.meta().resource_version, object))
+}
+
 /// Returns the kind and the path of a selection.
 pub(super) fn selection(selection: &Selection) -> Result<(Kind, String), ApiError> {
     let Some(kind) = selection.scope.kind else {
         return Err(ApiError::NotSupported("remote clients list and watch one kind at a time".into()));
     };
-    let mut path = collection(kind, selection.scope.namespace.as_deref().unwrap_or_default());
+    let mut path = match is_of_policies(selection) {
+        true => "/apis/networking.k8s.io/v1/networkpolicies".to_owned(),
+        false => collection(kind, selection.scope.namespace.as_deref().unwrap_or_default()),
+    };
     let mut query = Serializer::new(String::new());
     if !selection.labels.is_empty() {
         query.append_pair("labelSelector", &labels(&selection.labels));

@@ -9,13 +9,14 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Selection};
 use steersman_domain::ports::{Change, StoreError, WatchStream};
-use steersman_domain::{Key, Kind, Object, Revision, Stored};
+use steersman_domain::{Key, Kind, Revision, Stored};
 
 /// Stream of the changes of a remote watch. `before` of a modified object is the last version that
 /// this stream delivered. If it has delivered none, `before` is the new object.
 pub(super) struct RemoteWatch {
+    selection: Selection,
     kind: Kind,
     body: Incoming,
     buffer: BytesMut,
@@ -39,8 +40,9 @@ struct Bookmark {
 }
 
 impl RemoteWatch {
-    pub(super) fn new(kind: Kind, body: Incoming, after: Revision) -> Self {
+    pub(super) fn new(selection: Selection, kind: Kind, body: Incoming, after: Revision) -> Self {
         RemoteWatch {
+            selection,
             kind,
             body,
             buffer: BytesMut::new(),
@@ -74,9 +76,8 @@ impl RemoteWatch {
             }
             _ => {}
         }
-        let object = Object::decode(self.kind, json).map_err(|e| invalid(&e))?;
-        let revision = object.meta().resource_version;
-        let stored = Arc::new(Stored::new(paths::key_of(&object), revision, object));
+        let stored = Arc::new(paths::decode(&self.selection, self.kind, json).map_err(|e| invalid(&e))?);
+        let revision = stored.revision;
         self.progress = self.progress.max(revision);
         let change = match frame.r#type {
             "DELETED" => {

@@ -7,7 +7,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use steersman_application::client::Client;
 use steersman_domain::ports::Clock;
 
@@ -16,6 +16,7 @@ pub struct TunnelKeys {
     roots: Arc<RootCertStore>,
     configs: RwLock<Configs>,
     pub(super) revocations: Revocations,
+    pub(super) links: OnceLock<tokio::sync::mpsc::Sender<super::Link>>,
 }
 
 #[derive(Clone)]
@@ -38,7 +39,7 @@ impl TunnelKeys {
     pub fn new(authority: &str, identity: &Identity) -> Result<Self, PkiError> {
         let roots = Arc::new(pki::roots(authority)?);
         let configs = RwLock::new(configs(&roots, identity)?);
-        Ok(TunnelKeys { roots, configs, revocations: Revocations::default() })
+        Ok(TunnelKeys { roots, configs, revocations: Revocations::default(), links: OnceLock::new() })
     }
 
     /// Uses another certificate for new connections. Open connections stay.
@@ -83,7 +84,7 @@ fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, P
         .with_client_auth_cert(chain, key)
         .map_err(|e| fail(&e))?;
     // Tunnels offer only HTTP/2, and need a certificate. Monitors offer both, and may have a token.
-    server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
+    server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec(), super::link::PROTOCOL.to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Configs { server: Arc::new(server), client: Arc::new(client) })
 }

@@ -8,6 +8,7 @@
 
 mod client;
 mod keys;
+mod link;
 mod monitoring;
 mod revocations;
 mod server;
@@ -19,6 +20,8 @@ mod tests;
 pub use client::{OpenFailure, TunnelClient};
 use http::{HeaderMap, HeaderValue};
 pub use keys::TunnelKeys;
+#[doc(hidden)]
+pub use link::Link;
 pub use monitoring::{Monitoring, Reviewer};
 pub use server::{Call, serve_node, serve_tunnel};
 use std::net::SocketAddrV4;

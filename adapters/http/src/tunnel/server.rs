@@ -125,6 +125,12 @@ where
     super::client::keep_alive(&stream)?;
     let acceptor = TlsAcceptor::from(keys.configs().server);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+    if stream.get_ref().1.alpn_protocol() == Some(super::link::PROTOCOL) {
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| pki::peer(chain.first()?));
+        require_node(&certificate.ok_or("the client has no certificate with a name")?)?;
+        let links = keys.links.get().ok_or("this node is not routed")?;
+        return links.send(keys.link(stream.into())).await.map_err(|_| "this node is stopping".into());
+    }
     tokio::select! {
         biased;
         reason = keys.revocations.of_peer(stream.get_ref().1) => Err(reason.into()),

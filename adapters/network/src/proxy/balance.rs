@@ -70,6 +70,10 @@ impl Table {
         !old.is_empty()
     }
 
+    pub(super) fn backends(&self) -> &[Arc<Backend>] {
+        &self.backends
+    }
+
     pub(super) fn set_affinity(&mut self, affinity: SessionAffinity) {
         match (affinity, &mut self.affinity) {
             (SessionAffinity::None, current) => *current = None,

@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 /// Maximum number of retries for connects that fail for lack of local resources. Delays start at 10
@@ -28,21 +28,41 @@ const MAX_LINGER_BYTES: usize = 64 * 1024;
 /// server would have closed the connection after about this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
+/// An endpoint that has accepted a connection.
+type Dialed = (Lease, Upstream);
+
 /// Serves `client` until the connection ends. Drop the future to close it.
-pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>) {
-    let _active = port.counters.open();
+pub(super) async fn serve(client: TcpStream, from: Ipv4Addr, port: Arc<Port>) {
+    if !port.clients.lock().contains(from) {
+        port.counters.refuse();
+        return drop(client.set_zero_linger());
+    }
     // Otherwise small responses wait for acknowledgements. The error is harmless.
     let _ = client.set_nodelay(true);
+    serve_dialed(client, from, &port, None).await;
+}
+
+/// Serves a client, with the endpoint that has accepted it already, if any.
+pub(super) async fn serve_dialed(mut client: TcpStream, from: Ipv4Addr, port: &Port, mut first: Option<Dialed>) {
+    let _active = port.counters.open();
+    let is_dialed = first.is_some();
+    let mut next = async || match first.take() {
+        Some(dialed) => Ok(dialed),
+        None => dial(port, from).await,
+    };
     if !port.is_http() {
-        return serve_bytes(client, from, &port).await;
+        return match next().await {
+            Ok(dialed) => serve_bytes(client, port, dialed).await,
+            Err(tried) => reject(client, port, tried, false).await,
+        };
     }
     // An HTTP client speaks first. The endpoint is chosen only then, so that connections without a
     // request are not assigned to endpoints.
-    let mut has_request = matches!(client.peek(&mut [0]).await, Ok(1..));
+    let mut has_request = is_dialed || matches!(client.peek(&mut [0]).await, Ok(1..));
     while has_request {
-        let (lease, mut endpoint) = match dial(&port, from).await {
+        let (lease, mut endpoint) = match next().await {
             Ok(connected) => connected,
-            Err(tried) => return reject(client, &port, tried, true).await,
+            Err(tried) => return reject(client, port, tried, true).await,
         };
         match http::relay::copy(&mut client, &mut endpoint, &lease, &port.counters.relayed).await {
             Ok(http::relay::End::Closed) => break,
@@ -56,11 +76,15 @@ pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>
     linger(client).await;
 }
 
-async fn serve_bytes(mut client: TcpStream, from: Ipv4Addr, port: &Port) {
-    let (lease, mut endpoint) = match dial(port, from).await {
-        Ok(connected) => connected,
-        Err(tried) => return reject(client, port, tried, false).await,
-    };
+/// Relays between a client and a server that is no endpoint.
+pub(super) async fn relay_to(mut client: TcpStream, mut server: TcpStream) {
+    if relay::copy(&mut client, &mut server, |_, _| {}).await.is_err() {
+        reset(&client, &Upstream::Local(server));
+    }
+}
+
+async fn serve_bytes(mut client: TcpStream, port: &Port, dialed: Dialed) {
+    let (lease, mut endpoint) = dialed;
     lease.guard.set(Activity::connected());
     let on_bytes = |sender, data: &[u8]| {
         lease.guard.set(Activity::after_bytes(sender));
@@ -82,14 +106,14 @@ fn reset(client: &TcpStream, endpoint: &Upstream) {
 
 /// Connects to an endpoint, and tries each usable one once. On failure returns the number of
 /// attempts.
-async fn dial(port: &Port, from: Ipv4Addr) -> Result<(Lease, Upstream), usize> {
+pub(super) async fn dial(port: &Port, from: Ipv4Addr) -> Result<Dialed, usize> {
     let mut tried = Vec::new();
     let mut local_failures = 0;
     while let Some(lease) = port.pick(from, &tried) {
         if !tried.is_empty() || local_failures > 0 {
             port.counters.retry();
         }
-        match timeout(port.shared.config.dial_timeout, connect_backend(port, &lease.backend)).await {
+        match timeout(port.shared.config.dial_timeout, connect_backend(port, from, &lease.backend)).await {
             Ok(Ok(endpoint)) => {
                 lease.backend.clear_suspicion();
                 return Ok((lease, endpoint));
@@ -109,7 +133,10 @@ async fn dial(port: &Port, from: Ipv4Addr) -> Result<(Lease, Upstream), usize> {
 }
 
 pub(super) async fn connect(address: SocketAddrV4) -> io::Result<TcpStream> {
-    let socket = crate::pod_sockets::tcp_socket(*address.ip()).await?;
+    connect_on(crate::pod_sockets::tcp_socket(*address.ip()).await?, address).await
+}
+
+async fn connect_on(socket: TcpSocket, address: SocketAddrV4) -> io::Result<TcpStream> {
     tune_for_loopback(&SockRef::from(&socket));
     let stream = socket.connect(address.into()).await?;
     // As for clients.
@@ -118,8 +145,13 @@ pub(super) async fn connect(address: SocketAddrV4) -> io::Result<TcpStream> {
 }
 
 /// Connects to an endpoint on this or another node.
-async fn connect_backend(port: &Port, backend: &Backend) -> io::Result<Upstream> {
-    let Some(node) = &backend.node else { return connect(backend.address).await.map(Upstream::Local) };
+async fn connect_backend(port: &Port, from: Ipv4Addr, backend: &Backend) -> io::Result<Upstream> {
+    let Some(node) = &backend.node else {
+        return Ok(Upstream::Local(match port.routed_socket(from, backend) {
+            Some(socket) => connect_on(TcpSocket::from_std_stream(socket?.into()), backend.address).await?,
+            None => connect(backend.address).await?,
+        }));
+    };
     let tunnel = port.shared.tunnel.as_ref().ok_or(io::ErrorKind::NetworkUnreachable)?;
     let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: port.binding.protocol };
     tunnel.open(node, &target).await.map(Upstream::Remote).map_err(|error| {

@@ -18,12 +18,16 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::container_network::is_container_address;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 /// Time to wait for an unknown pod: the other node may have received the endpoint list earlier.
 const UNKNOWN_POD_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An address in the range of containers that none has.
+const UNKNOWN_CLIENT: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 223, 255, 255);
 
 /// The reason why a connection from another node was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -109,6 +113,16 @@ impl Proxy {
         let pod = timeout(UNKNOWN_POD_TIMEOUT, self.wait_for_pod(target))
             .await
             .map_err(|_| InboundError::Unknown(target.clone()))?;
+        // The stream does not say who its client is, so a policy must admit everyone.
+        if self.shared.router.get().is_some_and(|router| {
+            is_container_address(*target.address.ip())
+                && !router.allows(UNKNOWN_CLIENT, target.address, target.protocol.into())
+        }) {
+            return Err(InboundError::NotAccepted {
+                target: target.clone(),
+                reason: "a NetworkPolicy isolates it".into(),
+            });
+        }
         let permit = self.shared.budget.try_take(1).ok_or(InboundError::Busy)?;
         let guard = ConnectionGuard::acquire(&pod, tokio::time::Instant::now())
             .ok_or(InboundError::NotServing(target.clone()))?;

@@ -30,6 +30,7 @@ mod metrics;
 mod pods;
 mod port;
 mod relay;
+mod routed;
 mod server;
 mod shared;
 mod spec;
@@ -46,7 +47,7 @@ pub use inbound::{InboundConnection, InboundError};
 pub use metrics::ServiceMetrics;
 pub use server::Proxy;
 pub use spec::{
-    AppProtocol, ApplyError, Endpoint, EndpointState, PodUid, PortSpec, Protocol, ServiceKey, ServiceSpec,
+    AppProtocol, ApplyError, Endpoint, EndpointState, Exposure, PodUid, PortSpec, Protocol, ServiceKey, ServiceSpec,
     SessionAffinity,
 };
 pub use tunnel::{PodStream, Target, Tunnel, TunnelError};

@@ -5,10 +5,13 @@ use super::balance::Table;
 use super::bind::{BindRequest, PortReport, PortState};
 use super::metrics::Counters;
 use super::shared::Shared;
+use super::spec::PodUid;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use steersman_domain::container_network::is_container_address;
+use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS};
 use tokio::time::Instant;
 
 /// One Service port on one virtual IP.
@@ -17,6 +20,8 @@ pub(super) struct Port {
     pub(super) counters: Arc<Counters>,
     pub(super) shared: Arc<Shared>,
     pub(super) table: Mutex<Table>,
+    /// The clients that its listener admits.
+    pub(super) clients: Mutex<AddressSet>,
     http: AtomicBool,
     state: Mutex<Option<PortState>>,
 }
@@ -24,7 +29,8 @@ pub(super) struct Port {
 impl Port {
     pub(super) fn new(binding: BindRequest, counters: Arc<Counters>, shared: Arc<Shared>) -> Self {
         let table = Mutex::new(Table::new(shared.config.affinity_clients_per_port));
-        Self { binding, counters, shared, table, http: AtomicBool::new(false), state: Mutex::new(None) }
+        let clients = Mutex::new(AddressSet::all());
+        Self { binding, counters, shared, table, clients, http: AtomicBool::new(false), state: Mutex::new(None) }
     }
 
     pub(super) fn is_http(&self) -> bool {
@@ -37,7 +43,32 @@ impl Port {
     }
 
     pub(super) fn pick(&self, client: Ipv4Addr, tried: &[Arc<Backend>]) -> Option<Lease> {
-        self.table.lock().pick(client, tried, Instant::now())
+        let mut table = self.table.lock();
+        let denied = table.backends().iter().filter(|backend| !self.allows(client, backend));
+        let skipped: Vec<Arc<Backend>> = denied.chain(tried).cloned().collect();
+        table.pick(client, &skipped, Instant::now())
+    }
+
+    fn allows(&self, client: Ipv4Addr, backend: &Backend) -> bool {
+        let router = self.shared.router.get();
+        let address = if *backend.pod.uid.0 == *PodUid::DNS { CLUSTER_DNS } else { backend.address };
+        router.is_none_or(|router| router.allows(client, address, self.binding.protocol.into()))
+    }
+
+    /// Returns whether the port has endpoints, and policies keep a client from all of them.
+    pub(super) fn is_denied_to(&self, client: Ipv4Addr) -> bool {
+        let table = self.table.lock();
+        !table.backends().is_empty() && !table.backends().iter().any(|backend| self.allows(client, backend))
+    }
+
+    /// Returns a socket of the router for a connection to a container, if this host routes them.
+    pub(super) fn routed_socket(
+        &self,
+        client: Ipv4Addr,
+        backend: &Backend,
+    ) -> Option<std::io::Result<socket2::Socket>> {
+        let router = self.shared.router.get().filter(|_| is_container_address(*backend.address.ip()))?;
+        Some(router.socket(self.binding.protocol.into(), client, *backend.address.ip()))
     }
 
     /// Moves an endpoint to the end of the order for a while, after a failed connect.

@@ -11,13 +11,15 @@ use super::metrics::{self, Counters, ServiceMetrics};
 use super::pods::Pods;
 use super::port::Port;
 use super::shared::Shared;
-use super::spec::{AppProtocol, ApplyError, Endpoint, PodUid, PortSpec, Protocol, ServiceKey, ServiceSpec};
+use super::spec::{AppProtocol, ApplyError, Endpoint, Exposure, PodUid, PortSpec, Protocol, ServiceKey, ServiceSpec};
 use super::tunnel::Tunnel;
+use crate::router::Router;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
+use steersman_domain::network_policy::AddressSet;
 use steersman_domain::ports::{Meter, Page};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -42,13 +44,46 @@ struct State {
     services: BTreeMap<ServiceKey, Service>,
     /// Pods of this node that other nodes can reach, although no port here lists them.
     admitted: BTreeMap<ServiceKey, Vec<Arc<Pod>>>,
+    /// The Service at each address that the router serves. Node ports are at 0.0.0.0.
+    targets: BTreeMap<(Protocol, SocketAddrV4), Target>,
     pods: Pods,
     tasks: JoinSet<()>,
     is_listening: bool,
     is_shut_down: bool,
 }
 
+/// The port for clients in the cluster, and the clients that an address admits.
+type Target = (Arc<Port>, AddressSet);
+
+impl State {
+    fn remove_targets(&mut self, key: &ServiceKey) {
+        for address in
+            self.services.get_mut(key).map(|service| std::mem::take(&mut service.targets)).unwrap_or_default()
+        {
+            if self.targets.get(&address).is_some_and(|(port, _)| port.binding.service == *key) {
+                self.targets.remove(&address);
+            }
+        }
+    }
+
+    fn add_targets(&mut self, spec: &ServiceSpec, exposure: &Exposure) {
+        let Some(service) = self.services.get_mut(&spec.key) else { return };
+        let all = AddressSet::all();
+        for port in &spec.ports {
+            let Some(running) = service.ports.get(&(port.protocol, port.port, None)) else { continue };
+            let exposed = exposure.hosts.iter().chain(&exposure.routed).map(|ip| (*ip, port.port, &exposure.clients));
+            let node_port = port.node_port.map(|number| (Ipv4Addr::UNSPECIFIED, number, &all));
+            for (ip, number, clients) in exposed.chain(node_port).chain([(spec.virtual_ip, port.port, &all)]) {
+                let address = (port.protocol, SocketAddrV4::new(ip, number));
+                self.targets.insert(address, (running.port.clone(), clients.clone()));
+                service.targets.push(address);
+            }
+        }
+    }
+}
+
 struct Service {
+    targets: Vec<(Protocol, SocketAddrV4)>,
     virtual_ip: Ipv4Addr,
     counters: Arc<Counters>,
     ports: BTreeMap<PortId, PortHandle>,
@@ -58,13 +93,14 @@ struct Service {
 type PortId = (Protocol, u16, Option<Ipv4Addr>);
 
 /// Returns the ports that a spec requires, each with its part of the spec.
-fn required_ports<'a>(spec: &'a ServiceSpec, hosts: &'a [Ipv4Addr]) -> impl Iterator<Item = (PortId, &'a PortSpec)> {
-    spec.ports.iter().flat_map(move |port| {
-        let node_port = port.node_port.map(|number| (number, Some(Ipv4Addr::UNSPECIFIED)));
+fn required_ports<'a>(spec: &'a ServiceSpec, exposure: &'a Exposure) -> impl Iterator<Item = (PortId, &'a PortSpec)> {
+    spec.ports.iter().zip(exposure.outside.as_ref().unwrap_or(&spec.ports)).flat_map(move |(port, outside)| {
+        let node_port = port.node_port.map(|number| (number, Ipv4Addr::UNSPECIFIED));
         // A node port of the same number answers on the host's addresses already.
-        let hosts = hosts.iter().filter(|_| port.node_port != Some(port.port)).map(|host| (port.port, Some(*host)));
-        let all = std::iter::once((port.port, None)).chain(node_port).chain(hosts);
-        all.map(move |(number, address)| ((port.protocol, number, address), port))
+        let hosts = exposure.hosts.iter().filter(|_| port.node_port != Some(port.port)).map(|host| (port.port, *host));
+        let others =
+            node_port.into_iter().chain(hosts).map(move |(number, ip)| ((port.protocol, number, Some(ip)), outside));
+        std::iter::once(((port.protocol, port.port, None), port)).chain(others)
     })
 }
 
@@ -73,6 +109,7 @@ fn required_ports<'a>(spec: &'a ServiceSpec, hosts: &'a [Ipv4Addr]) -> impl Iter
 struct PortHandle {
     port: Arc<Port>,
     stop: Option<oneshot::Sender<()>>,
+    needs_listener: bool,
 }
 
 impl Drop for PortHandle {
@@ -120,7 +157,7 @@ impl Proxy {
         let (reports, receiver) = mpsc::channel(MAX_REPORTS);
         let budget = Budget::new(config.descriptors);
         let halt = watch::Sender::new(false);
-        let shared = Arc::new(Shared { config, budget, binder, tunnel, reports, halt });
+        let shared = Arc::new(Shared { config, budget, binder, tunnel, router: Default::default(), reports, halt });
         let runtime = Handle::current();
         let changed = Notify::new();
         (Self { shared, runtime, state: Mutex::default(), changed }, receiver)
@@ -133,7 +170,7 @@ impl Proxy {
         let state = &mut *state;
         state.is_listening = true;
         for running in state.services.values_mut().flat_map(|service| service.ports.values_mut()) {
-            if running.stop.is_none() {
+            if running.needs_listener && running.stop.is_none() {
                 running.stop = Some(self.launch(&running.port, &mut state.tasks));
             }
         }
@@ -147,15 +184,14 @@ impl Proxy {
     /// # Errors
     /// [`ApplyError`] if the spec is invalid or the proxy was shut down. Nothing has changed then.
     pub fn apply(&self, spec: &ServiceSpec) -> Result<(), ApplyError> {
-        self.apply_on(spec, &[])
+        self.apply_on(spec, &Exposure::default())
     }
 
-    /// Like [`Proxy::apply`], and also listens on the Service's ports at addresses of this host.
-    /// Listening on all addresses would take these ports from every virtual IP.
+    /// Like [`Proxy::apply`], for a Service with further addresses.
     ///
     /// # Errors
     /// As [`Proxy::apply`].
-    pub fn apply_on(&self, spec: &ServiceSpec, hosts: &[Ipv4Addr]) -> Result<(), ApplyError> {
+    pub fn apply_on(&self, spec: &ServiceSpec, exposure: &Exposure) -> Result<(), ApplyError> {
         spec.validate()?;
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -163,7 +199,9 @@ impl Proxy {
             return Err(ApplyError::ShutDown { service: spec.key.clone() });
         }
         while state.tasks.try_join_next().is_some() {}
+        state.remove_targets(&spec.key);
         let service = state.services.entry(spec.key.clone()).or_insert_with(|| Service {
+            targets: Vec::new(),
             virtual_ip: spec.virtual_ip,
             counters: Arc::default(),
             ports: BTreeMap::new(),
@@ -173,17 +211,25 @@ impl Proxy {
             service.ports.retain(|(.., address), _| address.is_some());
             service.virtual_ip = spec.virtual_ip;
         }
-        service.ports.retain(|id, _| required_ports(spec, hosts).any(|(required, _)| required == *id));
+        service.ports.retain(|id, _| required_ports(spec, exposure).any(|(required, _)| required == *id));
         let mut pods_removed = service.ports.len() < ports_before;
-        for (id, required) in required_ports(spec, hosts) {
+        for (id, required) in required_ports(spec, exposure) {
+            let is_filtered = id.2.is_some_and(|ip| !ip.is_unspecified());
+            let clients = if is_filtered { exposure.clients.clone() } else { AddressSet::all() };
             if let Some(running) = service.ports.get(&id) {
+                *running.port.clients.lock() = clients;
                 pods_removed |= configure(&running.port, required, spec, &mut state.pods);
             } else {
                 let port = self.port(spec, id, &service.counters);
                 configure(&port, required, spec, &mut state.pods);
-                let stop = state.is_listening.then(|| self.launch(&port, &mut state.tasks));
-                service.ports.insert(id, PortHandle { port, stop });
+                *port.clients.lock() = clients;
+                let needs_listener = id.2.is_some() || exposure.listens_on_virtual_ip;
+                let stop = (state.is_listening && needs_listener).then(|| self.launch(&port, &mut state.tasks));
+                service.ports.insert(id, PortHandle { port, stop, needs_listener });
             }
+        }
+        if self.shared.router.get().is_some() {
+            state.add_targets(spec, exposure);
         }
         if pods_removed {
             state.pods.prune();
@@ -207,6 +253,21 @@ impl Proxy {
         self.changed.notify_waiters();
     }
 
+    /// Connects to containers through a router. Call it before any Service is applied.
+    pub fn use_router(&self, router: Arc<Router>) {
+        self.shared.router.get_or_init(|| router);
+    }
+
+    /// Returns the Service port at an address, as the host sees it.
+    pub(super) fn target(&self, protocol: Protocol, address: SocketAddrV4) -> Option<Target> {
+        let state = self.state.lock();
+        let at = |ip| state.targets.get(&(protocol, SocketAddrV4::new(ip, address.port())));
+        // Through the host, a pod would look like its node, which no policy stops.
+        let is_own = |_: &&Target| std::net::UdpSocket::bind((*address.ip(), 0)).is_ok();
+        let node_port = || at(Ipv4Addr::UNSPECIFIED).filter(is_own);
+        at(*address.ip()).or_else(node_port).cloned()
+    }
+
     /// Returns the pod that a Service lists at this address on this node.
     pub(super) fn pod_at(&self, uid: &PodUid, address: SocketAddrV4) -> Option<Arc<Pod>> {
         let state = self.state.lock();
@@ -217,6 +278,7 @@ impl Proxy {
     /// Returns whether it existed.
     pub fn remove(&self, key: &ServiceKey) -> bool {
         let mut state = self.state.lock();
+        state.remove_targets(key);
         let existed = state.services.remove(key).is_some() | state.admitted.remove(key).is_some();
         state.pods.prune();
         existed
@@ -270,6 +332,7 @@ impl Proxy {
             self.shared.halt.send_replace(true);
             state.services.clear();
             state.admitted.clear();
+            state.targets.clear();
             std::mem::take(&mut state.tasks)
         };
         while tasks.join_next().await.is_some() {}

@@ -4,7 +4,8 @@ use super::bind::{Binder, PortReport};
 use super::budget::Budget;
 use super::config::ProxyConfig;
 use super::tunnel::Tunnel;
-use std::sync::Arc;
+use crate::router::Router;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, watch};
 
 /// The state that all ports of a proxy share.
@@ -14,6 +15,8 @@ pub(super) struct Shared {
     pub(super) binder: Arc<dyn Binder>,
     /// Connects to pods on other nodes, if there are any.
     pub(super) tunnel: Option<Arc<dyn Tunnel>>,
+    /// Connects to containers, if this host routes them.
+    pub(super) router: OnceLock<Arc<Router>>,
     pub(super) reports: mpsc::Sender<PortReport>,
     /// Becomes true when everything must end at once.
     pub(super) halt: watch::Sender<bool>,

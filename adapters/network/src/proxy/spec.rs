@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
+use steersman_domain::network_policy::AddressSet;
 
 /// Namespace and name of a Service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,6 +31,11 @@ impl fmt::Display for ServiceKey {
 /// The UID of a pod. It is stable across container restarts; a replacement pod has another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PodUid(pub Arc<str>);
+
+impl PodUid {
+    /// Stands for the DNS server of this host, which is no pod.
+    pub const DNS: &str = "steersman-dns";
+}
 
 impl From<&str> for PodUid {
     fn from(uid: &str) -> Self {
@@ -58,6 +64,15 @@ impl fmt::Display for Protocol {
             Self::Tcp => "TCP",
             Self::Udp => "UDP",
         })
+    }
+}
+
+impl From<Protocol> for steersman_domain::Protocol {
+    fn from(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::Tcp => Self::Tcp,
+            Protocol::Udp => Self::Udp,
+        }
     }
 }
 
@@ -132,6 +147,29 @@ pub struct ServiceSpec {
     pub ports: Vec<PortSpec>,
     /// The session affinity of clients.
     pub session_affinity: SessionAffinity,
+}
+
+/// The addresses of a Service besides its node ports, and what their clients reach.
+#[derive(Debug, Clone)]
+pub struct Exposure {
+    /// If false, only the router serves the virtual IP, and the host keeps its ports.
+    pub listens_on_virtual_ip: bool,
+    /// Addresses of this host on which the proxy listens. Listening on all would take the ports from every
+    /// virtual IP.
+    pub hosts: Vec<Ipv4Addr>,
+    /// Further addresses that the router serves.
+    pub routed: Vec<Ipv4Addr>,
+    /// The clients that `hosts` and `routed` admit.
+    pub clients: AddressSet,
+    /// The ports for clients of node ports and `hosts`, if they have other endpoints. In the order of the spec.
+    pub outside: Option<Vec<PortSpec>>,
+}
+
+impl Default for Exposure {
+    fn default() -> Self {
+        let clients = AddressSet::all();
+        Exposure { listens_on_virtual_ip: true, hosts: Vec::new(), routed: Vec::new(), clients, outside: None }
+    }
 }
 
 /// The reason why a spec was rejected. The previous one stays in effect.

@@ -25,7 +25,7 @@ const MAX_ATTEMPTS: usize = 4;
 
 /// A client and its endpoint. Dropping it frees the file descriptors, and decrements the active
 /// clients.
-struct Session {
+pub(super) struct Session {
     backend: Arc<Backend>,
     socket: UdpSocket,
     /// Relays datagrams to a pod on another node. Ends with the session.
@@ -84,7 +84,7 @@ pub(super) async fn run(
             ready = socket.readable() => {
                 ready?;
                 let received = with_scratch(|scratch| receive(&socket, scratch));
-                if let Some((client, datagram)) = received {
+                if let Some((client, datagram)) = received.filter(|(client, _)| port.clients.lock().contains(*client.ip())) {
                     forward(port, &socket, (&mut clients, &mut relays), client, &datagram).await;
                 }
             }
@@ -119,7 +119,7 @@ async fn forward(
         }
         if !clients.contains_key(&client) {
             evict_oldest(clients, port.shared.config.udp_clients_per_port);
-            let Some(session) = open(port, *client.ip(), &tried).await else { break };
+            let Some(session) = Session::open(port, *client.ip(), &tried).await else { break };
             let session = Arc::new(session);
             let handle = relays.spawn(relay_responses(port.clone(), socket.clone(), client, session.clone()));
             clients.insert(client, ClientEntry { session, relay: handle });
@@ -150,24 +150,41 @@ fn evict_oldest(clients: &mut HashMap<SocketAddrV4, ClientEntry>, limit: usize) 
     }
 }
 
-async fn open(port: &Port, client: Ipv4Addr, tried: &[Arc<Backend>]) -> Option<Session> {
-    // One for the socket, and one for the other end of a bridge.
-    let permit = port.shared.budget.try_take(2)?;
-    // Datagrams are not counted on the pod, since the end of an exchange is unknown.
-    let backend = port.pick(client, tried)?.backend.clone();
-    let (socket, bridge) = match &backend.node {
-        None => {
-            let connected = timeout(port.shared.config.dial_timeout, crate::pod_sockets::connect_udp(backend.address));
-            (connected.await.ok()?.ok()?, None)
-        }
-        Some(node) => {
-            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
-            let bridge = bridge(port, node, &backend, &socket).await?;
-            (socket, Some(bridge))
-        }
-    };
-    let last_seen = Mutex::new(Instant::now());
-    Some(Session { backend, socket, _bridge: bridge, last_seen, _permit: permit, _active: port.counters.open() })
+impl Session {
+    pub(super) fn socket(&self) -> &UdpSocket {
+        &self.socket
+    }
+
+    pub(super) fn is_usable(&self) -> bool {
+        self.backend.is_usable(Instant::now())
+    }
+
+    pub(super) async fn open(port: &Port, client: Ipv4Addr, tried: &[Arc<Backend>]) -> Option<Session> {
+        // One for the socket, and one for the other end of a bridge.
+        let permit = port.shared.budget.try_take(2)?;
+        // Datagrams are not counted on the pod, since the end of an exchange is unknown.
+        let backend = port.pick(client, tried)?.backend.clone();
+        let routed = backend.node.is_none().then(|| port.routed_socket(client, &backend)).flatten();
+        let (socket, bridge) = match (&backend.node, routed) {
+            (None, Some(socket)) => {
+                let socket = UdpSocket::from_std(socket.ok()?.into()).ok()?;
+                socket.connect(backend.address).await.ok()?;
+                (socket, None)
+            }
+            (None, None) => {
+                let connected =
+                    timeout(port.shared.config.dial_timeout, crate::pod_sockets::connect_udp(backend.address));
+                (connected.await.ok()?.ok()?, None)
+            }
+            (Some(node), _) => {
+                let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
+                let bridge = bridge(port, node, &backend, &socket).await?;
+                (socket, Some(bridge))
+            }
+        };
+        let last_seen = Mutex::new(Instant::now());
+        Some(Session { backend, socket, _bridge: bridge, last_seen, _permit: permit, _active: port.counters.open() })
+    }
 }
 
 /// Connects the socket to one that relays its datagrams to a pod on another node.

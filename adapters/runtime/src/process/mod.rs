@@ -31,6 +31,7 @@ mod nodes;
 mod oom;
 mod pid1;
 mod record;
+mod router;
 mod shim;
 mod sys;
 mod usage;
@@ -42,6 +43,7 @@ pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
 pub use nodes::LocalNodes;
 pub use oom::protect_from_oom_killer;
 pub use pid1::serve_as_first_process;
+pub use router::hold_router;
 pub use shim::{init, shim_main};
 
 /// Opens the runtime for processes, or with images the one for containers.

@@ -39,6 +39,19 @@ pub async fn open(_: ProcessConfig, _: Option<crate::LocalImages>) -> Result<Arc
     Err(OpenError::Unsupported(NEEDS_LINUX))
 }
 
+/// Returns no router, since this system has no containers.
+///
+/// # Errors
+/// Never.
+pub fn hold_router(
+    _: &std::path::Path,
+    _: &[std::path::PathBuf],
+    _: &[OsString],
+    _: bool,
+) -> Result<Option<steersman_network::router::Holder>, OpenError> {
+    Ok(None)
+}
+
 /// Nodes as processes, which cannot exist on this system.
 #[derive(Clone, Debug)]
 pub struct LocalNodes(Infallible);

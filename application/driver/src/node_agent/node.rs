@@ -222,6 +222,7 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     };
     let (existing, revision) = existing.unzip();
     let mut conditions = Vec::from(shared.pressure.borrow().conditions());
+    conditions.extend(shared.traffic.conditions());
     let mut handlers = Vec::new();
     for (handler, runtime) in &shared.runtimes {
         conditions.extend(runtime.conditions().await);

@@ -1,7 +1,9 @@
 //! Port to the components that route traffic to pods.
 
+use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::Uid;
+use steersman_domain::{Condition, Pod, Uid};
 
 /// Removes pods from every proxy, and adds them back. The composition root implements it with the
 /// service proxy.
@@ -23,6 +25,21 @@ pub trait TrafficDrain: Send + Sync + 'static {
     /// open. The default is for proxies that cannot tell them apart.
     async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
         self.drain(pod, deadline).await;
+    }
+
+    /// Returns whether the node has a router, to which [`attach`](Self::attach) connects containers.
+    fn is_routed(&self) -> bool {
+        false
+    }
+
+    /// Connects a new sandbox to the router, behind the pod's NetworkPolicies. Its containers start afterwards.
+    async fn attach(&self, _pod: &Arc<Pod>, _address: Ipv4Addr) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the node's conditions about its network.
+    fn conditions(&self) -> Vec<Condition> {
+        Vec::new()
     }
 }
 

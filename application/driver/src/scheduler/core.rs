@@ -95,7 +95,9 @@ impl SchedulerCore {
     /// Applies the current state of an object.
     pub fn put(&mut self, stored: &Stored) {
         let wake = match &stored.object {
-            Object::Node(node) => self.nodes.put_node(node.clone()),
+            Object::Node(node) => {
+                self.nodes.put_node(node.clone()) | self.context.apply_node(&node.metadata.name, Some(node))
+            }
             Object::Pod(pod) => self.put_pod(pod),
             Object::Namespace(namespace) => self.nodes.put_namespace(namespace),
             Object::RuntimeClass(class) => {
@@ -167,7 +169,7 @@ impl SchedulerCore {
             Object::Node(node) => {
                 self.nodes.remove_node(&node.metadata.name);
                 self.forget_usage(&node.metadata.name);
-                false
+                self.context.apply_node(&node.metadata.name, None)
             }
             Object::Pod(pod) => {
                 self.queue.remove(&pod.key());

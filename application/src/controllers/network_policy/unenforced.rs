@@ -40,7 +40,7 @@ fn gap(pod: &Pod, snapshot: &Snapshot) -> Option<(&'static str, String)> {
         Attachment::Simulated | Attachment::HostNetwork => None,
         Attachment::Container | Attachment::Loopback if !is_enforced_on(node) => Some((
             "NetworkPolicyNotEnforced",
-            format!("node {name} enforces no policy, since its condition PodNetwork is not True: update or drain it"),
+            format!("node {name} enforces no policy, since it is not routed: start it with --pod-network routed"),
         )),
         Attachment::Container => None,
         Attachment::Loopback => Some((

@@ -25,12 +25,17 @@ use spec::{Clause, Ports};
 use std::collections::BTreeMap;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::condition;
-use steersman_domain::network_policy::{AddressSet, Isolation, POD_NETWORK, PortRange, Rule};
+use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, Rule};
 use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Str};
+
+/// Returns whether a node has a router.
+pub fn is_routed(node: &Node) -> bool {
+    condition(&node.status.conditions, POD_NETWORK).is_some_and(Condition::is_true)
+}
 
 /// Returns whether a node enforces policies. A simulated one does, since its pods have no traffic.
 pub fn is_enforced_on(node: &Node) -> bool {
-    condition(&node.status.conditions, POD_NETWORK).is_some_and(Condition::is_true) || is_simulated(node)
+    is_routed(node) || is_simulated(node)
 }
 
 /// The policies of a cluster, with the addresses of their peers.
@@ -139,10 +144,20 @@ impl Policies {
             rules.dedup();
             Some(rules)
         };
-        Isolation {
-            ingress: direction(|policy| policy.ingress.as_ref()),
-            egress: direction(|policy| policy.egress.as_ref()),
-        }
+        let mut egress = direction(|policy| policy.egress.as_ref());
+        egress.iter_mut().for_each(|rules| rules.extend(self.dns_rule(pod)));
+        Isolation { ingress: direction(|policy| policy.ingress.as_ref()), egress }
+    }
+
+    /// Returns the rule for the cluster's DNS, if an egress rule names port 53. Policies select its pods
+    /// by the labels of other distributions, so the peers do not matter.
+    fn dns_rule(&self, pod: &Pod) -> Option<Rule> {
+        let clauses = self.policies_of(pod).filter_map(|(_, policy)| policy.egress.as_ref()).flatten();
+        let ranges = clauses.filter_map(|clause| clause.ports.as_ref()).flat_map(|ports| &ports.numbered);
+        let ports: Vec<PortRange> =
+            ranges.filter(|range| (range.first..=range.last).contains(&CLUSTER_DNS.port())).copied().collect();
+        let peers = [*CLUSTER_DNS.ip()..=*CLUSTER_DNS.ip()].into_iter().collect();
+        (!ports.is_empty()).then_some(Rule { peers, ports: Some(ports) })
     }
 
     fn policies_of(&self, pod: &Pod) -> impl Iterator<Item = (&Str, &Policy)> {

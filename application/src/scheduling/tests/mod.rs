@@ -124,6 +124,11 @@ fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
     };
     assert!(fits(&mut nodes, &context, "db", ""));
     assert!(context.apply_policy(&policy, true));
+    assert!(fits(&mut nodes, &context, "db", ""), "no node of the cluster is routed");
+    let routed = steersman_domain::Condition::new("PodNetwork", true, "", "", steersman_domain::Time::from_secs(1));
+    let mut other = host.clone();
+    other.status.conditions.push(routed.clone());
+    assert!(context.apply_node(&"other".into(), Some(&other)));
     assert!(!fits(&mut nodes, &context, "db", ""));
     assert!(fits(&mut nodes, &context, "web", "") && fits(&mut nodes, &context, "db", "process"));
     host.status.runtime_handlers.push(NodeRuntimeHandler { name: "simulated".into(), ..Default::default() });
@@ -132,7 +137,6 @@ fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
     host.status.daemon_endpoints.kubelet_endpoint.port = 10250;
     nodes.put_node(Arc::new(host.clone()));
     assert!(!fits(&mut nodes, &context, "db", ""), "a machine that also simulates");
-    let routed = steersman_domain::Condition::new("PodNetwork", true, "", "", steersman_domain::Time::from_secs(1));
     host.status.conditions.push(routed);
     assert!(nodes.put_node(Arc::new(host)));
     assert!(fits(&mut nodes, &context, "db", ""));

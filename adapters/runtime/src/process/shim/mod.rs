@@ -17,6 +17,7 @@ mod network;
 mod probe;
 mod reports;
 mod resize;
+mod router;
 mod running;
 mod server;
 mod session;
@@ -49,14 +50,15 @@ pub fn init() {
 }
 
 /// Runs the shim. `args` are the arguments that the runtime adds to [`super::ProcessConfig::shim`]:
-/// `run DIRECTORY`, `template DIRECTORY`, `task JSON` or `probe`.
+/// `run DIRECTORY`, `router DIRECTORY`, `template DIRECTORY`, `task JSON` or `probe`.
 ///
 /// The program must have a single thread. With `run`, returns in the started process once the
 /// shim runs detached from it.
 pub fn shim_main(args: Vec<OsString>) -> ExitCode {
     let mut args = args.into_iter();
     let result = match (args.next().as_ref().and_then(|a| a.to_str()), args.next()) {
-        (Some("run"), Some(dir)) => start::detach(Path::new(&dir)),
+        (Some("run"), Some(dir)) => start::detach(Path::new(&dir), start::run),
+        (Some("router"), Some(dir)) => start::detach(Path::new(&dir), router::run),
         (Some("template"), Some(pods)) => template::run(Path::new(&pods)),
         (Some("task"), Some(task)) => tasks::run(&task),
         (Some("probe"), None) => probe::run(),

@@ -13,8 +13,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Forks the shim as a detached process, and waits until its socket is ready.
-pub(super) fn detach(dir: &Path) -> io::Result<()> {
+/// Forks a detached process, and waits until it reports that its socket is ready.
+pub(super) fn detach(dir: &Path, run: fn(&Path, fs::File) -> !) -> io::Result<()> {
     exec::close_from_3();
     let dir = fs::canonicalize(dir)?;
     let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;

@@ -57,6 +57,31 @@ pub(in crate::process) fn add_mount_attributes(
 
 /// Turns a descriptor of `/dev/net/tun` into a new Ethernet device, which lasts until it is closed.
 pub(in crate::process) fn create_tap(tun: BorrowedFd<'_>, name: &str) -> io::Result<()> {
+    create_device(tun, name, libc::IFF_TAP)
+}
+
+/// Turns a descriptor of `/dev/net/tun` into a device for IP packets. With offloads, each has a header, may
+/// lack its checksum, and may hold many TCP segments.
+pub(in crate::process) fn create_tun(tun: BorrowedFd<'_>, name: &str, has_offloads: bool) -> io::Result<()> {
+    if !has_offloads {
+        return create_device(tun, name, libc::IFF_TUN);
+    }
+    create_device(tun, name, libc::IFF_TUN | libc::IFF_VNET_HDR)?;
+    let offloads = libc::c_ulong::from(libc::TUN_F_CSUM | libc::TUN_F_TSO4);
+    // SAFETY: the argument is a number.
+    check(unsafe { libc::ioctl(tun.as_raw_fd(), libc::TUNSETOFFLOAD, offloads) }.into()).map(drop)
+}
+
+/// Lets a socket get its port at `connect` and not at `bind`, so that one port serves many destinations.
+pub(in crate::process) fn defer_port(socket: BorrowedFd<'_>) -> io::Result<()> {
+    let on: libc::c_int = 1;
+    let option = libc::IP_BIND_ADDRESS_NO_PORT;
+    // SAFETY: the kernel only reads the number, whose size it is given.
+    check(unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, option, (&raw const on).cast(), 4) }.into())
+        .map(drop)
+}
+
+fn create_device(tun: BorrowedFd<'_>, name: &str, flags: libc::c_int) -> io::Result<()> {
     // SAFETY: zeros are a valid `ifreq`, and the name leaves the last of them. The kernel reads and
     // writes only that structure.
     unsafe {
@@ -64,7 +89,7 @@ pub(in crate::process) fn create_tap(tun: BorrowedFd<'_>, name: &str) -> io::Res
         for (to, from) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(name.bytes()) {
             *to = from as libc::c_char;
         }
-        request.ifr_ifru.ifru_flags = (libc::IFF_TAP | libc::IFF_NO_PI) as libc::c_short;
+        request.ifr_ifru.ifru_flags = (flags | libc::IFF_NO_PI) as libc::c_short;
         check(libc::ioctl(tun.as_raw_fd(), libc::TUNSETIFF, &raw mut request).into()).map(drop)
     }
 }

@@ -86,6 +86,7 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     let mut options = options.map_err(|error| reject(context, "SysctlForbidden", error.0))?;
     if runtime.handler() == "container" && runtime.images().is_some() && options.host_network.is_none() {
         options.pod_range = Some(super::pod_range::pod_range(context).await?);
+        options.is_routed = shared.traffic.is_routed();
     }
     let dns = if uses_dns { cluster_dns(context).await? } else { None };
     let spec = SandboxSpec {
@@ -107,7 +108,12 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
             Some(lost) => lost.remove_sandbox(&spec.uid).await?,
             None => {}
         }
-        runtime.run_sandbox_with(&spec, &options).await
+        let ip = runtime.run_sandbox_with(&spec, &options).await?;
+        if options.is_routed {
+            let failed = |error| RuntimeError::Unavailable(format!("cannot connect the pod to the router: {error}"));
+            shared.traffic.attach(pod, ip).await.map_err(failed)?;
+        }
+        Ok(ip)
     };
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),

@@ -1,16 +1,12 @@
 //! The shim's end of a pod's `eth0`: IPv4 packets in Ethernet frames.
 
-use smoltcp::phy::ChecksumCapabilities;
-use smoltcp::wire::{
-    Icmpv4DstUnreachable, Icmpv4Message, Icmpv4Packet, IpProtocol, Ipv4Packet, Ipv4Repr, UdpPacket, UdpRepr,
-};
+use smoltcp::wire::{Icmpv4DstUnreachable, Ipv4Packet};
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use steersman_network::links::MTU;
+use steersman_network::packets;
 
-/// Each packet costs a system call, and none leaves the host as it is. So they are as large as
-/// possible.
-pub(super) const MTU: u32 = 65_520;
 pub(super) const MAX_FRAME_BYTES: usize = MTU as usize + FRAME_HEADER_BYTES;
 const FRAME_HEADER_BYTES: usize = 14;
 const IPV4_TYPE: [u8; 2] = [8, 0];
@@ -30,12 +26,9 @@ pub(super) struct Flow {
 }
 
 impl Flow {
-    /// Returns the flow of a packet from the pod. Both protocols start with the ports.
+    /// Returns the flow of a packet from the pod.
     pub(super) fn of(packet: &Ipv4Packet<&[u8]>) -> Option<Self> {
-        let [a, b, c, d] =
-            *packet.payload().first_chunk().filter(|_| !packet.more_frags() && packet.frag_offset() == 0)?;
-        let remote = SocketAddrV4::new(packet.dst_addr(), u16::from_be_bytes([c, d]));
-        Some(Flow { port: u16::from_be_bytes([a, b]), remote })
+        packets::Flow::of(packet).map(|ends| Flow { port: ends.from.port(), remote: ends.to })
     }
 }
 
@@ -73,59 +66,25 @@ impl Device {
         let _lost = rustix::io::writev(&self.tap, &[header.as_flattened(), &IPV4_TYPE, packet].map(IoSlice::new));
     }
 
-    fn send_from(&self, from: Ipv4Addr, protocol: IpProtocol, payload_len: usize, fill: impl FnOnce(&mut [u8])) {
-        let packet = build(from, self.ip, protocol, payload_len, fill);
+    /// Delivers a datagram from the other end of a flow.
+    pub(super) fn send_datagram(&self, flow: Flow, data: &[u8]) {
+        let packet =
+            packets::datagram(packets::Flow { from: flow.remote, to: SocketAddrV4::new(self.ip, flow.port) }, data);
         if packet.len() <= MTU as usize {
             self.send(&packet);
         }
     }
 
-    /// Delivers a datagram from the other end of a flow.
-    pub(super) fn send_datagram(&self, flow: Flow, data: &[u8]) {
-        self.send_from(*flow.remote.ip(), IpProtocol::Udp, 8 + data.len(), |payload| {
-            let from = (*flow.remote.ip()).into();
-            let to = self.ip.into();
-            let fill = |payload: &mut [u8]| payload.copy_from_slice(data);
-            // Zero means that the datagram has no checksum.
-            let header = UdpRepr { src_port: flow.remote.port(), dst_port: flow.port };
-            let checksums = ChecksumCapabilities::ignored();
-            header.emit(&mut UdpPacket::new_unchecked(payload), &from, &to, data.len(), fill, &checksums);
-        });
-    }
-
     /// Reports that the other end of a UDP flow does not listen.
     pub(super) fn reject_datagram(&self, flow: Flow) {
-        let ports = [flow.port, flow.remote.port(), 8, 0].map(u16::to_be_bytes);
-        let sent = build(self.ip, *flow.remote.ip(), IpProtocol::Udp, 8, |payload| {
-            payload.copy_from_slice(ports.as_flattened())
-        });
-        self.reject(&Ipv4Packet::new_unchecked(&sent), Icmpv4DstUnreachable::PortUnreachable);
+        self.send(&packets::datagram_rejection(packets::Flow {
+            from: SocketAddrV4::new(self.ip, flow.port),
+            to: flow.remote,
+        }));
     }
 
-    /// Responds to a packet of the pod with an ICMP error, which quotes its start.
+    /// Responds to a packet of the pod with an ICMP error.
     pub(super) fn reject(&self, packet: &Ipv4Packet<&[u8]>, reason: Icmpv4DstUnreachable) {
-        let bytes: &[u8] = packet.as_ref();
-        let quoted = &bytes[..bytes.len().min(usize::from(packet.header_len()) + 8)];
-        self.send_from(packet.dst_addr(), IpProtocol::Icmp, 8 + quoted.len(), |payload| {
-            payload[8..].copy_from_slice(quoted);
-            let mut message = Icmpv4Packet::new_unchecked(payload);
-            message.set_msg_type(Icmpv4Message::DstUnreachable);
-            message.set_msg_code(reason.into());
-            message.fill_checksum();
-        });
+        self.send(&packets::rejection(packet, reason));
     }
-}
-
-fn build(
-    src_addr: Ipv4Addr,
-    dst_addr: Ipv4Addr,
-    next_header: IpProtocol,
-    payload_len: usize,
-    fill: impl FnOnce(&mut [u8]),
-) -> Vec<u8> {
-    let header = Ipv4Repr { src_addr, dst_addr, next_header, payload_len, hop_limit: 64 };
-    let mut bytes = vec![0; header.buffer_len() + payload_len];
-    header.emit(&mut Ipv4Packet::new_unchecked(&mut bytes), &ChecksumCapabilities::default());
-    fill(&mut bytes[header.buffer_len()..]);
-    bytes
 }

@@ -4,10 +4,10 @@ use super::device::Device;
 use super::namespace::on_thread;
 use super::poller::{Poller, Source};
 use crate::process::id_map::is_in_user_namespace;
-use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 use rustix::process::Pid;
 use std::io::{self, Read as _};
-use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 use steersman_network::descriptors;
@@ -61,7 +61,7 @@ impl Guests {
         is_on_host
     }
 
-    pub(super) fn respond(&mut self, id: u32, namespace: BorrowedFd<'_>, device: &Device) {
+    pub(super) fn respond(&mut self, id: u32, namespace: BorrowedFd<'_>, device: Option<&Device>) {
         match self.try_respond(id as usize, namespace, device) {
             Ok(Wanted::Device) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -69,13 +69,16 @@ impl Guests {
         }
     }
 
-    fn try_respond(&mut self, id: usize, namespace: BorrowedFd<'_>, device: &Device) -> io::Result<Wanted> {
+    fn try_respond(&mut self, id: usize, namespace: BorrowedFd<'_>, device: Option<&Device>) -> io::Result<Wanted> {
         let connection = self.connections.get_mut(id).ok_or(io::ErrorKind::NotFound)?;
         let mut request = [0];
         connection.read_exact(&mut request)?;
         let wanted = Wanted::from_byte(request[0]).ok_or(io::ErrorKind::InvalidData)?;
         let socket = match wanted {
             Wanted::Device => None,
+            Wanted::Routing if device.is_some() => return Err(io::ErrorKind::InvalidInput.into()),
+            Wanted::Routing => Some(create_netlink(namespace, None)?),
+            Wanted::Diagnosis => Some(create_netlink(namespace, Some(netlink::SOCK_DIAG))?),
             Wanted::TcpV6 => create_sockets(namespace, AddressFamily::INET6, SocketType::STREAM, 1)?.pop(),
             Wanted::Udp => create_sockets(namespace, AddressFamily::INET, SocketType::DGRAM, 1)?.pop(),
             Wanted::Tcp => {
@@ -86,9 +89,17 @@ impl Guests {
                 self.spare_sockets.pop()
             }
         };
-        let descriptor = socket.as_ref().map_or(device.as_fd(), OwnedFd::as_fd);
-        descriptors::send(connection.as_fd(), &request, Some(descriptor)).map(|()| wanted)
+        let descriptor = socket.as_ref().map(OwnedFd::as_fd).or(device.map(Device::as_fd));
+        descriptors::send(connection.as_fd(), &request, descriptor).map(|()| wanted)
     }
+}
+
+fn create_netlink(namespace: BorrowedFd<'_>, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+    on_thread(|| {
+        rustix::thread::move_into_link_name_space(namespace, None)?;
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        Ok(rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?)
+    })
 }
 
 fn create_sockets(

@@ -11,6 +11,8 @@
 //!
 //! Services have loopback addresses on the host, so they take the same way as the internet. In the
 //! other direction, the host gets sockets that were created in the namespace (`guests`).
+//!
+//! A routed pod has only those sockets here: the node's router creates its `eth0`.
 
 mod device;
 mod guests;
@@ -23,15 +25,19 @@ mod udp;
 use crate::process::record::Isolation;
 use device::{Device, Flow, MAX_FRAME_BYTES};
 use guests::Guests;
+pub(super) use namespace::open_tun;
 use peers::Peers;
 use poller::{Poller, Source};
-use smoltcp::wire::{Icmpv4DstUnreachable, IpProtocol, Ipv4Packet};
+use smoltcp::wire::{Icmpv4DstUnreachable, IpProtocol};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
-use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address, is_proxied_address, seen_from_host};
+use steersman_domain::container_network::{
+    LOW_PORT_OFFSET, is_container_address, is_metadata_service, is_proxied_address, seen_from_host,
+};
+use steersman_network::packets::is_error;
 use tcp::TcpRelay;
 use udp::UdpRelay;
 
@@ -41,9 +47,15 @@ const MAX_PACKETS_PER_TURN: usize = 256;
 /// The network of one pod.
 pub(super) struct Network {
     namespace: OwnedFd,
-    device: Device,
     poller: Poller,
     guests: Guests,
+    /// `None` if the pod is routed.
+    tap: Option<Tap>,
+}
+
+/// The device of a pod, and the ways of its packets.
+struct Tap {
+    device: Device,
     peers: Peers,
     tcp: TcpRelay,
     udp: UdpRelay,
@@ -54,28 +66,25 @@ pub(super) struct Network {
 
 impl std::fmt::Debug for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Network").field("device", &self.device).finish_non_exhaustive()
+        f.debug_struct("Network").field("namespace", &self.namespace).finish_non_exhaustive()
     }
 }
 
 impl Network {
     /// Creates the namespace. `listener` has the name of the pod's address.
     pub(super) fn create(ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
-        let (namespace, tap) = namespace::create(ip, &isolation.options.sysctls)?;
-        let device = Device::new(tap, ip);
+        let (namespace, tap) = namespace::create(ip, &isolation.options)?;
         let poller = Poller::new()?;
-        poller.add(&device, Source::Device)?;
-        Ok(Network {
-            guests: Guests::new(listener, &poller)?,
+        let tap = tap.map(|tap| Device::new(tap, ip)).map(|device| Tap {
             peers: Peers::default(),
             tcp: TcpRelay::new(&device),
             udp: UdpRelay::default(),
             lowest_service_port: isolation.lowest_service_port,
             buffer: vec![0; MAX_FRAME_BYTES],
-            namespace,
             device,
-            poller,
-        })
+        });
+        tap.iter().try_for_each(|tap| poller.add(&tap.device, Source::Device))?;
+        Ok(Network { guests: Guests::new(listener, &poller)?, namespace, poller, tap })
     }
 
     pub(super) fn namespace(&self) -> BorrowedFd<'_> {
@@ -88,59 +97,56 @@ impl Network {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.tcp.next_deadline().into_iter().chain(self.udp.next_deadline()).min()
+        let tap = self.tap.as_ref()?;
+        tap.tcp.next_deadline().into_iter().chain(tap.udp.next_deadline()).min()
     }
 
     pub(super) fn run_due_actions(&mut self, now: Instant) {
-        self.tcp.run_timers(&self.device, now);
-        self.udp.expire(now);
+        if let Some(tap) = &mut self.tap {
+            tap.tcp.run_timers(&tap.device, now);
+            tap.udp.expire(now);
+        }
     }
 
     pub(super) fn handle_events(&mut self) {
         for (source, flags) in self.poller.ready() {
-            match source {
-                Source::Device => self.forward_packets(),
-                Source::Listener => self.guests.accept(&self.poller),
-                Source::Guest(id) => self.guests.respond(id, self.namespace.as_fd(), &self.device),
-                Source::Peer(ip) => self.peers.receive(ip, &self.device),
-                Source::Tcp(id) => self.tcp.socket_ready(id, flags, &self.device),
-                Source::Udp(id) => self.udp.socket_ready(id, &self.device, &mut self.buffer),
+            match (source, &mut self.tap) {
+                (Source::Listener, _) => self.guests.accept(&self.poller),
+                (Source::Guest(id), tap) => {
+                    self.guests.respond(id, self.namespace.as_fd(), tap.as_ref().map(|tap| &tap.device))
+                }
+                (_, None) => {}
+                (Source::Device, Some(tap)) => tap.forward_packets(&self.poller),
+                (Source::Peer(ip), Some(tap)) => tap.peers.receive(ip, &tap.device),
+                (Source::Tcp(id), Some(tap)) => tap.tcp.socket_ready(id, flags, &tap.device),
+                (Source::Udp(id), Some(tap)) => tap.udp.socket_ready(id, &tap.device, &mut tap.buffer),
             }
         }
     }
+}
 
-    fn forward_packets(&mut self) {
+impl Tap {
+    fn forward_packets(&mut self, poller: &Poller) {
         for _ in 0..MAX_PACKETS_PER_TURN {
             let Ok(received) = self.device.receive(&mut self.buffer) else { return };
             let Some(packet) = received else { continue };
             if is_container_address(packet.dst_addr()) {
-                self.peers.forward(&packet, &self.device, &self.poller);
+                self.peers.forward(&packet, &self.device, poller);
                 continue;
             }
             let destination = |flow: Flow| destination_on_host(flow.remote, self.lowest_service_port);
             match (packet.next_header(), Flow::of(&packet).filter(|flow| !is_metadata_service(flow.remote))) {
                 (IpProtocol::Tcp, Some(flow)) => {
-                    self.tcp.forward(flow, destination(flow), &packet, &self.device, &self.poller)
+                    self.tcp.forward(flow, destination(flow), &packet, &self.device, poller)
                 }
                 (IpProtocol::Udp, Some(flow)) => {
-                    self.udp.forward(flow, destination(flow), &packet, &self.device, &self.poller)
+                    self.udp.forward(flow, destination(flow), &packet, &self.device, poller)
                 }
                 _ if is_error(&packet) => {}
                 _ => self.device.reject(&packet, Icmpv4DstUnreachable::CommProhibited),
             }
         }
     }
-}
-
-/// Returns whether a packet is an ICMP message other than an echo request. Errors get no response.
-fn is_error(packet: &Ipv4Packet<&[u8]>) -> bool {
-    packet.next_header() == IpProtocol::Icmp && packet.payload().first() != Some(&8)
-}
-
-/// Returns whether an address is that of a cloud's metadata service, which has the credentials of the
-/// host. It could not tell the pod from the host. Some clouds have their DNS server there.
-fn is_metadata_service(remote: SocketAddrV4) -> bool {
-    remote.ip().octets() == [169, 254, 169, 254] && remote.port() != 53
 }
 
 /// Returns the address on the host for one that the pod connects to.

@@ -1,0 +1,81 @@
+//! Connections that carry the packets of pods. They use the port and the certificates of tunnels, with a
+//! protocol name of their own.
+
+use super::client::{CONNECT_TIMEOUT, keep_alive};
+use super::keys::{TunnelKeys, server_name};
+use crate::auth::pki;
+use rustls::ClientConfig;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_rustls::{TlsConnector, TlsStream};
+use x509_parser::extensions::GeneralName;
+
+pub(super) const PROTOCOL: &[u8] = b"steersman-packets/1";
+
+/// A connection to another host, whichever side has opened it.
+#[non_exhaustive]
+pub struct Link {
+    /// The nodes that the certificate of that host names.
+    pub nodes: Vec<String>,
+    /// The connection.
+    pub stream: TlsStream<TcpStream>,
+    /// Resolves with the reason once that certificate is revoked.
+    pub revoked: Pin<Box<dyn Future<Output = String> + Send>>,
+}
+
+impl std::fmt::Debug for Link {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Link").field("nodes", &self.nodes).finish_non_exhaustive()
+    }
+}
+
+fn nodes_of(certificate: &[u8]) -> Option<Vec<String>> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let suffix = pki::node_dns_name("");
+    let node = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => name.strip_suffix(&suffix).map(str::to_owned),
+        _ => None,
+    };
+    Some(certificate.subject_alternative_name().ok()??.value.general_names.iter().filter_map(node).collect())
+}
+
+impl TunnelKeys {
+    pub(super) fn link(&self, stream: TlsStream<TcpStream>) -> Link {
+        let (socket, tls) = stream.get_ref();
+        // A loss delays every connection of the link, and BBR recovers from it best. The host may not allow it.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(socket).set_tcp_congestion(b"bbr");
+        #[cfg(not(target_os = "linux"))]
+        let _ = socket;
+        let nodes = tls.peer_certificates().and_then(|chain| nodes_of(chain.first()?)).unwrap_or_default();
+        let revoked = Box::pin(self.revocations.of_peer(tls));
+        Link { nodes, stream, revoked }
+    }
+
+    /// Passes the links that other nodes open to a channel. Without one, they are closed.
+    #[doc(hidden)]
+    pub fn accept_links(&self, links: mpsc::Sender<Link>) {
+        self.links.get_or_init(|| links);
+    }
+
+    /// Opens a link to the port of a node.
+    ///
+    /// # Errors
+    /// When it is unreachable, is another node, or takes no links.
+    #[doc(hidden)]
+    pub async fn open_link(&self, node: &str, address: SocketAddr) -> io::Result<Link> {
+        let mut config = ClientConfig::clone(&self.configs().client);
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        let name = server_name(node).map_err(io::Error::other)?;
+        let connecting = async {
+            let stream = TcpStream::connect(address).await?;
+            keep_alive(&stream)?;
+            TlsConnector::from(Arc::new(config)).connect(name, stream).await
+        };
+        Ok(self.link(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??.into()))
+    }
+}

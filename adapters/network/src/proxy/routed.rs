@@ -1,0 +1,243 @@
+//! Traffic that the router cannot forward itself: to the host, to other machines, and to Services that
+//! need the proxy.
+//!
+//! The first packet of a TCP connection waits here until its destination has accepted. So a `connect`
+//! in a pod fails if the real one does, which scripts that wait for a port rely on. The packet then
+//! goes back to the router, whose kernel accepts the connection.
+
+use super::connection::{dial, relay_to, serve_dialed};
+use super::port::Port;
+use super::relay::with_scratch;
+use super::server::Proxy;
+use super::spec::Protocol;
+use super::udp::Session;
+use crate::packets::{self, Flow};
+use crate::router::Router;
+use smoltcp::wire::{Icmpv4DstUnreachable as Unreachable, IpProtocol, Ipv4Packet, TcpPacket, UdpPacket};
+use socket2::{SockRef, TcpKeepalive};
+use std::collections::HashMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::container_network::{is_metadata_service, is_proxied_address, seen_from_host};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// Time for a client to complete its handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Idle time before probes, which find clients and servers that have vanished.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(60);
+/// Time after which a silent UDP flow is closed. Linux keeps its NAT entries as long.
+const FLOW_TIMEOUT: Duration = Duration::from_secs(120);
+/// That time for DNS, where each query is a flow.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Datagrams that wait for the socket of one flow.
+const MAX_QUEUED_DATAGRAMS: usize = 64;
+/// Delay after a failed accept, for descriptors to be freed.
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Where a flow leads.
+enum Destination {
+    Service(Arc<Port>),
+    Outside(SocketAddrV4),
+    Refused(Unreachable),
+    /// A policy or a source range forbids it, so the packet is dropped.
+    Denied,
+}
+
+impl Proxy {
+    /// Relays the traffic of the proxy's router until its future is dropped, which ends all of it.
+    pub async fn relay_routed(self: Arc<Self>) -> io::Result<()> {
+        let Some(router) = self.shared.router.get() else { return Ok(()) };
+        let mut buffer = vec![0; 1 << 16];
+        let mut handshakes: HashMap<Flow, oneshot::Sender<TcpStream>> = HashMap::new();
+        let mut flows: HashMap<Flow, mpsc::Sender<Vec<u8>>> = HashMap::new();
+        let mut tasks = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(Ok(flow)) = tasks.join_next() => {
+                    if handshakes.get(&flow).is_some_and(oneshot::Sender::is_closed) {
+                        handshakes.remove(&flow);
+                    }
+                    if flows.get(&flow).is_some_and(mpsc::Sender::is_closed) {
+                        flows.remove(&flow);
+                    }
+                }
+                accepted = router.listener.accept() => match accepted {
+                    Ok((client, SocketAddr::V4(from))) => if let Ok(SocketAddr::V4(to)) = client.local_addr() {
+                        let _ended = handshakes.remove(&Flow { from, to }).map(|waiting| waiting.send(client));
+                    },
+                    Ok(_) | Err(_) => tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await,
+                },
+                bytes = router.out.receive(&mut buffer) => {
+                    let bytes = bytes?;
+                    let Ok(packet) = Ipv4Packet::new_checked(bytes) else { continue };
+                    match (packet.next_header(), Flow::of(&packet)) {
+                        (IpProtocol::Tcp, Some(flow)) => {
+                            let is_first = TcpPacket::new_checked(packet.payload()).is_ok_and(|tcp| tcp.syn() && !tcp.ack());
+                            if is_first && handshakes.get(&flow).is_none_or(oneshot::Sender::is_closed) {
+                                let (waiting, client) = oneshot::channel();
+                                handshakes.insert(flow, waiting);
+                                tasks.spawn(self.clone().relay_stream(router.clone(), flow, bytes.to_vec(), client));
+                            }
+                        }
+                        (IpProtocol::Udp, Some(flow)) => {
+                            let Ok(datagram) = UdpPacket::new_checked(packet.payload()) else { continue };
+                            if flows.get(&flow).is_none_or(mpsc::Sender::is_closed) {
+                                let (sender, datagrams) = mpsc::channel(MAX_QUEUED_DATAGRAMS);
+                                flows.insert(flow, sender);
+                                tasks.spawn(self.clone().relay_datagrams(router.clone(), flow, datagrams));
+                            }
+                            let _dropped = flows.get(&flow).map(|sender| sender.try_send(datagram.payload().to_vec()));
+                        }
+                        _ if packets::is_error(&packet) => {}
+                        _ => router.out.send(&packets::rejection(&packet, Unreachable::CommProhibited)),
+                    }
+                }
+            }
+        }
+    }
+
+    fn destination(&self, router: &Router, protocol: Protocol, Flow { from, to }: Flow) -> Destination {
+        let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
+        match self.target(protocol, on_host) {
+            Some((port, clients)) if clients.contains(*from.ip()) => Destination::Service(port),
+            Some(_) => Destination::Denied,
+            // On the host, another program might listen there.
+            None if is_proxied_address(*to.ip()) => Destination::Refused(Unreachable::PortUnreachable),
+            None if is_metadata_service(to) || to.ip().is_multicast() || to.ip().is_broadcast() => {
+                Destination::Refused(Unreachable::CommProhibited)
+            }
+            None if router.allows(*from.ip(), to, protocol.into()) => Destination::Outside(on_host),
+            None => Destination::Denied,
+        }
+    }
+
+    async fn relay_stream(
+        self: Arc<Self>,
+        router: Arc<Router>,
+        flow: Flow,
+        first: Vec<u8>,
+        client: oneshot::Receiver<TcpStream>,
+    ) -> Flow {
+        let from = *flow.from.ip();
+        let refuse = |reason| router.out.send(&packets::refusal(&Ipv4Packet::new_unchecked(&first), reason));
+        let accept = async || {
+            router.out.send(&first);
+            let client = timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()?;
+            keep_alive(&client);
+            Some(client)
+        };
+        // Without descriptors, the client's retransmission tries again.
+        let Some(_permit) = self.shared.budget.try_take(2) else { return flow };
+        match self.destination(&router, Protocol::Tcp, flow) {
+            Destination::Denied => {}
+            Destination::Refused(reason) => refuse(reason),
+            Destination::Service(port) if port.is_denied_to(from) => {}
+            // Clients on the host get a response that explains a failure.
+            Destination::Service(port) if port.is_http() && from.is_loopback() => {
+                if let Some(client) = accept().await {
+                    serve_dialed(client, from, &port, None).await;
+                }
+            }
+            Destination::Service(port) => match dial(&port, from).await {
+                Ok(endpoint) => {
+                    if let Some(client) = accept().await {
+                        serve_dialed(client, from, &port, Some(endpoint)).await;
+                    }
+                }
+                Err(_) => {
+                    port.counters.refuse();
+                    refuse(Unreachable::PortUnreachable);
+                }
+            },
+            Destination::Outside(to) => match TcpStream::connect(to).await.map_err(|error| error.kind()) {
+                Ok(server) => {
+                    keep_alive(&server);
+                    if let Some(client) = accept().await {
+                        relay_to(client, server).await;
+                    }
+                }
+                Err(io::ErrorKind::NetworkUnreachable) => refuse(Unreachable::NetUnreachable),
+                Err(io::ErrorKind::HostUnreachable | io::ErrorKind::TimedOut) => refuse(Unreachable::HostUnreachable),
+                Err(_) => refuse(Unreachable::PortUnreachable),
+            },
+        }
+        flow
+    }
+
+    async fn relay_datagrams(
+        self: Arc<Self>,
+        router: Arc<Router>,
+        flow: Flow,
+        datagrams: mpsc::Receiver<Vec<u8>>,
+    ) -> Flow {
+        let from = *flow.from.ip();
+        let exchanged = match self.destination(&router, Protocol::Udp, flow) {
+            Destination::Denied => Ok(()),
+            Destination::Service(port) if port.is_denied_to(from) => Ok(()),
+            Destination::Refused(_) => Err(io::ErrorKind::ConnectionRefused.into()),
+            Destination::Service(port) => match Session::open(&port, from, &[]).await {
+                Some(session) => exchange(&router, flow, session.socket(), datagrams, || session.is_usable()).await,
+                None => Err(io::ErrorKind::ConnectionRefused.into()),
+            },
+            Destination::Outside(to) => {
+                let Some(_permit) = self.shared.budget.try_take(1) else { return flow };
+                let relayed = async {
+                    let source = if to.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+                    let socket = UdpSocket::bind((source, 0)).await?;
+                    socket.connect(to).await?;
+                    exchange(&router, flow, &socket, datagrams, || true).await
+                };
+                relayed.await
+            }
+        };
+        if exchanged.is_err() {
+            router.out.send(&packets::datagram_rejection(flow));
+        }
+        flow
+    }
+}
+
+fn keep_alive(stream: &TcpStream) {
+    // The connection works without either.
+    let _ = stream.set_nodelay(true);
+    let _ = SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL));
+}
+
+/// Relays datagrams in both directions, until the flow is idle or its endpoint is no longer usable.
+async fn exchange(
+    router: &Router,
+    flow: Flow,
+    socket: &UdpSocket,
+    mut datagrams: mpsc::Receiver<Vec<u8>>,
+    is_usable: impl Fn() -> bool,
+) -> io::Result<()> {
+    let idle = if flow.to.port() == 53 { QUERY_TIMEOUT } else { FLOW_TIMEOUT };
+    let respond = |scratch: &mut [u8]| {
+        let length = SockRef::from(socket).take_error()?.map_or_else(|| socket.try_recv(scratch), Err)?;
+        router.out.send(&packets::datagram(Flow { from: flow.to, to: flow.from }, &scratch[..length]));
+        io::Result::Ok(())
+    };
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(idle) => return Ok(()),
+            datagram = datagrams.recv() => match datagram.filter(|_| is_usable()) {
+                Some(datagram) => drop(socket.send(&datagram).await?),
+                None => return Ok(()),
+            },
+            ready = socket.ready(tokio::io::Interest::READABLE | tokio::io::Interest::ERROR) => {
+                if ready?.is_error() {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
+                match with_scratch(respond) {
+                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                    Ok(()) | Err(_) => {}
+                }
+            }
+        }
+    }
+}

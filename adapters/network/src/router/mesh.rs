@@ -1,0 +1,175 @@
+//! Packets between the routers of hosts. The owner provides the links, as authenticated streams in
+//! either direction. A frame is a length of 32 bits, a type, and its content.
+
+use super::{Router, Withdrawal};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::container_network::range_of;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::sync::{mpsc, oneshot};
+
+/// An IPv4 packet after its offload header.
+const PACKET: u8 = 0;
+/// The address of a pod that must get no new connections.
+const WITHDRAW: u8 = 1;
+/// The response to that, without content.
+const WITHDRAWN: u8 = 2;
+
+const OFFLOAD_HEADER_BYTES: usize = 10;
+const MAX_FRAME_BYTES: usize = OFFLOAD_HEADER_BYTES + (1 << 16);
+/// Packets that wait for one link. Later ones are dropped, which tells TCP to slow down.
+const MAX_QUEUED: usize = 64;
+/// Time for other hosts to withdraw a pod. One that is unreachable sends it no traffic either.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+struct Link {
+    nodes: Vec<String>,
+    frames: mpsc::Sender<Vec<u8>>,
+    /// Those that wait for a response, in the order of their requests.
+    waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
+}
+
+/// The links of one router.
+#[derive(Debug)]
+pub struct Mesh {
+    router: Arc<Router>,
+    /// By node, the newest last.
+    links: Mutex<BTreeMap<String, Vec<Arc<Link>>>>,
+}
+
+fn frame(kind: u8, content: &[u8]) -> Vec<u8> {
+    [&(content.len() as u32).to_be_bytes()[..], &[kind], content].concat()
+}
+
+fn address_at(bytes: &[u8], offset: usize) -> Option<Ipv4Addr> {
+    Some(Ipv4Addr::from(*bytes.get(offset..)?.first_chunk::<4>()?))
+}
+
+impl Mesh {
+    /// Creates a mesh without links.
+    pub fn new(router: Arc<Router>) -> Self {
+        Mesh { router, links: Mutex::default() }
+    }
+
+    /// Returns whether a link to a node is open.
+    pub fn is_linked(&self, node: &str) -> bool {
+        self.links.lock().contains_key(node)
+    }
+
+    /// Sends the router's packets to their hosts, until its future is dropped.
+    pub async fn run(&self) -> io::Result<()> {
+        let mut buffer = vec![0; MAX_FRAME_BYTES];
+        loop {
+            let packet = self.router.mesh.receive(&mut buffer).await?;
+            let node = address_at(packet, OFFLOAD_HEADER_BYTES + 16).and_then(|to| self.router.node_of(to));
+            if let Some(link) = node.and_then(|node| self.links.lock().get(&*node)?.last().cloned()) {
+                let _dropped = link.frames.try_send(frame(PACKET, packet));
+            }
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    /// Asks all other hosts to send a pod no new connections, and waits until they have responded.
+    pub async fn withdraw(&self, pod: Ipv4Addr) {
+        let links: Vec<Arc<Link>> = self.links.lock().values().filter_map(|links| links.last().cloned()).collect();
+        let mut responses = tokio::task::JoinSet::new();
+        for link in links {
+            responses.spawn(async move {
+                let (sender, response) = oneshot::channel();
+                let place = link.frames.reserve().await.ok()?;
+                link.waiting.lock().push_back(sender);
+                place.send(frame(WITHDRAW, &pod.octets()));
+                response.await.ok()
+            });
+        }
+        let _unreachable = tokio::time::timeout(WITHDRAW_TIMEOUT, responses.join_all()).await;
+    }
+
+    /// Uses a stream to the host of these nodes, until it fails or the future is dropped.
+    pub async fn serve(&self, nodes: Vec<String>, stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+        let (frames, mut queued) = mpsc::channel(MAX_QUEUED);
+        let link = Arc::new(Link { nodes, frames, waiting: Mutex::default() });
+        let _registered = Registration::new(self, link.clone());
+        let (reader, mut writer) = tokio::io::split(stream);
+        let sending = async {
+            while let Some(mut bytes) = queued.recv().await {
+                // Small packets share a record and a system call.
+                while bytes.len() < 4096
+                    && let Ok(next) = queued.try_recv()
+                {
+                    bytes.extend(next);
+                }
+                writer.write_all(&bytes).await?;
+                writer.flush().await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            result = sending => result,
+            result = self.receive(&link, BufReader::new(reader)) => result,
+        }
+    }
+
+    async fn receive(&self, link: &Link, mut reader: BufReader<impl AsyncRead + Unpin>) -> io::Result<()> {
+        // A host speaks only for the addresses of its own nodes.
+        let is_theirs =
+            |ip: &Ipv4Addr| self.router.node_of(*ip).is_some_and(|node| link.nodes.iter().any(|own| **own == *node));
+        let mut content = Vec::new();
+        while !reader.fill_buf().await?.is_empty() {
+            let length = reader.read_u32().await? as usize;
+            let kind = reader.read_u8().await?;
+            if length > MAX_FRAME_BYTES {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame has {length} bytes")));
+            }
+            content.resize(content.len().max(length), 0);
+            let content = &mut content[..length];
+            reader.read_exact(content).await?;
+            let field = |offset| address_at(content, OFFLOAD_HEADER_BYTES + offset);
+            match kind {
+                PACKET
+                    if content.get(OFFLOAD_HEADER_BYTES).is_some_and(|first| first >> 4 == 4)
+                        && field(12).is_some_and(|from| is_theirs(&from))
+                        && field(16).is_some_and(|to| self.router.is_own_range(range_of(to))) =>
+                {
+                    self.router.mesh.send(content);
+                }
+                WITHDRAW => {
+                    address_at(content, 0)
+                        .filter(is_theirs)
+                        .inspect(|pod| self.router.withdraw(*pod, Withdrawal::Draining));
+                    // Waiting for room here could block both ends.
+                    let frames = link.frames.clone();
+                    tokio::spawn(async move { frames.send(frame(WITHDRAWN, &[])).await });
+                }
+                WITHDRAWN => drop(link.waiting.lock().pop_front().map(|waiting| waiting.send(()))),
+                // Later releases may add types.
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Keeps a link in its mesh until it is dropped.
+struct Registration<'a>(&'a Mesh, Arc<Link>);
+
+impl<'a> Registration<'a> {
+    fn new(mesh: &'a Mesh, link: Arc<Link>) -> Self {
+        link.nodes.iter().for_each(|node| mesh.links.lock().entry(node.clone()).or_default().push(link.clone()));
+        Registration(mesh, link)
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.0.links.lock().retain(|_, links| {
+            links.retain(|link| !Arc::ptr_eq(link, &self.1));
+            !links.is_empty()
+        });
+    }
+}

@@ -1,0 +1,261 @@
+//! The router of a host: a network namespace into which its pods are plugged by veth.
+//!
+//! | A packet for | Way |
+//! |---|---|
+//! | a container of this host | the route to its device, after the policy `rules` |
+//! | a container of another host | the tun device `mesh`, and a link of the [`Mesh`] |
+//! | a Service of containers | translated to one of those (`services`) |
+//! | anything else | the tun device `out`, from which the proxy relays it |
+//!
+//! As root, the host has a veth and routes to the router too. Its forwarding and its firewall are never
+//! changed. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
+
+mod expression;
+mod holder;
+mod mesh;
+mod rules;
+mod services;
+mod table;
+mod traffic;
+mod tun;
+
+use crate::links::{LOOPBACK, MAIN_TABLE, Route, Way};
+use crate::netlink::Netlink;
+use crate::pod_sockets::{Wanted, socket_in};
+pub use holder::{Held, Holder, SOCKET};
+pub use mesh::Mesh;
+use parking_lot::{Mutex, RwLock};
+pub use services::{RoutedPort, Withdrawal};
+use socket2::Socket;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::sync::Arc;
+use steersman_domain::Protocol;
+use steersman_domain::container_network::{is_container_address, range_of};
+use steersman_domain::network_policy::{AddressSet, End, Isolation, Rule, allows};
+use table::Table;
+use tokio::net::TcpListener;
+use tun::Tun;
+
+/// Start of the names of the router's devices for pods.
+pub const POD_DEVICE_PREFIX: &str = "pod";
+/// The source of the router's ICMP errors.
+const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 0);
+/// The table that has the route for 127.0.0.0/8, so that only a route there is preferred to it.
+const LOCAL_TABLE: u8 = 255;
+
+/// The address ranges that a router knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ranges {
+    /// The /24 of each node of this host. The first address of the first stands for the host.
+    pub own: BTreeSet<Ipv4Addr>,
+    /// The /24 of each routed node of another host, with its name.
+    pub others: BTreeMap<Ipv4Addr, Arc<str>>,
+    /// The loopback networks that the proxy serves, with their prefix lengths.
+    proxied: BTreeSet<(Ipv4Addr, u8)>,
+}
+
+/// The router of this host.
+#[derive(Debug)]
+pub struct Router {
+    holder: Holder,
+    namespace: OwnedFd,
+    pub(crate) out: Tun,
+    mesh: Tun,
+    /// Accepts all TCP connections that the proxy relays.
+    pub(crate) listener: TcpListener,
+    ranges: RwLock<Ranges>,
+    isolation: RwLock<BTreeMap<Ipv4Addr, Isolation>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    table: Table,
+    routing: Netlink,
+    mesh_device: u32,
+    /// The host's namespace and its device for the router, as root.
+    host: Option<(Netlink, u32)>,
+    /// The routes to ranges, with whether they are the host's.
+    routes: BTreeSet<(bool, Route)>,
+    services: BTreeMap<String, Vec<RoutedPort>>,
+    withdrawn: services::Withdrawn,
+}
+
+/// Connects two namespaces by veth, unless they are. Returns the index of each end.
+fn pair([own, router]: [&Netlink; 2], [name, peer]: [&str; 2], namespace: &OwnedFd) -> io::Result<[u32; 2]> {
+    if own.index_of(name).is_none() || router.index_of(peer).is_none() {
+        // One of them may be left from a namespace that is ending.
+        own.remove_device(name);
+        router.remove_device(peer);
+        own.add_pair(name, peer, namespace.as_fd())?;
+    }
+    Ok([own.start_device(name, 0, None)?, router.start_device(peer, 0, None)?])
+}
+
+/// Plugs the host in, if this process may.
+fn connect_host(routing: &Netlink, namespace: &OwnedFd, name: &str) -> io::Result<Option<(Netlink, u32)>> {
+    let host = Netlink::routing()?;
+    let [device, peer] = match pair([&host, routing], [name, "host"], namespace) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(None),
+        other => other?,
+    };
+    host.carry_loopback(device)?;
+    routing.carry_loopback(peer)?;
+    routing
+        .add_route(&Route { table: rules::HOST, ..Route::new(Ipv4Addr::UNSPECIFIED, 0, Way::Device(peer, None)) })?;
+    routing.add_rule(rules::HOST)?;
+    Ok(Some((host, device)))
+}
+
+impl Router {
+    /// Takes over a namespace. Its rules stay until [`Router::load`]. `host_device` is the name of the
+    /// host's veth.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    pub fn open(holder: Holder, host_device: &str) -> io::Result<Self> {
+        let namespace = holder.get(Held::Namespace)?;
+        let routing = Netlink::from(holder.get(Held::Routing)?);
+        let everything = |way| Route::new(Ipv4Addr::UNSPECIFIED, 0, way);
+        routing.add_address(LOOPBACK, OWN_ADDRESS, 32)?;
+        routing.add_route(&everything(Way::Device(routing.start_device("out", 4096, None)?, None)))?;
+        routing.add_route(&Route::new(Ipv4Addr::new(10, 216, 0, 0), 13, Way::Unreachable))?;
+        routing.add_route(&Route { table: rules::LOCAL, ..everything(Way::Local) })?;
+        routing.add_rule(rules::LOCAL)?;
+        let listener = Socket::from(holder.get(Held::Tcp)?);
+        listener.listen(4096)?;
+        let listener = TcpListener::from_std(listener.into())?;
+        let mut table = Table::new(holder.get(Held::Filter)?.into());
+        table.replace("base", rules::base(listener.local_addr()?.port()))?;
+        // Without a table there is nothing to keep, and loading one shows whether the kernel can.
+        if table.is_missing()? {
+            table.load()?;
+        }
+        let state = State {
+            table,
+            mesh_device: routing.start_device("mesh", 256, None)?,
+            host: connect_host(&routing, &namespace, host_device)?,
+            routing,
+            routes: BTreeSet::new(),
+            services: BTreeMap::new(),
+            withdrawn: BTreeMap::new(),
+        };
+        Ok(Router {
+            out: Tun::new(holder.get(Held::Out)?)?,
+            mesh: Tun::new(holder.get(Held::Mesh)?)?,
+            holder,
+            namespace,
+            listener,
+            ranges: RwLock::default(),
+            isolation: RwLock::default(),
+            state: Mutex::new(state),
+        })
+    }
+
+    /// Replaces the rules of an earlier process. Call it once all Services and pods are set.
+    pub fn load(&self) -> io::Result<()> {
+        self.state.lock().table.load()
+    }
+
+    /// Returns whether the host's own connections to containers and Services go through the router.
+    pub fn serves_host(&self) -> bool {
+        self.state.lock().host.is_some()
+    }
+
+    /// Leads the host's connections to a loopback network into the router, as root.
+    pub fn serve_host_at(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
+        if self.ranges.read().proxied.contains(&(network, prefix)) {
+            return Ok(());
+        }
+        self.change_ranges(|ranges| _ = ranges.proxied.insert((network, prefix)))
+    }
+
+    /// Changes the ranges, and the routes with them.
+    pub fn change_ranges(&self, change: impl FnOnce(&mut Ranges)) -> io::Result<()> {
+        let state = &mut *self.state.lock();
+        let mut ranges = self.ranges.read().clone();
+        change(&mut ranges);
+        let before = std::mem::replace(&mut *self.ranges.write(), ranges.clone());
+        if let Some(node) = ranges.own.first().filter(|_| ranges.own != before.own) {
+            state.table.replace("sources", rules::sources(*node, &ranges.own))?;
+        }
+        let remote = ranges.others.keys().map(|range| Route::new(*range, 24, Way::Device(state.mesh_device, None)));
+        let mut routes: BTreeSet<(bool, Route)> = remote.map(|route| (false, route)).collect();
+        if let Some((_, device)) = state.host {
+            // Several agents on one host have a router each. That of a range is preferred.
+            let way = Way::Device(device, Some(Ipv4Addr::LOCALHOST));
+            let route = |network, prefix, table, metric| (true, Route { network, prefix, way, table, metric });
+            routes.extend(ranges.own.iter().map(|range| route(*range, 24, MAIN_TABLE, 0)));
+            routes.extend(ranges.others.keys().map(|range| route(*range, 24, MAIN_TABLE, device)));
+            routes.extend(ranges.proxied.iter().map(|(network, prefix)| route(*network, *prefix, LOCAL_TABLE, device)));
+        }
+        let netlink =
+            |is_hosts: bool| state.host.as_ref().filter(|_| is_hosts).map_or(&state.routing, |(host, _)| host);
+        for (is_hosts, route) in state.routes.difference(&routes) {
+            let _replaced = netlink(*is_hosts).remove_route(route);
+        }
+        routes.difference(&state.routes).try_for_each(|(is_hosts, route)| netlink(*is_hosts).add_route(route))?;
+        state.routes = routes;
+        Ok(())
+    }
+
+    /// Connects the namespace of a pod of this host, unless it is connected.
+    pub async fn plug(&self, pod: Ipv4Addr) -> io::Result<()> {
+        let inside = Netlink::from(socket_in(pod, Wanted::Routing).await?);
+        if !self.is_own_range(range_of(pod)) {
+            self.change_ranges(|ranges| _ = ranges.own.insert(range_of(pod)))?;
+        }
+        self.restore(pod);
+        let state = self.state.lock();
+        let name = format!("{POD_DEVICE_PREFIX}{:08x}", pod.to_bits());
+        let [device, peer] = pair([&inside, &state.routing], ["eth0", &name], &self.namespace)?;
+        inside.configure_pod(device, pod)?;
+        state.routing.add_route(&Route::new(pod, 32, Way::Device(peer, None)))
+    }
+
+    /// Sets what a pod of this host may send and receive. Its own node always reaches it.
+    pub fn isolate(&self, pod: Ipv4Addr, mut isolation: Isolation) -> io::Result<()> {
+        if let Some(rules) = &mut isolation.ingress {
+            let own = self.ranges.read().own.clone();
+            let peers: AddressSet = own.into_iter().chain([range_of(pod)]).map(|node| node..=node).collect();
+            rules.push(Rule { peers, ports: None });
+        }
+        let items = if is_container_address(pod) { rules::isolation(pod, &isolation) } else { BTreeSet::new() };
+        let mut state = self.state.lock();
+        match isolation == Isolation::default() {
+            true => self.isolation.write().remove(&pod),
+            false => self.isolation.write().insert(pod, isolation),
+        };
+        state.table.replace(&pod.to_string(), items)
+    }
+
+    /// Returns whether the policies of this host's pods allow a connection. They apply to containers only.
+    pub(crate) fn allows(&self, from: Ipv4Addr, to: SocketAddrV4, protocol: Protocol) -> bool {
+        let all = self.isolation.read();
+        let end = |address| End { address, isolation: all.get(&address) };
+        !is_container_address(from) || allows(end(from), end(*to.ip()), Some((protocol, to.port())))
+    }
+
+    /// Returns a socket for a connection to a container on behalf of a client. The container sees the
+    /// client's address where responses to it come back to this router, and else that of the node.
+    pub(crate) fn socket(&self, protocol: Protocol, client: Ipv4Addr, to: Ipv4Addr) -> io::Result<Socket> {
+        let is_own = |ip| self.is_own_range(range_of(ip));
+        let is_kept = client != to && !client.is_loopback() && (is_own(client) || is_own(to));
+        let source = if is_kept { Some(client) } else { self.ranges.read().own.first().copied() };
+        let source = source.ok_or_else(|| io::Error::other("this node has no range for pods yet"))?;
+        let socket = Socket::from(self.holder.get(if protocol == Protocol::Tcp { Held::Tcp } else { Held::Udp })?);
+        socket.bind(&SocketAddrV4::new(source, 0).into()).map(|()| socket)
+    }
+
+    fn is_own_range(&self, range: Ipv4Addr) -> bool {
+        self.ranges.read().own.contains(&range)
+    }
+
+    /// Returns the node of an address on another host, if the mesh leads there.
+    pub fn node_of(&self, address: Ipv4Addr) -> Option<Arc<str>> {
+        self.ranges.read().others.get(&range_of(address)).cloned()
+    }
+}

@@ -1,0 +1,166 @@
+//! Service ports that the kernel translates, and the pods that are withdrawn from them before their
+//! EndpointSlices say so.
+
+use super::table::header;
+use super::{Router, State, rules};
+use crate::netlink::{DUMP, Netlink, attribute};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::Protocol;
+use tokio::time::Instant;
+
+/// Time for which a pod stays withdrawn. Its EndpointSlices have followed by then.
+const HOLD: Duration = Duration::from_secs(10);
+const CONNTRACK: u16 = 1 << 8;
+
+/// A port of a Service whose endpoints are all routed containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoutedPort {
+    /// The transport protocol.
+    pub protocol: Protocol,
+    /// The cluster IP and the port.
+    pub address: SocketAddrV4,
+    /// The endpoints that get new connections.
+    pub ready: Vec<SocketAddrV4>,
+    /// Terminating endpoints that still serve. They get new connections only if no other does.
+    pub terminating: Vec<SocketAddrV4>,
+}
+
+/// The reason why a pod is withdrawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Withdrawal {
+    /// Its process has died.
+    Down,
+    /// It is about to terminate.
+    Draining,
+}
+
+pub(super) type Withdrawn = BTreeMap<Ipv4Addr, (Withdrawal, Instant)>;
+
+impl RoutedPort {
+    fn endpoints(&self, withdrawn: &Withdrawn) -> Vec<SocketAddrV4> {
+        let reason = |endpoint: &SocketAddrV4| withdrawn.get(endpoint.ip()).map(|(reason, _)| *reason);
+        let ready: Vec<_> = self.ready.iter().copied().filter(|endpoint| reason(endpoint).is_none()).collect();
+        if !ready.is_empty() {
+            return ready;
+        }
+        self.all().copied().filter(|endpoint| reason(endpoint) != Some(Withdrawal::Down)).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &SocketAddrV4> {
+        self.ready.iter().chain(&self.terminating)
+    }
+
+    fn lists(&self, pod: Ipv4Addr) -> bool {
+        self.all().any(|endpoint| *endpoint.ip() == pod)
+    }
+}
+
+impl State {
+    fn translate(&mut self, service: &str) -> io::Result<()> {
+        let ports = self.services.get(service).into_iter().flatten();
+        let items = ports.flat_map(|port| {
+            rules::service(rules::number(port.protocol), port.address, &port.endpoints(&self.withdrawn))
+        });
+        self.table.replace(service, items.collect())
+    }
+
+    fn translate_for(&mut self, pod: Ipv4Addr) {
+        let listing = self.services.iter().filter(|(_, ports)| ports.iter().any(|port| port.lists(pod)));
+        for service in listing.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
+            if let Err(error) = self.translate(&service) {
+                tracing::warn!(%error, service, "cannot update the rules of a Service");
+            }
+        }
+    }
+}
+
+impl Router {
+    /// Replaces the translated ports of a Service. Packets for its other ports go to the proxy.
+    pub fn set_service(&self, service: &str, ports: Vec<RoutedPort>) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let before = state.services.remove(service).unwrap_or_default();
+        if !ports.is_empty() {
+            state.services.insert(service.to_owned(), ports.clone());
+        }
+        state.translate(service)?;
+        for old in before.iter().filter(|old| old.protocol == Protocol::Udp) {
+            let new = ports.iter().find(|new| (new.protocol, new.address) == (old.protocol, old.address));
+            let kept = new.map(|new| new.endpoints(&state.withdrawn)).unwrap_or_default();
+            if old.all().any(|endpoint| !kept.contains(endpoint)) {
+                forget_datagrams(state.table.netlink(), old.address, &kept)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps new connections of this host away from a pod, until [`Router::restore`] or for ten seconds.
+    pub fn withdraw(self: &Arc<Self>, pod: Ipv4Addr, reason: Withdrawal) {
+        let entry = (reason, Instant::now());
+        let mut state = self.state.lock();
+        state.withdrawn.insert(pod, entry);
+        state.translate_for(pod);
+        let router = Arc::downgrade(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(HOLD).await;
+            let router = router.upgrade().filter(|router| router.state.lock().withdrawn.get(&pod) == Some(&entry));
+            router.inspect(|router| router.restore(pod));
+        });
+    }
+
+    /// Reverts [`Router::withdraw`].
+    pub fn restore(&self, pod: Ipv4Addr) {
+        let mut state = self.state.lock();
+        if state.withdrawn.remove(&pod).is_some() {
+            state.translate_for(pod);
+        }
+    }
+
+    /// Returns whether a Service lists a pod, and has no other that is ready.
+    pub(super) fn is_last_endpoint(&self, pod: Ipv4Addr) -> bool {
+        let state = self.state.lock();
+        let mut ports = state.services.values().flatten();
+        ports.any(|port| port.lists(pod) && port.ready.iter().all(|endpoint| *endpoint.ip() == pod))
+    }
+}
+
+/// Deletes the UDP flows to a Service port that lead elsewhere than to these endpoints. A flow has
+/// no end, and would keep its endpoint for as long as the client sends.
+fn forget_datagrams(netlink: &Netlink, service: SocketAddrV4, kept: &[SocketAddrV4]) -> io::Result<()> {
+    // The source (1) or destination (2) of the original (1) or the reply (2) direction.
+    let end = |flow: &[u8], direction: u16, end: u16| {
+        let ip: [u8; 4] = *attribute(flow, &[direction, 1, end])?.first_chunk()?;
+        let port = attribute(flow, &[direction, 2, end + 1])?.first_chunk()?;
+        Some(SocketAddrV4::new(ip.into(), u16::from_be_bytes(*port)))
+    };
+    for flow in netlink.call(&header().request(CONNTRACK | 1, DUMP))? {
+        let flow = flow.get(4..).unwrap_or_default();
+        if attribute(flow, &[1, 2, 1]) == Some(&[17])
+            && end(flow, 1, 2) == Some(service)
+            && end(flow, 2, 1).is_some_and(|endpoint| !kept.contains(&endpoint))
+            && let Some(tuple) = attribute(flow, &[1])
+        {
+            let tuple = crate::netlink::Body(tuple.to_vec());
+            let _expired = netlink.call(&header().nested(1, &tuple).request(CONNTRACK | 2, 0));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminating_endpoints_serve_only_without_ready_ones() {
+        let [a, b, c] = [1, 2, 3].map(|host| SocketAddrV4::new(Ipv4Addr::new(10, 216, 0, host), 80));
+        let port = RoutedPort { protocol: Protocol::Tcp, address: a, ready: vec![a, b], terminating: vec![c] };
+        let mut withdrawn = Withdrawn::from([(*a.ip(), (Withdrawal::Down, Instant::now()))]);
+        assert_eq!(port.endpoints(&withdrawn), [b]);
+        withdrawn.insert(*b.ip(), (Withdrawal::Draining, Instant::now()));
+        assert_eq!(port.endpoints(&withdrawn), [b, c]);
+    }
+}

@@ -1,0 +1,217 @@
+//! The nftables table of a router. Its content is a set of items with owners, and a change of one
+//! owner sends only the items that come or go.
+
+use super::expression::{Rule, value};
+use crate::netlink::{Body, CREATE, DUMP, Netlink, attribute};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use steersman_domain::network_policy::AddressSet;
+
+/// Size of one transaction. An unprivileged socket takes no more than about 200 kB.
+const MAX_BATCH_BYTES: usize = 128 * 1024;
+const NFTABLES: u16 = 10 << 8;
+const APPEND: u16 = 0x800;
+
+/// The type of a chain that packets enter, its hook and its priority.
+pub(super) type Hook = (&'static str, u32, i32);
+
+/// A part of the table. Items refer only to earlier variants.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Item {
+    /// Types are the numbers by which `nft` prints them, one per register. No `values`: verdicts.
+    Map {
+        name: &'static str,
+        keys: &'static [u32],
+        values: &'static [u32],
+    },
+    Addresses {
+        name: String,
+        addresses: AddressSet,
+    },
+    Chain {
+        name: String,
+        rules: Vec<Rule>,
+    },
+    Element {
+        map: &'static str,
+        key: Vec<u8>,
+        data: Body,
+    },
+    Hooked {
+        name: &'static str,
+        hook: Hook,
+        rules: Vec<Rule>,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    netlink: Netlink,
+    owners: BTreeMap<String, BTreeSet<Item>>,
+    counts: BTreeMap<Item, usize>,
+    /// The name in the kernel, once it is loaded.
+    name: Option<String>,
+}
+
+/// Requests that are sent as few transactions.
+struct Batch<'a> {
+    netlink: &'a Netlink,
+    table: &'a str,
+    requests: Vec<u8>,
+}
+
+impl Table {
+    pub(super) fn new(netlink: Netlink) -> Self {
+        Table { netlink, owners: BTreeMap::new(), counts: BTreeMap::new(), name: None }
+    }
+
+    pub(super) fn netlink(&self) -> &Netlink {
+        &self.netlink
+    }
+
+    /// Replaces the items of an owner. Before [`load`](Self::load), the kernel keeps the table that it has.
+    pub(super) fn replace(&mut self, owner: &str, items: BTreeSet<Item>) -> io::Result<()> {
+        let before = self.owners.remove(owner).unwrap_or_default();
+        let mut added = Vec::new();
+        for item in items.difference(&before) {
+            let count = self.counts.entry(item.clone()).or_default();
+            *count += 1;
+            added.extend((*count == 1).then(|| item.clone()));
+        }
+        let mut removed = Vec::new();
+        for item in before.difference(&items) {
+            match self.counts.get_mut(item) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => removed.extend(self.counts.remove_entry(item).map(|(item, _)| item)),
+            }
+        }
+        if !items.is_empty() {
+            self.owners.insert(owner.to_owned(), items);
+        }
+        let Some(table) = &self.name else { return Ok(()) };
+        let batch = Batch { netlink: &self.netlink, table, requests: Vec::new() };
+        batch.update(&added, &removed).or_else(|error| {
+            tracing::debug!(%error, owner, "loading all rules again");
+            self.load()
+        })
+    }
+
+    pub(super) fn is_missing(&self) -> io::Result<bool> {
+        Ok(self.in_kernel()?.is_empty())
+    }
+
+    fn in_kernel(&self) -> io::Result<Vec<Vec<u8>>> {
+        self.netlink.call(&header().request(NFTABLES | 1, DUMP))
+    }
+
+    /// Builds a new table beside the kernel's, and swaps them in one transaction.
+    pub(super) fn load(&mut self) -> io::Result<()> {
+        let old = self.in_kernel()?;
+        let name = format!("steersman-{:08x}", RandomState::new().hash_one(()) as u32);
+        let mut batch = Batch { netlink: &self.netlink, table: &name, requests: Vec::new() };
+        batch.push(0, CREATE, &header().text(1, &name))?;
+        let (hooked, others): (Vec<_>, Vec<_>) =
+            self.counts.keys().partition(|item| matches!(item, Item::Hooked { .. }));
+        others.into_iter().try_for_each(|item| batch.add(item))?;
+        batch.commit()?;
+        hooked.into_iter().try_for_each(|item| batch.add(item))?;
+        for table in old.iter().filter_map(|table| attribute(table.get(4..)?, &[1])) {
+            batch.push(2, 0, &header().bytes(1, table))?;
+        }
+        batch.commit()?;
+        self.name = Some(name);
+        Ok(())
+    }
+}
+
+/// Returns a `struct nfgenmsg` for IPv4.
+pub(super) fn header() -> Body {
+    Body(vec![2, 0, 0, 0])
+}
+
+impl Batch<'_> {
+    fn update(mut self, added: &[Item], removed: &[Item]) -> io::Result<()> {
+        let is_element = |item: &&Item| matches!(item, Item::Element { .. });
+        added.iter().filter(|item| !is_element(item)).try_for_each(|item| self.add(item))?;
+        // The elements of a pod must change in one transaction.
+        if self.requests.len() > MAX_BATCH_BYTES / 2 {
+            self.commit()?;
+        }
+        removed.iter().filter(is_element).try_for_each(|item| self.remove(item))?;
+        added.iter().filter(is_element).try_for_each(|item| self.add(item))?;
+        removed.iter().rev().filter(|item| !is_element(item)).try_for_each(|item| self.remove(item))?;
+        self.commit()
+    }
+
+    fn push(&mut self, operation: u16, flags: u16, body: &Body) -> io::Result<()> {
+        self.requests.extend(body.request(NFTABLES | operation, flags));
+        if self.requests.len() > MAX_BATCH_BYTES { self.commit() } else { Ok(()) }
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        if self.requests.is_empty() {
+            return Ok(());
+        }
+        let [begin, end] = [16, 17].map(|kind| Body(vec![0, 0, 0, 10]).request(kind, 0));
+        self.netlink.call(&[begin, std::mem::take(&mut self.requests), end].concat()).map(drop)
+    }
+
+    fn named(&self, attribute: u16, name: &str) -> Body {
+        header().text(1, self.table).text(attribute, name)
+    }
+
+    fn element(&mut self, operation: u16, set: &str, key: &[u8], rest: Body) -> io::Result<()> {
+        let elements = Body::default().nested(1, &rest.nested(1, &value(key)));
+        self.push(operation, CREATE, &self.named(2, set).nested(3, &elements))
+    }
+
+    fn chain(&mut self, name: &str, hook: Option<Hook>, rules: &[Rule]) -> io::Result<()> {
+        let chain = hook.into_iter().fold(self.named(3, name), |chain, (kind, hook, priority)| {
+            chain.text(7, kind).nested(4, &Body::default().big(1, hook).big(2, priority.cast_unsigned()))
+        });
+        self.push(3, CREATE, &chain)?;
+        rules
+            .iter()
+            .try_for_each(|rule| self.push(6, CREATE | APPEND, &self.named(2, name).nested(4, &rule.expressions)))
+    }
+
+    fn add(&mut self, item: &Item) -> io::Result<()> {
+        let concatenated = |types: &[u32]| types.iter().fold(0, |all, one| all << 6 | one);
+        let length = |types: &[u32]| 4 * types.len() as u32;
+        match item {
+            Item::Map { name, keys, values } => {
+                let map = self.named(2, name).big(3, 8).big(4, concatenated(keys)).big(5, length(keys)).big(10, 1);
+                let map = match values {
+                    [] => map.big(6, 0xffff_ff00),
+                    _ => map.big(6, concatenated(values)).big(7, length(values)),
+                };
+                self.push(9, CREATE, &map)
+            }
+            Item::Addresses { name, addresses } => {
+                self.push(9, CREATE, &self.named(2, name).big(3, 4).big(4, 7).big(5, 4).big(10, 1))?;
+                for range in addresses.ranges() {
+                    self.element(12, name, &range.start().octets(), Body::default())?;
+                    // An interval ends before an element with flag 1.
+                    if let Some(after) = range.end().to_bits().checked_add(1) {
+                        self.element(12, name, &after.to_be_bytes(), Body::default().big(3, 1))?;
+                    }
+                }
+                Ok(())
+            }
+            Item::Chain { name, rules } => self.chain(name, None, rules),
+            Item::Element { map, key, data } => self.element(12, map, key, Body::default().nested(2, data)),
+            Item::Hooked { name, hook, rules } => self.chain(name, Some(*hook), rules),
+        }
+    }
+
+    fn remove(&mut self, item: &Item) -> io::Result<()> {
+        match item {
+            Item::Map { name, .. } => self.push(11, 0, &self.named(2, name)),
+            Item::Addresses { name, .. } => self.push(11, 0, &self.named(2, name)),
+            Item::Chain { name, .. } => self.push(5, 0, &self.named(3, name)),
+            Item::Element { map, key, .. } => self.element(14, map, key, Body::default()),
+            Item::Hooked { name, .. } => self.push(5, 0, &self.named(3, name)),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The holder of a host's router: a process in that network namespace, which creates sockets there for
+//! [`steersman_network::router`]. Like a shim it outlives the agent, for as long as pods are plugged in.
+
+use super::isolation::set_sysctl;
+use super::network::open_tun;
+use crate::process::id_map::IdMap;
+use crate::process::oom;
+use crate::process::sys::exec;
+use crate::process::sys::namespaces::{create_tun, defer_port, unshare};
+use crate::process::wire::READY;
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
+use rustix::thread::UnshareFlags;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use steersman_network::descriptors;
+use steersman_network::netlink::Netlink;
+use steersman_network::router::{Held, POD_DEVICE_PREFIX, SOCKET};
+
+/// Time for the agent that has started the holder to connect.
+const FIRST_WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
+/// Interval at which a holder without an agent looks for its pods.
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+
+/// Settings below `net.ipv4`. A new namespace inherits some from the host.
+const SETTINGS: [(&str, &str); 11] = [
+    ("ip_forward", "1"),
+    ("conf.all.route_localnet", "1"),
+    ("conf.all.send_redirects", "0"),
+    ("conf.default.send_redirects", "0"),
+    ("conf.all.rp_filter", "0"),
+    ("conf.out.rp_filter", "0"),
+    ("conf.mesh.rp_filter", "0"),
+    // Pods cannot forge their source address.
+    ("conf.default.rp_filter", "1"),
+    // Below the ports that pods and hosts choose, since the proxy connects with their addresses.
+    ("ip_local_port_range", "1024 32767"),
+    ("tcp_tw_reuse", "1"),
+    ("icmp_ratelimit", "0"),
+];
+
+/// Settings that a kernel may lack.
+const OPTIONAL_SETTINGS: [(&str, &str); 4] = [
+    ("net.ipv6.conf.all.disable_ipv6", "1"),
+    ("net.ipv4.tcp_congestion_control", "reno"),
+    ("net.netfilter.nf_conntrack_tcp_be_liberal", "1"),
+    // Only the host can raise the limit of tracked connections.
+    ("net.netfilter.nf_conntrack_tcp_timeout_time_wait", "5"),
+];
+
+struct Holder {
+    listener: UnixListener,
+    out: OwnedFd,
+    mesh: OwnedFd,
+}
+
+/// Runs the holder in the calling process. Closes `report` once its socket is ready.
+pub(super) fn run(dir: &Path, mut report: File) -> ! {
+    match Holder::create(dir) {
+        Ok(holder) => {
+            let _agent_gone = report.write_all(READY.as_bytes());
+            drop(report);
+            holder.serve();
+        }
+        Err(error) => drop(write!(report, "{error}")),
+    }
+    exec::exit_now(0)
+}
+
+impl Holder {
+    fn create(dir: &Path) -> io::Result<Self> {
+        rustix::process::setsid()?;
+        oom::protect_from_oom_killer();
+        rustix::thread::set_name(c"steer-router")?;
+        std::env::set_current_dir(dir)?;
+        let null = File::options().read(true).write(true).open("/dev/null")?;
+        rustix::stdio::dup2_stdout(&null)?;
+        rustix::stdio::dup2_stderr(&null)?;
+        if IdMap::detect() != IdMap::Host {
+            IdMap::Single.enter()?;
+        }
+        unshare(UnshareFlags::NEWNET)?;
+        Netlink::routing()?.start_loopback()?;
+        let tun =
+            |name, has_offloads| open_tun().and_then(|tun| create_tun(tun.as_fd(), name, has_offloads).map(|()| tun));
+        let out = tun("out", false)?;
+        let mesh = tun("mesh", true)?;
+        SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("net.ipv4.{name}"), value))?;
+        OPTIONAL_SETTINGS.iter().for_each(|(name, value)| drop(set_sysctl(name, value)));
+        let _missing = fs::remove_file(SOCKET);
+        Ok(Holder { listener: UnixListener::bind(SOCKET)?, out, mesh })
+    }
+
+    /// Serves one agent at a time, until there is none and no pod.
+    fn serve(&self) {
+        let mut wait = FIRST_WAIT;
+        loop {
+            if rustix::event::poll(&mut [PollFd::new(&self.listener, PollFlags::IN)], Some(&wait)) == Ok(1) {
+                let _disconnected = self.listener.accept().and_then(|(agent, _)| self.respond(agent));
+            }
+            if !fs::read_to_string("/proc/self/net/dev").is_ok_and(|devices| devices.contains(POD_DEVICE_PREFIX)) {
+                return;
+            }
+            wait = POLL_INTERVAL;
+        }
+    }
+
+    fn respond(&self, mut agent: UnixStream) -> io::Result<()> {
+        loop {
+            let mut request = [0];
+            agent.read_exact(&mut request)?;
+            let descriptor = Held::from_byte(request[0]).and_then(|held| self.descriptor(held).ok());
+            descriptors::send(agent.as_fd(), &request, descriptor.as_ref().map(OwnedFd::as_fd))?;
+        }
+    }
+
+    fn descriptor(&self, held: Held) -> io::Result<OwnedFd> {
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        let netlink =
+            |protocol| Ok(rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?);
+        let transparent = |kind| {
+            let socket = rustix::net::socket_with(AddressFamily::INET, kind, flags, None)?;
+            socket2::SockRef::from(&socket).set_ip_transparent_v4(true)?;
+            defer_port(socket.as_fd()).map(|()| socket)
+        };
+        match held {
+            Held::Namespace => Ok(File::open("/proc/self/ns/net")?.into()),
+            Held::Out => self.out.try_clone(),
+            Held::Mesh => self.mesh.try_clone(),
+            Held::Routing => netlink(None),
+            Held::Filter => netlink(Some(netlink::NETFILTER)),
+            Held::Tcp => transparent(SocketType::STREAM),
+            Held::Udp => transparent(SocketType::DGRAM),
+        }
+    }
+}

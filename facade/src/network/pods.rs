@@ -1,0 +1,230 @@
+//! The pods of this host in its network: their host ports, their place in the router with their
+//! isolation, and their withdrawal from Services.
+
+use super::specs::host_ports;
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client, Selection};
+use steersman_application::network::policy::Policies;
+use steersman_domain::container_network::is_container_address;
+use steersman_domain::network_policy::POD_NETWORK;
+use steersman_domain::ports::{Change, Clock};
+use steersman_domain::{Condition, Key, Object, Pod, Time, Uid};
+use steersman_driver::node_agent::TrafficDrain;
+use steersman_network::proxy::{PodUid, Proxy};
+use steersman_network::router::{Mesh, Router, Withdrawal};
+use tokio::sync::{oneshot, watch};
+
+/// Delay before a server is asked again that shows nodes no policies, as those of earlier releases.
+const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The router of this host with its links.
+#[derive(Clone, Debug)]
+pub(super) struct Routing {
+    pub(super) router: Arc<Router>,
+    pub(super) mesh: Arc<Mesh>,
+}
+
+/// The network as the agents of this process see it.
+#[derive(Debug)]
+pub(crate) struct LocalPods {
+    proxy: Arc<Proxy>,
+    routing: Option<Routing>,
+    state: Mutex<State>,
+    /// True once the router has the rules of all Services and policies.
+    pub(super) is_loaded: watch::Sender<bool>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    policies: Policies,
+    /// The last pod at each address. It stays isolated after its object is gone, since it may still run.
+    pods: BTreeMap<Ipv4Addr, Arc<Pod>>,
+    addresses: BTreeMap<Uid, Ipv4Addr>,
+}
+
+fn pod_uid(uid: &Uid) -> PodUid {
+    PodUid::from(uid.as_str())
+}
+
+impl LocalPods {
+    pub(super) fn new(proxy: Arc<Proxy>, routing: Option<Routing>) -> Self {
+        LocalPods { proxy, routing, state: Mutex::default(), is_loaded: watch::Sender::new(false) }
+    }
+
+    /// Follows pods, policies or their peers until its future is dropped. `listed` is dropped after the first list.
+    pub(super) async fn follow(
+        &self,
+        selection: Selection,
+        client: &dyn Client,
+        clock: &dyn Clock,
+        listed: oneshot::Sender<()>,
+    ) {
+        let mut listed = Some(listed);
+        let mut known = BTreeMap::<Key, Object>::new();
+        loop {
+            let followed = async {
+                let page = client.list(&selection).await?;
+                let before = std::mem::replace(
+                    &mut known,
+                    page.items.iter().map(|s| (s.key.clone(), s.object.clone())).collect(),
+                );
+                let removed =
+                    before.iter().filter(|(key, _)| !known.contains_key(*key)).map(|(_, object)| (object, false));
+                self.apply(&removed.chain(known.values().map(|object| (object, true))).collect::<Vec<_>>());
+                drop(listed.take());
+                let mut changes = client.watch(&selection, page.revision).await?;
+                loop {
+                    let changes = changes.next().await?;
+                    let mut objects = Vec::new();
+                    for change in &changes {
+                        known.remove(change.key());
+                        match change {
+                            Change::Put { after, .. } => {
+                                known.insert(after.key.clone(), after.object.clone());
+                                objects.push((&after.object, true));
+                            }
+                            Change::Delete { last, .. } => objects.push((&last.object, false)),
+                        }
+                    }
+                    self.apply(&objects);
+                }
+            };
+            let Err::<std::convert::Infallible, ApiError>(error) = followed.await;
+            if matches!(error, ApiError::Forbidden { .. }) {
+                listed.take().inspect(
+                    |_| tracing::warn!(%error, "NetworkPolicies are not enforced until the servers are updated"),
+                );
+                clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
+            }
+            clock.sleep(super::RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Takes objects with whether they exist.
+    fn apply(&self, objects: &[(&Object, bool)]) {
+        let mut state = self.state.lock();
+        let mut namespaces = std::collections::BTreeSet::new();
+        for (object, exists) in objects {
+            let Object::Pod(pod) = object else {
+                namespaces.extend(state.policies.apply(object, *exists));
+                continue;
+            };
+            let Some(address) = pod.status.pod_ip.parse().ok().filter(|_| !pod.spec.host_network()) else { continue };
+            let is_running = *exists && !pod.is_terminal();
+            for (spec, exposure) in host_ports(pod, address) {
+                match is_running {
+                    true => drop(self.proxy.apply_on(&spec, &exposure)),
+                    false => drop(self.proxy.remove(&spec.key)),
+                }
+            }
+            let is_current = |known: &Arc<Pod>| {
+                known.metadata.uid == pod.metadata.uid && known.metadata.labels == pod.metadata.labels
+            };
+            // The address of an attached pod is newer than that in its status.
+            let address = state.addresses.get(&pod.metadata.uid).copied().unwrap_or(address);
+            if is_running && !state.pods.get(&address).is_some_and(is_current) {
+                self.isolate(&mut state, pod, address)
+                    .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+            }
+        }
+        let affected = state.pods.iter().filter(|(_, pod)| namespaces.contains(&pod.metadata.namespace));
+        for (address, pod) in affected.map(|(address, pod)| (*address, pod.clone())).collect::<Vec<_>>() {
+            self.isolate(&mut state, &pod, address)
+                .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+        }
+    }
+
+    fn isolate(&self, state: &mut State, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
+        let Some(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        if let Some(before) = state.pods.insert(address, pod.clone())
+            && state.addresses.get(&before.metadata.uid) == Some(&address)
+        {
+            state.addresses.remove(&before.metadata.uid);
+        }
+        state.addresses.insert(pod.metadata.uid.clone(), address);
+        router.isolate(address, state.policies.isolation(pod))
+    }
+
+    /// Isolates the adopted pods anew, now that the ranges are known, and plugs them in if the router is new.
+    pub(super) async fn adopt(&self, router: &Router) -> std::io::Result<()> {
+        let pods = self.state.lock().pods.clone();
+        pods.iter().try_for_each(|(address, pod)| self.isolate(&mut self.state.lock(), pod, *address))?;
+        router.load()?;
+        for address in pods.into_keys().filter(|address| is_container_address(*address)) {
+            let _not_running = router.plug(address).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the router with the address of a pod that it serves.
+    fn routed(&self, pod: &Uid) -> Option<(&Routing, Ipv4Addr)> {
+        let address = self.state.lock().addresses.get(pod).copied().filter(|address| is_container_address(*address));
+        self.routing.as_ref().zip(address)
+    }
+
+    /// Withdraws a pod from the kernels of all hosts, and waits for the connections that they have made.
+    async fn drain_routed(&self, pod: &Uid, ignores_idle: bool) {
+        let Some((routing, address)) = self.routed(pod) else { return };
+        routing.router.withdraw(address, Withdrawal::Draining);
+        routing.mesh.withdraw(address).await;
+        if let Err(error) = routing.router.drained(address, ignores_idle).await {
+            tracing::debug!(%pod, %error, "cannot list the connections of a pod");
+        }
+    }
+}
+
+#[async_trait]
+impl TrafficDrain for LocalPods {
+    async fn endpoint_down(&self, pod: &Uid) {
+        self.proxy.endpoint_down(&pod_uid(pod));
+        self.routed(pod).inspect(|(routing, address)| routing.router.withdraw(*address, Withdrawal::Down));
+    }
+
+    async fn endpoint_up(&self, pod: &Uid) {
+        self.proxy.endpoint_up(&pod_uid(pod));
+        self.routed(pod).inspect(|(routing, address)| routing.router.restore(*address));
+    }
+
+    async fn drain(&self, pod: &Uid, deadline: Duration) {
+        let drain = self.proxy.drain(&pod_uid(pod));
+        let idle = async { tokio::join!(drain.idle(), self.drain_routed(pod, false)) };
+        if tokio::time::timeout(deadline, idle).await.is_err() {
+            tracing::debug!(%pod, connections = drain.active(), "connections were still open after the drain");
+        }
+    }
+
+    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
+        let drain = self.proxy.drain(&pod_uid(pod));
+        let quiet = async { tokio::join!(drain.quiet(), self.drain_routed(pod, true)) };
+        if tokio::time::timeout(deadline, quiet).await.is_err() {
+            tracing::debug!(%pod, "requests were still in flight after the drain");
+        }
+    }
+
+    fn is_routed(&self) -> bool {
+        self.routing.is_some()
+    }
+
+    async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
+        let Some(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        let _sender_is_here = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await.map(drop);
+        self.isolate(&mut self.state.lock(), pod, address)?;
+        router.plug(address).await
+    }
+
+    fn conditions(&self) -> Vec<Condition> {
+        let (reason, message) = match self.routing {
+            Some(_) => ("Routed", "containers reach those of other routed nodes, and NetworkPolicies are enforced"),
+            None => (
+                "NotRouted",
+                "containers reach other hosts only by Services, and NetworkPolicies are not enforced: see --pod-network",
+            ),
+        };
+        vec![Condition::new(POD_NETWORK, self.routing.is_some(), reason, message, Time::default())]
+    }
+}
