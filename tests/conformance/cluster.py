@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import time
+from argparse import Namespace
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -84,7 +85,9 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 class Cluster:
     """`steer up` with two nodes, or with one and an agent on a second host."""
 
-    def __init__(self, stack: ExitStack, directory: Path, hosts: int, steer: Path, tools: Path, images: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, options: Namespace, images: Path) -> None:
+        hosts, steer, tools = options.hosts, options.steer, options.tools
+        network = f"--pod-network={options.pod_network}"
         self.directory = directory
         self.first = Host(stack, directory, "first")
         # Without a node, it is only the other end of the link.
@@ -108,7 +111,7 @@ class Cluster:
             "ready: ",
             "steer",
             *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
-            *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}"),
+            *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network),
         )
         if hosts == 2:
             token = self.first.run(steer, "token", "create").strip()
@@ -116,6 +119,6 @@ class Cluster:
                 "joined as",
                 "steer",
                 *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
-                *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}"),
+                *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network),
             )
         wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")

@@ -35,6 +35,7 @@ REPOSITORIES = {
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask conformance", description=__doc__)
     parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
+    parser.add_argument("--pod-network", choices=("shim", "routed"), default="shim", help="as for steer")
     parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
     parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
     parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")
@@ -113,7 +114,7 @@ def main() -> None:
     with ExitStack() as stack:
         runs = []
         for directory, share in shares.items():
-            cluster = Cluster(stack, directory, options.hosts, options.steer, options.tools, registry)
+            cluster = Cluster(stack, directory, options, registry)
             processes = 1 if share[0] in serial else options.processes
             runs.append(start_tests(cluster, share, processes, options.tools))
         for run in runs:

@@ -25,7 +25,10 @@ fn ip(args: &[&str]) {
 }
 
 /// Changes or lists the packet filters in the namespace of this thread.
-fn nft(args: &[&str]) -> String {
+///
+/// # Panics
+/// When `nft` fails.
+pub fn nft(args: &[&str]) -> String {
     let root = PathBuf::from(std::env::var_os("STEERSMAN_NFTABLES").unwrap_or_else(|| "/".into()));
     let mut command = Command::new(root.join("usr/sbin/nft"));
     set_library_path(&mut command, &root);

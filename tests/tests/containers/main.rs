@@ -21,6 +21,8 @@ mod recovery;
 mod registry;
 mod resize;
 mod rootless;
+mod routed;
+mod router;
 mod runtime;
 
 use serde_json::{Value, json};

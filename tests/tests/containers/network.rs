@@ -24,7 +24,7 @@ pub(crate) fn service(name: &str, ports: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": ports}})
 }
 
-fn pod_ip(k: &Kubectl, name: &str) -> Ipv4Addr {
+pub(crate) fn pod_ip(k: &Kubectl, name: &str) -> Ipv4Addr {
     k.ok(&["get", "pod", name, "--output", "jsonpath={.status.podIP}"]).parse().unwrap()
 }
 

@@ -82,6 +82,16 @@ fn with_subordinate_ids_applications_are_served() {
 
 #[test]
 #[ignore = "needs root"]
+fn a_routed_network_needs_no_root() {
+    let (_up, k, _dir) = cluster(&format!(r#"{RANGES}; set -- "$@" --pod-network routed"#));
+    has(&condition(&k, "PodNetwork"), r#""status":"True""#);
+    network::check_cluster_network(&k, 1001);
+    network::check_egress(&k);
+    crate::routed::check_policies(&k);
+}
+
+#[test]
+#[ignore = "needs root"]
 fn with_one_id_containers_run_as_root_only() {
     let (_up, k, _dir) = cluster("");
     has(&condition(&k, "ContainerUsers"), "/etc/subuid");

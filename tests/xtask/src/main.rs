@@ -61,7 +61,7 @@ usage: cargo xtask TASK
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
   layers [--seeds N] [--seed FIRST]
                     as root, compare the files that containers see with those of containerd, for generated layers
-  conformance [--hosts 1|2] [--list NAME]... [--filter TEXT]... [--processes N]
+  conformance [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]... [--processes N]
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
