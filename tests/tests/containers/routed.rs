@@ -11,7 +11,7 @@ use std::time::Duration;
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, nft};
-use steersman_tests::process::write_script;
+use steersman_tests::process::{Signal, signal, using_dir, write_script};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
@@ -34,7 +34,7 @@ fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
     });
     hosts.on(0, || {
         let listen = Some(SocketAddr::new(hosts.address(0), 0).to_string());
-        let up = SteerUp::start_binary(
+        let mut up = SteerUp::start_binary(
             &routed,
             Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) },
         );
@@ -43,6 +43,10 @@ fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
             load(&archive, data);
         }
         test(&hosts, &up, agent);
+        up.stop(Signal::TERM);
+        let devices = || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
+        let is_clean = || using_dir(up.data().path()).is_empty() && !devices().contains("steer");
+        until(TIMEOUT, "nothing is left on the host", is_clean, devices);
     });
 }
 
@@ -205,8 +209,16 @@ fn a_connection_through_a_service_survives_a_crash_of_the_agent() {
         streams.iter_mut().for_each(exchange);
         let restart = agent.crash();
         exchange(&mut streams[1]);
-        let _agent = hosts.on(1, || restart(up));
+        let agent = hosts.on(1, || restart(up));
         streams.iter_mut().for_each(exchange);
+
+        // A new router takes the running pods over.
+        let is_router =
+            |pid: &u32| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"steer-router\n");
+        assert!(signal(using_dir(agent.data()).into_iter().find(is_router).unwrap(), Signal::KILL));
+        let restart = agent.crash();
+        let _agent = hosts.on(1, || restart(up));
+        shell_until(&k, "client", "echo hello | nc -w 2 echo 7", "hello");
     });
 }
 

@@ -2,6 +2,7 @@
 //! failure.
 
 use super::keys::{TunnelKeys, server_name};
+use super::link::{Link, PROTOCOL};
 use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use futures_util::FutureExt as _;
 use h2::client::SendRequest;
 use h2::{RecvStream, client};
 use http::{HeaderValue, Method, Request, StatusCode};
+use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting to another node.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without an acknowledgement of sent data after which a connection counts as broken.
 #[cfg(target_os = "linux")]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -115,6 +117,25 @@ impl TunnelClient {
         let sender = connecting.unwrap_or_else(|_| Err(timed_out()))?;
         *open = Some(OpenConnection { address, sender: sender.clone() });
         sender.ready().await.map_err(|e| OpenFailure::Unreachable(format!("{address} closed the connection: {e}")))
+    }
+}
+
+impl TunnelKeys {
+    /// Opens a link to the port of a node.
+    ///
+    /// # Errors
+    /// When it is unreachable, is another node, or takes no links.
+    #[doc(hidden)]
+    pub async fn open_link(&self, node: &str, address: SocketAddr) -> io::Result<Link> {
+        let mut config = ClientConfig::clone(&self.configs().client);
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        let name = server_name(node).map_err(io::Error::other)?;
+        let connecting = async {
+            let stream = TcpStream::connect(address).await?;
+            keep_alive(&stream)?;
+            TlsConnector::from(Arc::new(config)).connect(name, stream).await
+        };
+        Ok(self.link(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??.into()))
     }
 }
 

@@ -1,17 +1,12 @@
 //! Connections that carry the packets of pods. They use the port and the certificates of tunnels, with a
 //! protocol name of their own.
 
-use super::client::{CONNECT_TIMEOUT, keep_alive};
-use super::keys::{TunnelKeys, server_name};
+use super::keys::TunnelKeys;
 use crate::auth::pki;
-use rustls::ClientConfig;
-use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio_rustls::{TlsConnector, TlsStream};
+use tokio_rustls::TlsStream;
 use x509_parser::extensions::GeneralName;
 
 pub(super) const PROTOCOL: &[u8] = b"steersman-packets/1";
@@ -60,22 +55,5 @@ impl TunnelKeys {
     #[doc(hidden)]
     pub fn accept_links(&self, links: mpsc::Sender<Link>) {
         self.links.get_or_init(|| links);
-    }
-
-    /// Opens a link to the port of a node.
-    ///
-    /// # Errors
-    /// When it is unreachable, is another node, or takes no links.
-    #[doc(hidden)]
-    pub async fn open_link(&self, node: &str, address: SocketAddr) -> io::Result<Link> {
-        let mut config = ClientConfig::clone(&self.configs().client);
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        let name = server_name(node).map_err(io::Error::other)?;
-        let connecting = async {
-            let stream = TcpStream::connect(address).await?;
-            keep_alive(&stream)?;
-            TlsConnector::from(Arc::new(config)).connect(name, stream).await
-        };
-        Ok(self.link(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??.into()))
     }
 }
