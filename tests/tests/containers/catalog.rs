@@ -148,7 +148,7 @@ exec "$@" -c listen_addresses='*'
     busybox().with(programs).with(files).running(run)
 }
 
-fn python() -> Image {
+pub(crate) fn python() -> Image {
     let name = version_in("usr/bin", "python3.");
     let is_needed = |path: &str| {
         let within = path.splitn(4, '/').nth(3).unwrap_or_default();

@@ -254,13 +254,19 @@ fn a_rollout_on_another_host_loses_no_request() {
 #[test]
 #[ignore = "needs root"]
 fn datagrams_pass_and_leave_an_endpoint_that_is_removed() {
-    catalog::publish_applications();
-    let up = SteerUp::start_with(crate::options(&["--pod-network", "routed"]));
+    on_two_hosts("routed-udp", |_, up, _agent| check_datagrams(up));
+}
+
+fn check_datagrams(up: &SteerUp) {
+    let archive = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&archive, catalog::python().docker_archive(&["python:3"])).unwrap();
+    load(archive.path(), up.data().path());
     let k = up.kubectl();
     let script = "import socket
 s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 7))
 while True: data, client = s.recvfrom(65536); s.sendto(socket.gethostname().encode() + data, client)";
-    let echo = |name| pod(name, json!({}), json!({"image": "python:3", "command": ["python3", "-c", script]}));
+    let echo =
+        |name| pod(name, json!({"nodeName": "a"}), json!({"image": "python:3", "command": ["python3", "-c", script]}));
     start(&k, &[echo("one"), echo("two"), service("one", json!([{"port": 7, "protocol": "UDP"}]))]);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(k.service_address("one", 7)).unwrap();
