@@ -7,7 +7,7 @@ use smoltcp::wire::{
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// The ends of a TCP or UDP packet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Flow {
     /// The sender.
     pub from: SocketAddrV4,

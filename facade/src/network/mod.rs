@@ -237,6 +237,11 @@ impl Network {
     /// Writes an Event and a condition to a Service with a port that cannot be bound. Clears the
     /// condition once all ports are bound.
     async fn report_ports(&self, tables: &Tables, report: &PortReport) {
+        if let PortState::Blocked { problem } | PortState::Remapped { problem, .. } = &report.state
+            && report.service.name.starts_with('/')
+        {
+            tracing::warn!("hostPort {}: {}: {}", report.service, problem.cause, problem.remedy);
+        }
         let Some(service) = tables.services.get(&report.service) else { return };
         let ports = self.proxy.ports(&report.service);
         let problem = ports.iter().find_map(|r| match &r.state {

@@ -11,7 +11,8 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::policy::Policies;
 use steersman_domain::container_network::is_container_address;
-use steersman_domain::network_policy::POD_NETWORK;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::{Isolation, POD_NETWORK};
 use steersman_domain::ports::{Change, Clock};
 use steersman_domain::{Condition, Key, Object, Pod, Time, Uid};
 use steersman_driver::node_agent::TrafficDrain;
@@ -42,6 +43,8 @@ pub(crate) struct LocalPods {
 #[derive(Debug, Default)]
 struct State {
     policies: Policies,
+    /// True while the servers refuse to list them.
+    lacks_policies: bool,
     /// The last pod at each address. It stays isolated after its object is gone, since it may still run.
     pods: BTreeMap<Ipv4Addr, Arc<Pod>>,
     addresses: BTreeMap<Uid, Ipv4Addr>,
@@ -65,6 +68,7 @@ impl LocalPods {
         listed: oneshot::Sender<()>,
     ) {
         let mut listed = Some(listed);
+        let is_of_policies = selection.scope == NETWORK_POLICY.scope();
         let mut known = BTreeMap::<Key, Object>::new();
         loop {
             let followed = async {
@@ -76,6 +80,7 @@ impl LocalPods {
                 let removed =
                     before.iter().filter(|(key, _)| !known.contains_key(*key)).map(|(_, object)| (object, false));
                 self.apply(&removed.chain(known.values().map(|object| (object, true))).collect::<Vec<_>>());
+                self.state.lock().lacks_policies &= !is_of_policies;
                 drop(listed.take());
                 let mut changes = client.watch(&selection, page.revision).await?;
                 loop {
@@ -95,10 +100,9 @@ impl LocalPods {
                 }
             };
             let Err::<std::convert::Infallible, ApiError>(error) = followed.await;
-            if matches!(error, ApiError::Forbidden { .. }) {
-                listed.take().inspect(
-                    |_| tracing::warn!(%error, "NetworkPolicies are not enforced until the servers are updated"),
-                );
+            if is_of_policies && matches!(error, ApiError::Forbidden { .. }) {
+                self.state.lock().lacks_policies = true;
+                listed = None;
                 clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
             }
             clock.sleep(super::RETRY_INTERVAL).await;
@@ -116,7 +120,8 @@ impl LocalPods {
             };
             let Some(address) = pod.status.pod_ip.parse().ok().filter(|_| !pod.spec.host_network()) else { continue };
             let is_running = *exists && !pod.is_terminal();
-            for (spec, exposure) in host_ports(pod, address) {
+            let takes_all = self.routing.as_ref().is_some_and(|routing| routing.router.serves_host());
+            for (spec, exposure) in host_ports(pod, address, takes_all) {
                 match is_running {
                     true => drop(self.proxy.apply_on(&spec, &exposure)),
                     false => drop(self.proxy.remove(&spec.key)),
@@ -146,7 +151,13 @@ impl LocalPods {
         {
             state.addresses.remove(&before.metadata.uid);
         }
-        state.addresses.insert(pod.metadata.uid.clone(), address);
+        // A pod that starts over may get another address.
+        if let Some(before) =
+            state.addresses.insert(pod.metadata.uid.clone(), address).filter(|before| *before != address)
+        {
+            state.pods.remove(&before);
+            router.isolate(before, Isolation::default())?;
+        }
         router.isolate(address, state.policies.isolation(pod))
     }
 
@@ -219,6 +230,10 @@ impl TrafficDrain for LocalPods {
 
     fn conditions(&self) -> Vec<Condition> {
         let (reason, message) = match self.routing {
+            Some(_) if self.state.lock().lacks_policies => (
+                "RoutedWithoutPolicies",
+                "NetworkPolicies are not enforced, since the servers do not show them: update the servers",
+            ),
             Some(_) => ("Routed", "containers reach those of other routed nodes, and NetworkPolicies are enforced"),
             None => (
                 "NotRouted",

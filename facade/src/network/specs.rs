@@ -77,16 +77,25 @@ pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -
 }
 
 /// Returns each `hostPort` of a container pod as a Service of its own. Their names start with a slash.
-pub(super) fn host_ports(pod: &Pod, address: Ipv4Addr) -> impl Iterator<Item = (ServiceSpec, Exposure)> {
+/// `takes_all` is false where a listener on all addresses would take the port from the virtual IPs.
+pub(super) fn host_ports(
+    pod: &Pod,
+    address: Ipv4Addr,
+    takes_all: bool,
+) -> impl Iterator<Item = (ServiceSpec, Exposure)> {
     pod.host_ports().filter(move |_| is_container_address(address)).filter_map(move |(port, number)| {
         let number = u16::try_from(number).ok()?;
         let host = if port.host_ip.is_empty() { Ipv4Addr::UNSPECIFIED } else { port.host_ip.parse().ok()? };
         let address = SocketAddrV4::new(address, port.container_port.try_into().ok()?);
+        let hosts = match host.is_unspecified() && !takes_all {
+            true => pod.status.host_ip.parse().into_iter().chain([Ipv4Addr::LOCALHOST]).collect(),
+            false => BTreeSet::from([host]),
+        };
         let spec = PortSpec {
             name: port.name.as_str().into(),
             protocol: transport(port.protocol)?,
             port: number,
-            node_port: host.is_unspecified().then_some(number),
+            node_port: hosts.contains(&Ipv4Addr::UNSPECIFIED).then_some(number),
             app_protocol: None,
             endpoints: vec![Endpoint {
                 pod: pod.metadata.uid.as_str().into(),
@@ -98,7 +107,7 @@ pub(super) fn host_ports(pod: &Pod, address: Ipv4Addr) -> impl Iterator<Item = (
         let name = format!("/{}/{host}/{number}/{}", pod.metadata.name, port.protocol);
         let key = ServiceKey::new(pod.metadata.namespace.as_str(), name);
         let virtual_ip = Ipv4Addr::new(127, 0, 0, 0);
-        let exposure = Exposure { listens_on_virtual_ip: false, hosts: vec![host], ..Exposure::default() };
+        let exposure = Exposure { listens_on_virtual_ip: false, hosts: Vec::from_iter(hosts), ..Exposure::default() };
         Some((ServiceSpec { key, virtual_ip, ports: vec![spec], session_affinity: SessionAffinity::None }, exposure))
     })
 }

@@ -94,6 +94,17 @@ fn pods_reach_each_other_services_and_the_host() {
     get_until((Ipv4Addr::LOCALHOST, port).into(), "404 Not Found");
     let status = k.json(&["get", "pod", "host"])["status"].take();
     assert_eq!(status["podIP"], status["hostIP"]);
+
+    // A host port leaves that port to Services.
+    let port = free_port();
+    let mut published = server("published", 0);
+    published["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": port}]);
+    start(&k, &[published]);
+    get_until((Ipv4Addr::LOCALHOST, port).into(), "published");
+    let mut same_port = service("same-port", json!([{"port": port, "targetPort": 80}]));
+    same_port["spec"]["selector"] = json!({"app": "one"});
+    start(&k, &[same_port]);
+    get_until(k.service_address("same-port", port), "\r\n\r\none");
 }
 
 #[test]

@@ -26,9 +26,6 @@ use tokio::time::timeout;
 /// Time to wait for an unknown pod: the other node may have received the endpoint list earlier.
 const UNKNOWN_POD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An address in the range of containers that none has.
-const UNKNOWN_CLIENT: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 223, 255, 255);
-
 /// The reason why a connection from another node was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InboundError {
@@ -116,7 +113,7 @@ impl Proxy {
         // The stream does not say who its client is, so a policy must admit everyone.
         if self.shared.router.get().is_some_and(|router| {
             is_container_address(*target.address.ip())
-                && !router.allows(UNKNOWN_CLIENT, target.address, target.protocol.into())
+                && !router.admits_everyone(target.address, target.protocol.into())
         }) {
             return Err(InboundError::NotAccepted {
                 target: target.clone(),

@@ -15,7 +15,7 @@ use crate::packets::{self, Flow};
 use crate::router::Router;
 use smoltcp::wire::{Icmpv4DstUnreachable as Unreachable, IpProtocol, Ipv4Packet, TcpPacket, UdpPacket};
 use socket2::{SockRef, TcpKeepalive};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use steersman_domain::container_network::{is_metadata_service, is_proxied_addres
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Time for a client to complete its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,10 +34,26 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(60);
 const FLOW_TIMEOUT: Duration = Duration::from_secs(120);
 /// That time for DNS, where each query is a flow.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// UDP flows of one pod. All pods of the host share the descriptors.
+const MAX_FLOWS_PER_CLIENT: usize = 512;
 /// Datagrams that wait for the socket of one flow.
 const MAX_QUEUED_DATAGRAMS: usize = 64;
 /// Delay after a failed accept, for descriptors to be freed.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The queue of each UDP flow, and the time of its last datagram.
+type Flows = BTreeMap<Flow, (mpsc::Sender<Vec<u8>>, Instant)>;
+
+/// Ends a flow of a client that has its share of them: a DNS query, or else the least recently used one.
+fn make_room(flows: &mut Flows, client: Ipv4Addr) {
+    let first = Flow { from: SocketAddrV4::new(client, 0), to: SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0) };
+    let own = flows.range(first..).take_while(|(flow, _)| *flow.from.ip() == client);
+    if own.clone().count() >= MAX_FLOWS_PER_CLIENT
+        && let Some((&oldest, _)) = own.min_by_key(|(flow, (_, last_used))| (flow.to.port() != 53, *last_used))
+    {
+        flows.remove(&oldest);
+    }
+}
 
 /// Where a flow leads.
 enum Destination {
@@ -54,7 +70,7 @@ impl Proxy {
         let Some(router) = self.shared.router.get() else { return Ok(()) };
         let mut buffer = vec![0; 1 << 16];
         let mut handshakes: HashMap<Flow, oneshot::Sender<TcpStream>> = HashMap::new();
-        let mut flows: HashMap<Flow, mpsc::Sender<Vec<u8>>> = HashMap::new();
+        let mut flows = Flows::new();
         let mut tasks = JoinSet::new();
         loop {
             tokio::select! {
@@ -62,7 +78,7 @@ impl Proxy {
                     if handshakes.get(&flow).is_some_and(oneshot::Sender::is_closed) {
                         handshakes.remove(&flow);
                     }
-                    if flows.get(&flow).is_some_and(mpsc::Sender::is_closed) {
+                    if flows.get(&flow).is_some_and(|(sender, _)| sender.is_closed()) {
                         flows.remove(&flow);
                     }
                 }
@@ -86,12 +102,16 @@ impl Proxy {
                         }
                         (IpProtocol::Udp, Some(flow)) => {
                             let Ok(datagram) = UdpPacket::new_checked(packet.payload()) else { continue };
-                            if flows.get(&flow).is_none_or(mpsc::Sender::is_closed) {
+                            if flows.get(&flow).is_none_or(|(sender, _)| sender.is_closed()) {
+                                make_room(&mut flows, *flow.from.ip());
                                 let (sender, datagrams) = mpsc::channel(MAX_QUEUED_DATAGRAMS);
-                                flows.insert(flow, sender);
+                                flows.insert(flow, (sender, Instant::now()));
                                 tasks.spawn(self.clone().relay_datagrams(router.clone(), flow, datagrams));
                             }
-                            let _dropped = flows.get(&flow).map(|sender| sender.try_send(datagram.payload().to_vec()));
+                            if let Some((sender, last_used)) = flows.get_mut(&flow) {
+                                *last_used = Instant::now();
+                                let _dropped = sender.try_send(datagram.payload().to_vec());
+                            }
                         }
                         _ if packets::is_error(&packet) => {}
                         _ => router.out.send(&packets::rejection(&packet, Unreachable::CommProhibited)),
@@ -239,5 +259,26 @@ async fn exchange(
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_make_room_before_other_flows_and_only_those_of_the_same_client() {
+        let flow = |host, port, to| Flow {
+            from: SocketAddrV4::new(Ipv4Addr::new(10, 216, 0, host), port),
+            to: SocketAddrV4::new(Ipv4Addr::LOCALHOST, to),
+        };
+        let kept = [flow(1, 1, 53), flow(2, 1, 123), flow(3, 1, 53)];
+        let mut flows = Flows::new();
+        for flow in kept.into_iter().chain((2..2000).map(|port| flow(2, port, 53))) {
+            make_room(&mut flows, *flow.from.ip());
+            flows.insert(flow, (mpsc::channel(1).0, Instant::now()));
+        }
+        assert_eq!(flows.len(), MAX_FLOWS_PER_CLIENT + 2);
+        assert!(kept.iter().all(|flow| flows.contains_key(flow)));
     }
 }

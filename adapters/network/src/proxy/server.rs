@@ -2,7 +2,7 @@
 //! connections.
 
 use super::backend::Pod;
-use super::bind::{BindRequest, Binder, PortReport, SystemBinder};
+use super::bind::{BindRequest, Binder, PortReport, PortState, SystemBinder};
 use super::budget::Budget;
 use super::config::ProxyConfig;
 use super::drain::Drain;
@@ -17,8 +17,9 @@ use crate::router::Router;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::sync::Arc;
+use steersman_domain::container_network::is_proxied_address;
 use steersman_domain::network_policy::AddressSet;
 use steersman_domain::ports::{Meter, Page};
 use tokio::runtime::Handle;
@@ -261,11 +262,24 @@ impl Proxy {
     /// Returns the Service port at an address, as the host sees it.
     pub(super) fn target(&self, protocol: Protocol, address: SocketAddrV4) -> Option<Target> {
         let state = self.state.lock();
-        let at = |ip| state.targets.get(&(protocol, SocketAddrV4::new(ip, address.port())));
+        let at = |ip| {
+            let numbered = |port| state.targets.get(&(protocol, SocketAddrV4::new(ip, port)));
+            let low = address.port().checked_sub(self.shared.config.low_port_offset).and_then(numbered);
+            let is_remapped = |target: &&Target| {
+                let ports = state.services.get(&target.0.binding.service).into_iter().flat_map(|s| s.ports.values());
+                ports.filter_map(|running| running.port.state()).any(|state| {
+                    matches!(state, PortState::Remapped { address: bound, .. } if bound == SocketAddrV4::new(ip, address.port()))
+                })
+            };
+            numbered(address.port()).or(low.filter(is_remapped))
+        };
+        // With `ip_nonlocal_bind`, only the connect fails for the address of another host. It sends nothing.
+        let is_own = |_: &&Target| {
+            !is_proxied_address(*address.ip())
+                && UdpSocket::bind((*address.ip(), 0)).and_then(|socket| socket.connect(address)).is_ok()
+        };
         // Through the host, a pod would look like its node, which no policy stops.
-        let is_own = |_: &&Target| std::net::UdpSocket::bind((*address.ip(), 0)).is_ok();
-        let node_port = || at(Ipv4Addr::UNSPECIFIED).filter(is_own);
-        at(*address.ip()).or_else(node_port).cloned()
+        at(*address.ip()).or_else(|| at(Ipv4Addr::UNSPECIFIED).filter(is_own)).cloned()
     }
 
     /// Returns the pod that a Service lists at this address on this node.

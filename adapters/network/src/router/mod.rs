@@ -239,6 +239,17 @@ impl Router {
         !is_container_address(from) || allows(end(from), end(*to.ip()), Some((protocol, to.port())))
     }
 
+    /// Returns whether a port of a pod is open to all addresses.
+    pub(crate) fn admits_everyone(&self, to: SocketAddrV4, protocol: Protocol) -> bool {
+        let is_open =
+            |rule: &Rule| rule.peers == AddressSet::all() && rule.matches(*to.ip(), Some((protocol, to.port())));
+        self.isolation
+            .read()
+            .get(to.ip())
+            .and_then(|pod| pod.ingress.as_ref())
+            .is_none_or(|rules| rules.iter().any(is_open))
+    }
+
     /// Returns a socket for a connection to a container on behalf of a client. The container sees the
     /// client's address where responses to it come back to this router, and else that of the node.
     pub(crate) fn socket(&self, protocol: Protocol, client: Ipv4Addr, to: Ipv4Addr) -> io::Result<Socket> {
