@@ -121,7 +121,7 @@ impl Netlink {
     }
 
     /// Removes a device and its peer, if it exists.
-    pub(crate) fn remove_device(&self, name: &str) {
+    pub fn remove_device(&self, name: &str) {
         let _missing = self.change(17, 0, &link(0, 0).text(LINK_NAME, name));
     }
 

@@ -39,8 +39,6 @@ use table::Table;
 use tokio::net::TcpListener;
 use tun::Tun;
 
-/// Start of the names of the router's devices for pods.
-pub const POD_DEVICE_PREFIX: &str = "pod";
 /// The source of the router's ICMP errors.
 const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 0);
 /// The table that has the route for 127.0.0.0/8, so that only a route there is preferred to it.
@@ -82,6 +80,11 @@ struct State {
     routes: BTreeSet<(bool, Route)>,
     services: BTreeMap<String, Vec<RoutedPort>>,
     withdrawn: services::Withdrawn,
+}
+
+/// Returns the name of the router's device for a pod.
+pub fn pod_device(pod: Ipv4Addr) -> String {
+    format!("pod{:08x}", pod.to_bits())
 }
 
 /// Connects two namespaces by veth, unless they are. Returns the index of each end.
@@ -210,7 +213,7 @@ impl Router {
         }
         self.restore(pod);
         let state = self.state.lock();
-        let name = format!("{POD_DEVICE_PREFIX}{:08x}", pod.to_bits());
+        let name = pod_device(pod);
         let [device, peer] = pair([&inside, &state.routing], ["eth0", &name], &self.namespace)?;
         inside.configure_pod(device, pod)?;
         state.routing.add_route(&Route::new(pod, 32, Way::Device(peer, None)))

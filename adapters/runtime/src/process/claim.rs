@@ -40,7 +40,7 @@ pub fn claimed_addresses() -> io::Result<Vec<Ipv4Addr>> {
 }
 
 /// Extracts the addresses from the kernel's list, in which `@` marks abstract names.
-fn addresses(list: &str) -> Vec<Ipv4Addr> {
+pub(super) fn addresses(list: &str) -> Vec<Ipv4Addr> {
     let name = |line: &str| line.split_whitespace().nth(7)?.strip_prefix('@')?.strip_prefix(PREFIX)?.parse().ok();
     list.lines().filter_map(name).collect()
 }

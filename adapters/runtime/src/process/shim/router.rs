@@ -3,6 +3,7 @@
 
 use super::isolation::set_sysctl;
 use super::network::open_tun;
+use crate::process::claim;
 use crate::process::id_map::IdMap;
 use crate::process::oom;
 use crate::process::sys::exec;
@@ -12,18 +13,18 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 use rustix::thread::UnshareFlags;
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use steersman_network::descriptors;
 use steersman_network::netlink::Netlink;
-use steersman_network::router::{Held, POD_DEVICE_PREFIX, SOCKET};
+use steersman_network::router::{Held, SOCKET, pod_device};
 
 /// Time for the agent that has started the holder to connect.
 const FIRST_WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 /// Interval at which a holder without an agent looks for its pods.
-const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 
 /// Settings below `net.ipv4`. A new namespace inherits some from the host.
 const SETTINGS: [(&str, &str); 11] = [
@@ -55,6 +56,8 @@ struct Holder {
     listener: UnixListener,
     out: OwnedFd,
     mesh: OwnedFd,
+    /// The list of Unix sockets on the host, in which shims claim their addresses.
+    claims: File,
 }
 
 /// Runs the holder in the calling process. Closes `report` once its socket is ready.
@@ -79,6 +82,7 @@ impl Holder {
         let null = File::options().read(true).write(true).open("/dev/null")?;
         rustix::stdio::dup2_stdout(&null)?;
         rustix::stdio::dup2_stderr(&null)?;
+        let claims = File::open("/proc/self/net/unix")?;
         if IdMap::detect() != IdMap::Host {
             IdMap::Single.enter()?;
         }
@@ -91,7 +95,7 @@ impl Holder {
         SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("net.ipv4.{name}"), value))?;
         OPTIONAL_SETTINGS.iter().for_each(|(name, value)| drop(set_sysctl(name, value)));
         let _missing = fs::remove_file(SOCKET);
-        Ok(Holder { listener: UnixListener::bind(SOCKET)?, out, mesh })
+        Ok(Holder { listener: UnixListener::bind(SOCKET)?, out, mesh, claims })
     }
 
     /// Serves one agent at a time, until there is none and no pod.
@@ -101,11 +105,21 @@ impl Holder {
             if rustix::event::poll(&mut [PollFd::new(&self.listener, PollFlags::IN)], Some(&wait)) == Ok(1) {
                 let _disconnected = self.listener.accept().and_then(|(agent, _)| self.respond(agent));
             }
-            if !fs::read_to_string("/proc/self/net/dev").is_ok_and(|devices| devices.contains(POD_DEVICE_PREFIX)) {
-                return;
+            if self.has_pods().is_ok_and(|has_pods| !has_pods) {
+                // Closing connections keep the namespace for minutes, and with it the routes of the host.
+                return drop(Netlink::routing().map(|netlink| netlink.remove_device("host")));
             }
             wait = POLL_INTERVAL;
         }
+    }
+
+    /// Returns whether a pod is plugged in and runs. Its device alone may outlast it.
+    fn has_pods(&self) -> io::Result<bool> {
+        let devices = fs::read_to_string("/proc/self/net/dev")?;
+        let mut claims = Vec::new();
+        (&self.claims).rewind().and_then(|()| (&self.claims).read_to_end(&mut claims))?;
+        let running = claim::addresses(&String::from_utf8_lossy(&claims));
+        Ok(running.into_iter().any(|pod| devices.contains(&pod_device(pod))))
     }
 
     fn respond(&self, mut agent: UnixStream) -> io::Result<()> {
