@@ -94,6 +94,10 @@ fn a_selected_container_waits_for_a_node_that_enforces_its_policy() {
         k.ok(&["patch", "node", "old", "--subresource=status", "--type=merge", "-p", &status.to_string()]);
     };
     report("False");
+    // Policies restrict scheduling only in a cluster with a routed node. This one takes no pods.
+    apply(&k, "apiVersion: v1\nkind: Node\nmetadata: {name: routed}");
+    let routed = r#"{"status": {"conditions": [{"type": "PodNetwork", "status": "True"}]}}"#;
+    k.ok(&["patch", "node", "routed", "--subresource=status", "--type=merge", "-p", routed]);
     apply(&k, "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: deny}\nspec: {podSelector: {}}");
     let spec = "{runtimeClassName: container, tolerations: [{operator: Exists}], containers: [{name: c, image: db}]}";
     apply(&k, &format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: db}}\nspec: {spec}"));
