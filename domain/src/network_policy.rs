@@ -1,4 +1,4 @@
-//! What NetworkPolicies allow, as addresses and ports. The packet filter of a host, its proxy and
+//! NetworkPolicy rules as addresses and ports. The packet filter of a host, its proxy and
 //! `steer why` all follow [`allows`].
 
 use crate::Protocol;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// of earlier releases do not report it.
 pub const POD_NETWORK: &str = "PodNetwork";
 
-/// What the DNS server of a host counts as in egress rules. It is no pod, so no selector finds it.
+/// The address of the cluster DNS in egress rules. It is not a pod, so no selector matches it.
 pub const CLUSTER_DNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(169, 254, 1, 0), 53);
 
 /// A set of addresses. Clones are cheap.

@@ -1,4 +1,4 @@
-//! How a pod is connected to the network.
+//! The network attachment of a pod.
 
 use crate::snapshot::Snapshot;
 use steersman_domain::meta::condition;

@@ -45,7 +45,7 @@ use steersman_http::k4s::FunctionNames;
 use steersman_http::{ApiService, ServiceConfig};
 use steersman_network::AddressRange;
 
-/// What a running function has of its pod.
+/// The context of a running function.
 ///
 /// ```
 /// use steersman::functions::Context;

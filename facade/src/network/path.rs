@@ -77,7 +77,7 @@ pub(crate) struct PathOptions {
     pub(crate) entropy: Arc<dyn Entropy>,
 }
 
-/// What a router needs.
+/// The configuration of a router.
 pub(crate) struct RouterOptions {
     pub(crate) is_wanted: bool,
     pub(crate) data_dir: PathBuf,
