@@ -9,6 +9,8 @@ use std::sync::Arc;
 /// The node condition that is true if the node routes its containers, and so enforces policies. Agents
 /// of earlier releases do not report it.
 pub const POD_NETWORK: &str = "PodNetwork";
+/// The reason of that condition on a host that should have a router, and cannot.
+pub const ROUTER_UNAVAILABLE: &str = "RouterUnavailable";
 
 /// The address of the cluster DNS in egress rules. It is not a pod, so no selector matches it.
 pub const CLUSTER_DNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(169, 254, 1, 0), 53);

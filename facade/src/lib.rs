@@ -131,7 +131,9 @@ pub use compat as orchestrator;
 pub use data_dir::DataDirError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
 pub use live::{OsEntropy, SystemClock, TokioSpawner};
-pub use network::PathError;
+#[doc(hidden)]
+pub use network::{NETWORK_ARGUMENT, serve_network};
+pub use network::{NetworkSettings, PathError};
 pub use settings::{Settings, SettingsError};
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};

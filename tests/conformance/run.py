@@ -35,7 +35,7 @@ REPOSITORIES = {
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask conformance", description=__doc__)
     parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
-    parser.add_argument("--pod-network", choices=("shim", "routed"), default="shim", help="as for steer")
+    parser.add_argument("--pod-network", choices=("shim", "routed"), default="routed", help="as for steer")
     parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
     parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
     parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")

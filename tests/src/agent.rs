@@ -1,6 +1,6 @@
 //! A running `steer agent`: a node in its own process, as on another host.
 
-use crate::process::{self, Signal};
+use crate::process;
 use crate::steer::{SteerUp, binary};
 use std::net::IpAddr;
 use std::path::Path;
@@ -144,9 +144,7 @@ impl Drop for Agent {
         let _killed = self.child.kill();
         let _waited = self.child.wait();
         if Arc::strong_count(&self.data) == 1 {
-            for pid in process::using_dir(self.data.path()) {
-                let _sent = process::signal(pid, Signal::KILL);
-            }
+            process::kill_all_using(self.data.path());
         }
     }
 }

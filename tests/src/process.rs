@@ -83,6 +83,14 @@ pub fn using_dir(dir: &Path) -> Vec<u32> {
     }
 }
 
+/// Kills the processes that use a directory. A router is left to end by itself, which removes its routes from the host.
+pub fn kill_all_using(dir: &Path) {
+    let is_router = |pid: &u32| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"steer-router\n");
+    for pid in using_dir(dir).into_iter().filter(|pid| !is_router(pid)) {
+        let _sent = signal(pid, Signal::KILL);
+    }
+}
+
 /// Returns whether a process has the directory as an argument, working directory or open file.
 fn uses_dir(pid: u32, dir: &Path) -> bool {
     let needle = dir.as_os_str().as_bytes();

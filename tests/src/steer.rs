@@ -244,9 +244,7 @@ impl Drop for SteerUp {
         }
         if !self.has_successor() {
             let _sent = process::signal_group(self.child.id(), Signal::KILL);
-            for pid in process::using_dir(self.data.path()) {
-                let _sent = process::signal(pid, Signal::KILL);
-            }
+            process::kill_all_using(self.data.path());
         }
         if std::thread::panicking() {
             eprintln!("--- steer up printed:\n{}", self.output());

@@ -11,7 +11,7 @@ pub const MTU: u32 = 65_520;
 /// The index of `lo` in every namespace.
 pub const LOOPBACK: u32 = 1;
 /// The table of ordinary routes.
-pub(crate) const MAIN_TABLE: u8 = 254;
+const MAIN_TABLE: u8 = 254;
 /// The address of both ends of a veth pair, which so needs no ARP.
 const HARDWARE_ADDRESS: [u8; 6] = [0x0a, 0x58, 0, 0, 0, 1];
 
@@ -27,7 +27,6 @@ pub(crate) enum Way {
     Device(u32, Option<Ipv4Addr>),
     /// To the sockets of this namespace.
     Local,
-    Unreachable,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +48,6 @@ impl Route {
         let (scope, kind, device, source) = match self.way {
             Way::Device(device, source) => (253, 1, Some(device), source),
             Way::Local => (254, 2, Some(LOOPBACK), None),
-            Way::Unreachable => (0, 7, None, None),
         };
         // `struct rtmsg`
         let body = Body(vec![INET, self.prefix, 0, 0, self.table, 3, scope, kind, 0, 0, 0, 0]);

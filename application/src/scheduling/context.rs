@@ -4,7 +4,7 @@ use super::demand::Demand;
 use super::index::demands::FilterSelection;
 use super::profile::Profile;
 use super::runtime_classes::RuntimeClasses;
-use crate::network::policy::{Policies, is_routed};
+use crate::network::policy::{Policies, should_be_routed};
 use std::ops::Deref;
 use std::sync::Arc;
 use steersman_domain::{Kind, Node, Object, Pod, RuntimeClass, Str};
@@ -74,12 +74,12 @@ impl SchedulingContext {
         object.kind() == Kind::DYNAMIC && self.runtimes.policies.apply(object, exists).is_some()
     }
 
-    /// Records a node, or with `None` its deletion. Policies restrict scheduling only while some node is routed,
-    /// since their pods could not run otherwise. Returns whether that has changed.
+    /// Records a node, or with `None` its deletion. Policies restrict scheduling only while some node is, or
+    /// should be, routed. Otherwise the cluster has chosen to do without them. Returns whether that has changed.
     pub fn apply_node(&mut self, name: &Str, node: Option<&Node>) -> bool {
         let routed = &mut self.runtimes.routed_nodes;
         let had_none = routed.is_empty();
-        match node.is_some_and(is_routed) {
+        match node.is_some_and(should_be_routed) {
             true => routed.insert(name.clone()),
             false => routed.remove(name),
         };

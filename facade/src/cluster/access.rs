@@ -29,6 +29,8 @@ pub(super) struct EndpointPublisher {
     certificate: Str,
     /// URL of this server.
     local_url: Str,
+    /// The URL that pods use in its place.
+    for_pods: Option<Str>,
     cluster_ip: Ipv4Addr,
 }
 
@@ -43,7 +45,8 @@ impl EndpointPublisher {
     pub(super) fn new(endpoint: &ApiEndpoint, authority: &Authority, core: &Core) -> Self {
         let local_url = advertised_url(endpoint.listener.address, endpoint.host).into();
         let cluster_ip = core.config.service_cidr.of_api();
-        let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, cluster_ip };
+        let for_pods = endpoint.listener.for_pods.map(|address| format!("https://{address}").into());
+        let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, for_pods, cluster_ip };
         core.api_access.set_service_cidr(core.config.service_cidr.to_string());
         core.api_access.put(access.endpoints(&[]));
         access
@@ -52,6 +55,7 @@ impl EndpointPublisher {
     /// Returns the endpoints of this server and of `others`.
     fn endpoints(&self, others: &[Member]) -> ApiAccess {
         let urls = others.iter().map(|other| &other.address).chain([&self.local_url]);
+        let urls = urls.map(|url| self.for_pods.as_ref().filter(|_| *url == self.local_url).unwrap_or(url));
         let servers = urls.filter_map(|url| address(url)).collect();
         ApiAccess { certificate: self.certificate.clone(), servers, cluster_ip: Some(self.cluster_ip) }
     }

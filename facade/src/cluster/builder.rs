@@ -3,6 +3,7 @@
 use super::Storage;
 use super::api_server::ApiServerSettings;
 use super::host_ports::{HostClock, HostConsensus, HostStore};
+use crate::NetworkSettings;
 use crate::functions::Registry;
 use crate::nodes::adapters::NodeAdapters;
 use crate::simulation::SimulatedNode;
@@ -46,7 +47,7 @@ pub struct ClusterBuilder {
     pub(super) listen: Option<SocketAddr>,
     pub(super) address: Option<IpAddr>,
     pub(super) tunnel_port: u16,
-    pub(super) routed_network: bool,
+    pub(super) network: NetworkSettings,
     pub(super) nodes: u16,
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
@@ -99,7 +100,7 @@ impl ClusterBuilder {
             listen: None,
             address: None,
             tunnel_port: 0,
-            routed_network: false,
+            network: NetworkSettings::default(),
             nodes: 1,
             max_pods: None,
             pod_max_pids: None,
@@ -215,13 +216,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Connects containers to a router of this host. They then reach those of other routed nodes, their
-    /// Services run in the kernel, and NetworkPolicies are enforced. Off by default.
-    ///
-    /// It needs a data directory, nftables, and a program that calls [`crate::init`].
+    /// Sets the network of this host. By default, containers are not routed.
     #[must_use]
-    pub fn routed_network(mut self, is_routed: bool) -> Self {
-        self.routed_network = is_routed;
+    pub fn network(mut self, network: NetworkSettings) -> Self {
+        self.network = network;
         self
     }
 

@@ -10,7 +10,7 @@ use crate::nodes::machine;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use steersman_domain::container_network::HOST_ALIAS;
+use steersman_domain::container_network::{HOST_ALIAS, NODE_LOOPBACK};
 use steersman_http::ApiService;
 use steersman_http::auth::pki::{Authority, PkiError};
 use steersman_http::serve::SniRouter;
@@ -39,7 +39,7 @@ impl ApiCertificate {
     /// Issues a new certificate and presents it to new connections.
     fn issue(&mut self) -> Result<String, PkiError> {
         let mut ip_sans = reachable_ips(self.listen, self.host);
-        ip_sans.extend([self.cluster_ip, HOST_ALIAS.into()]);
+        ip_sans.extend([self.cluster_ip, HOST_ALIAS.into(), NODE_LOOPBACK.into()]);
         let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
         let hostname = machine::hostname();
         let service_names =

@@ -32,7 +32,7 @@ mod store_files;
 
 use crate::Handle;
 use crate::functions::{Functions, Registry};
-use crate::network::DataPath;
+use crate::network::HostNetwork;
 use crate::nodes::local::RunningNode;
 use crate::nodes::provisioned::ProvisionedNodes;
 pub use builder::ClusterBuilder;
@@ -91,7 +91,7 @@ pub struct Cluster {
     provisioned: ProvisionedNodes,
     stop_nodes: watch::Sender<Stop>,
     loops: Vec<JoinHandle<()>>,
-    data_path: Option<DataPath>,
+    data_path: Option<HostNetwork>,
     endpoint: Option<ApiEndpoint>,
     authority: Option<Arc<Authority>>,
     // Released last.
@@ -362,8 +362,11 @@ impl Cluster {
         if let Some(endpoint) = &mut self.endpoint {
             endpoint.listener.close().await;
         }
-        if let Some(data_path) = &self.data_path {
-            data_path.shutdown().await;
+        let leaves_pods = *self.stop_nodes.borrow() == Stop::LeavePods;
+        match &self.data_path {
+            Some(network) if leaves_pods => network.leave().await,
+            Some(network) => network.shutdown().await,
+            None => {}
         }
         self.storage.release().await;
     }

@@ -6,7 +6,7 @@ use super::simulated::simulated_size;
 use super::{Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::Certificates;
 use crate::live::TokioSpawner;
-use crate::network::{DataPath, PathOptions, RouterOptions};
+use crate::network::{HostNetwork, PathConfig, PathPorts, pages};
 use crate::nodes::local::{Mailboxes, NodePorts, NodeShare, ProcessNode};
 use crate::nodes::machine;
 use crate::nodes::names::StoredNodes;
@@ -41,7 +41,7 @@ fn machine_parts(options: &ClusterBuilder) -> u16 {
 fn advertised_ip(cluster: &Cluster, options: &ClusterBuilder) -> IpAddr {
     match (&cluster.endpoint, options.address) {
         (_, Some(address)) => address,
-        (Some(endpoint), None) => endpoint.host,
+        (Some(endpoint), None) => endpoint.listener.for_pods.map_or(endpoint.host, |address| address.ip()),
         (None, None) => IpAddr::V4(Ipv4Addr::LOCALHOST),
     }
 }
@@ -89,7 +89,7 @@ async fn start_data_path(
     options: &ClusterBuilder,
     data_dir: &DataDirLease,
     certificates: &mut Certificates,
-) -> Result<DataPath, StartError> {
+) -> Result<HostNetwork, StartError> {
     let names = &cluster.names;
     let nodes: Vec<&str> = names.iter().map(Str::as_str).collect();
     let identity = authority.node(&nodes)?;
@@ -103,26 +103,26 @@ async fn start_data_path(
         renewed.renew(&identity).map_err(|error| error.to_string())?;
         Ok(identity.certificate)
     });
-    let options = PathOptions {
-        nodes: names.clone(),
+    let mut settings = options.network.clone();
+    let api = cluster.endpoint.as_ref().map(|endpoint| endpoint.listener.address);
+    // A Service on this port would keep the server from starting again.
+    settings.reserved_ports.extend(api.filter(|api| api.ip().is_unspecified()).map(|api| api.port()));
+    let stand_ins = data_dir.addresses.remote_range();
+    let config = PathConfig {
+        nodes: names.iter().map(|name| (name.clone(), options.tunnel_port)).collect(),
         address: advertised_ip(cluster, options),
-        port: options.tunnel_port,
-        agents: core.logs.clone(),
-        reviewer: Reviewer::Local(cluster.service.clone()),
-        remote_range: data_dir.addresses.remote_range(),
-        router: RouterOptions {
-            is_wanted: options.routed_network,
-            data_dir: data_dir.dir.path().to_owned(),
-            shim: options.shim.clone(),
-            block: data_dir.addresses.block(),
-        },
-        keys,
+        settings,
+        block: data_dir.addresses.block(),
+        stand_ins: (stand_ins.first, stand_ins.count),
+        data_dir: data_dir.dir.path().into(),
+        shim: options.shim.clone(),
+        authority: authority.certificate().to_owned(),
         fingerprint: authority.fingerprint(),
-        client: core.client(),
-        clock: core.clock.clone(),
-        entropy: core.entropy.clone(),
     };
-    DataPath::start(options).await
+    let pages = pages(names, &core.logs, &Reviewer::Local(cluster.service.clone()));
+    let ports =
+        PathPorts { keys, pages, client: core.client(), clock: core.clock.clone(), entropy: core.entropy.clone() };
+    Ok(HostNetwork::start(config, ports).await?)
 }
 
 /// Takes the names that are new to this server from machines that have joined under them.
@@ -147,7 +147,7 @@ pub(super) async fn start_nodes(
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
         let path = start_data_path(authority, core, cluster, options, data_dir, certificates).await?;
-        core.meters.add_of_node(&names[0], path.proxy().clone());
+        core.meters.add_of_node(&names[0], path.meter.clone());
         cluster.data_path = Some(path);
     }
     let spawner = TokioSpawner::new(tokio::runtime::Handle::current());
@@ -161,7 +161,7 @@ pub(super) async fn start_nodes(
         functions: Some(cluster.functions.clone()),
         mailboxes: Mailboxes { board: cluster.functions.board.clone(), remote: None, open: None },
         meters: core.meters.clone(),
-        proxy: cluster.data_path.as_ref().map(|path| (path.pods(), path.ports())),
+        proxy: cluster.data_path.as_ref().map(|path| (path.traffic.clone(), path.ports.clone())),
         default_runtime: core.config.default_runtime.clone(),
         usage_window: options.autoscaling.window,
         metrics: options.metrics.clone(),

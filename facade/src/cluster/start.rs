@@ -83,7 +83,7 @@ impl ClusterBuilder {
 
 async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let data_dir = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
-    let socket = bind_api(options.listen).await?;
+    let socket = bind_api(options.listen, options.network.is_routed).await?;
     let local = member(&options, socket.as_ref());
     let server = local.name.clone();
     #[cfg(feature = "raft")]
@@ -161,9 +161,9 @@ async fn join_servers(options: &ClusterBuilder, data_dir: Option<&DataDirLease>,
 }
 
 /// Binds the listener of the API, if it is to be served.
-async fn bind_api(address: Option<SocketAddr>) -> Result<Option<ApiListener>, StartError> {
+async fn bind_api(address: Option<SocketAddr>, is_routed: bool) -> Result<Option<ApiListener>, StartError> {
     match address {
-        Some(address) => Ok(Some(ApiListener::open(address).await?)),
+        Some(address) => Ok(Some(ApiListener::open(address, is_routed).await?)),
         None => Ok(None),
     }
 }

@@ -1,23 +1,31 @@
-//! The data path of Services in this process.
+//! The network of a host. `host` starts its data path (`path`), here or in a `process` of its own.
 //!
-//! It watches Services, EndpointSlices and Nodes, updates the proxy, and reports ports that cannot
+//! The loop of this module watches Services, EndpointSlices and Nodes, updates the proxy, and reports ports that cannot
 //! be bound. It does not decide which pods are ready: the slices do.
 
+mod handover;
 mod health_ports;
+mod host;
 mod links;
 mod naming;
 mod path;
 mod peers;
 mod pods;
+mod process;
 mod proxy_lock;
+mod routing;
+mod settings;
 mod specs;
 mod threads;
 
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
+pub(crate) use handover::stop_processes;
+pub(crate) use host::{HostNetwork, pages};
 pub use path::PathError;
-pub(crate) use path::{DataPath, PathOptions, RouterOptions};
-pub(crate) use pods::LocalPods;
+pub(crate) use path::{PathConfig, PathPorts};
+pub use process::{NETWORK_ARGUMENT, serve_network};
+pub use settings::NetworkSettings;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -25,7 +33,6 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};
 use steersman_application::controllers::nodes::pod_ranges::assigned_range;
 use steersman_application::network::policy::is_routed;
-use steersman_domain::container_network::is_proxied_address;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{
@@ -226,10 +233,7 @@ impl Network {
         self.health_ports.set(key, health_port, endpoints);
         let Some(router) = &self.local.1 else { return };
         let ports = spec.as_ref().map(|spec| specs::routed_ports(spec, &slices)).unwrap_or_default();
-        // An agent learns the range of Services from their addresses.
-        let address = spec.map(|spec| spec.virtual_ip).filter(|address| is_proxied_address(*address));
-        let routed = address.map_or(Ok(()), |address| router.serve_host_at((address.to_bits() & !0xfff).into(), 20));
-        if let Err(error) = routed.and(router.set_service(&key.to_string(), ports)) {
+        if let Err(error) = router.set_service(&key.to_string(), ports) {
             tracing::warn!(%error, service = %key, "cannot route a Service");
         }
     }

@@ -1,31 +1,32 @@
-//! The data path of one process: its proxy with separate threads, the loop that updates it, the
-//! lock on the virtual addresses, and the ports of its nodes for tunnels and monitoring.
+//! The data path of a host: its proxy with separate threads, the loops that update it, the lock on the
+//! virtual addresses, its router, and the ports of its nodes for tunnels and monitoring.
 
+use super::handover::{self, Listeners};
 use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
-use super::pods::{LocalPods, Routing};
+use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
+use super::routing::Routing;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, links};
+use super::{LocalNodeNames, Network, NetworkSettings, links};
 use crate::live::spawn;
+use crate::nodes::local::CONTAINERS_DIR;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steersman_application::client::{Client, Selection};
-use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::ports::{Clock, Entropy, Scope};
-use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{CLUSTER_DOMAIN, Kind, Str};
-use steersman_driver::api::logs::LogRegistry;
-use steersman_http::tunnel::{Monitoring, Reviewer, TunnelKeys, serve_node};
+use steersman_application::client::Client;
+use steersman_domain::container_network::NODE_LOOPBACK;
+use steersman_domain::ports::{Clock, Entropy};
+use steersman_domain::{CLUSTER_DOMAIN, Str};
+use steersman_http::tunnel::{Pages, TunnelKeys, serve_port};
 use steersman_network::AddressRange;
 use steersman_network::dns::{DnsServer, Zone};
 use steersman_network::proxy::{Proxy, ProxyConfig};
-use steersman_network::router::{Mesh, Router};
-use steersman_runtime::OpenError;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -56,226 +57,246 @@ pub enum PathError {
 }
 
 /// The configuration of a data path.
-pub(crate) struct PathOptions {
-    /// The nodes of this process.
-    pub(crate) nodes: Vec<Str>,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PathConfig {
+    /// The nodes of this host, each with its port for monitoring and for traffic from other nodes. 0 picks a free one.
+    pub(crate) nodes: Vec<(Str, u16)>,
     /// IP address by which other nodes reach them.
     pub(crate) address: IpAddr,
-    /// Port for monitoring and for traffic from other nodes. 0 picks a free one for each node.
-    pub(crate) port: u16,
-    /// The agents of the nodes, and the server that admits monitors to them.
-    pub(crate) agents: Arc<LogRegistry>,
-    pub(crate) reviewer: Reviewer,
-    /// Range of local stand-in addresses for pods on other hosts, as first address and count.
-    pub(crate) remote_range: AddressRange,
-    pub(crate) router: RouterOptions,
-    pub(crate) keys: Arc<TunnelKeys>,
-    /// Fingerprint of the cluster's CA. It is part of the lock's name.
+    pub(crate) settings: NetworkSettings,
+    /// The address block of the data directory, which names the host's device.
+    pub(crate) block: u16,
+    /// The first of the local addresses that stand in for pods on other hosts, and their number.
+    pub(crate) stand_ins: (Ipv4Addr, u32),
+    pub(crate) data_dir: OsString,
+    pub(crate) shim: Vec<OsString>,
+    /// The certificate of the cluster's CA.
+    pub(crate) authority: String,
+    /// Its fingerprint, which is part of the lock's name.
     pub(crate) fingerprint: String,
+}
+
+impl PathConfig {
+    pub(super) fn data_dir(&self) -> &Path {
+        Path::new(&self.data_dir)
+    }
+
+    /// Returns for each running pod whether it is routed, or `None` if it has no network of its own.
+    pub(super) fn running_pods<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = Option<bool>>) -> T) -> T {
+        let nodes = self.nodes.iter().map(|(node, _)| self.data_dir().join("nodes").join(node.as_str()));
+        let runtimes: Vec<PathBuf> = nodes.flat_map(|node| [node.join(CONTAINERS_DIR), node]).collect();
+        read(&mut steersman_runtime::running_pods(&runtimes))
+    }
+}
+
+/// The parts of a server or agent that its data path uses.
+#[derive(Clone)]
+pub(crate) struct PathPorts {
+    pub(crate) keys: Arc<TunnelKeys>,
+    /// The pages of each node for monitors.
+    pub(crate) pages: BTreeMap<Str, Pages>,
     pub(crate) client: Arc<dyn Client>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
 }
 
-/// The configuration of a router.
-pub(crate) struct RouterOptions {
-    pub(crate) is_wanted: bool,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) shim: Vec<OsString>,
-    /// The address block of the data directory, which names the host's device.
-    pub(crate) block: u16,
-}
-
 /// A running data path. Dropping it ends it at once.
-pub(crate) struct DataPath {
-    proxy: Arc<Proxy>,
-    pods: Arc<LocalPods>,
-    ports: BTreeMap<Str, u16>,
+pub(super) struct DataPath {
+    pub(super) proxy: Arc<Proxy>,
+    pub(super) pods: Arc<LocalPods>,
+    /// The nodes with the ports that they got.
+    pub(super) nodes: Vec<(Str, u16)>,
+    lock: Arc<Mutex<Option<ProxyLock>>>,
+    retired: watch::Sender<bool>,
+    /// The tasks that a successor replaces.
     loops: Vec<JoinHandle<()>>,
-    refusal: watch::Receiver<Option<String>>,
-    _threads: ProxyThreads,
+    /// The tasks that own connections.
+    servers: Vec<JoinHandle<()>>,
+    threads: ProxyThreads,
 }
 
 impl DataPath {
-    /// Starts the data path. Virtual addresses are served as soon as this process holds the lock.
+    /// Starts the data path. Earlier network processes go on until it has listed all objects. `id` is that of its own.
     ///
     /// # Errors
-    /// When the address is unavailable, or the host cannot have the router that is wanted.
-    pub(crate) async fn start<E: From<PathError> + From<OpenError>>(options: PathOptions) -> Result<Self, E> {
+    /// When the address is unavailable.
+    pub(super) async fn start(config: PathConfig, ports: PathPorts, id: String) -> Result<Self, PathError> {
         let threads = ProxyThreads::start().map_err(PathError::Threads)?;
-        let listeners = listen(&options, &threads)?;
-        let peers = Arc::new(Peers::new(options.keys.clone()));
-        let (proxy, reports) = {
-            let _context = threads.handle().enter();
-            let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
-            (Arc::new(proxy), reports)
-        };
-        let routing = open_router(&options, &threads)?;
-        routing.iter().for_each(|routing| proxy.use_router(routing.router.clone()));
-        let pods = Arc::new(LocalPods::new(proxy.clone(), routing.clone()));
-        let (listed, services_listed) = oneshot::channel();
-        let (revocations, refusal) = follow_revocations(&options);
-        let ports = options.nodes.iter().cloned().zip(listeners.iter().map(|(_, port)| *port).cycle()).collect();
-        let (mut loops, mut lists) = follow_pods(&options, &pods, routing.is_some());
-        lists.push(services_listed);
-        if let Some(routing) = routing.clone() {
-            loops.push(threads.handle().spawn(links::run(routing.mesh.clone(), options.keys.clone(), peers.clone())));
-            loops.push(threads.handle().spawn(route(routing, proxy.clone(), pods.clone(), lists)));
-        }
-        for (node, (listener, _)) in options.nodes.iter().zip(listeners) {
-            let inbound = proxy.clone();
-            let tunnel = move |call| accept_tunnel(inbound.clone(), call);
-            let pages = Arc::new(Monitoring::new(node, options.agents.clone(), options.reviewer.clone()));
-            loops.push(threads.handle().spawn(serve_node(listener, options.keys.clone(), tunnel, Some(pages))));
-        }
         let resolving = threads.handle().spawn(DnsServer::start(Zone::new(CLUSTER_DOMAIN), Path::new(RESOLV_CONF)));
         let server = resolving.await.map_err(io::Error::other).flatten().map_err(PathError::Names)?;
-        let network = Network {
+        let peers = Arc::new(Peers::new(ports.keys.clone()));
+        let context = threads.handle().enter();
+        let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
+        let routing = Routing::open(&config);
+        drop(context);
+        let proxy = Arc::new(proxy);
+        proxy.reserve(config.settings.reserved_ports.clone());
+        let router = routing.as_ref().ok().map(|routing| routing.router.clone());
+        router.iter().for_each(|router| proxy.use_router(router.clone()));
+        let mut path = DataPath {
+            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone())),
             proxy: proxy.clone(),
+            nodes: Vec::new(),
+            lock: Arc::default(),
+            retired: watch::Sender::new(false),
+            loops: Vec::new(),
+            servers: Vec::new(),
+            threads,
+        };
+        path.serve_nodes(&config, &ports, &id)?;
+        let names: Vec<Str> = config.nodes.iter().map(|(node, _)| node.clone()).collect();
+        let (loops, mut lists) = path.pods.follow_all(&names, &ports);
+        path.loops = loops;
+        let (listed, services_listed) = oneshot::channel();
+        lists.push(services_listed);
+        if let Ok(routing) = routing {
+            path.route(routing, &ports, peers.clone());
+        }
+        let (first, count) = config.stand_ins;
+        let network = Network {
+            proxy,
             peers,
-            names: DnsNames::new(server, StandInAddresses::new(options.remote_range)),
-            local: LocalNodeNames(options.nodes, routing.map(|routing| routing.router)),
+            names: DnsNames::new(server, StandInAddresses::new(AddressRange { first, count })),
+            local: LocalNodeNames(names, router),
             health_ports: Default::default(),
             listed: Some(listed),
-            client: options.client,
-            clock: options.clock.clone(),
-            entropy: options.entropy,
+            client: ports.client,
+            clock: ports.clock.clone(),
+            entropy: ports.entropy,
             reports,
         };
-        let standby = proxy.clone();
-        let locking = spawn(async move {
-            let _lock = ProxyLock::acquire(&options.fingerprint, &*options.clock).await;
-            standby.listen();
-            // Held until this task is aborted.
-            std::future::pending::<()>().await;
-        });
-        loops.extend([locking, spawn(revocations), spawn(network.run())]);
-        Ok(DataPath { proxy, pods, ports, loops, refusal, _threads: threads })
+        path.loops.push(spawn(network.run()));
+        path.take_over(config, id, ports.clock, lists);
+        Ok(path)
     }
 
-    /// Returns the proxy.
-    pub(crate) fn proxy(&self) -> &Arc<Proxy> {
-        &self.proxy
-    }
-
-    /// Returns the network as the agents of its nodes see it.
-    pub(crate) fn pods(&self) -> Arc<LocalPods> {
-        self.pods.clone()
-    }
-
-    /// Returns the port of each node.
-    pub(crate) fn ports(&self) -> BTreeMap<Str, u16> {
-        self.ports.clone()
-    }
-
-    /// Resolves with the reason once the API refuses the certificate of this process.
-    pub(crate) fn revoked(&self) -> impl Future<Output = String> + Send + use<> {
-        let mut refusal = self.refusal.clone();
-        async move {
-            let reason = refusal.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-            match reason {
-                Some(reason) => reason,
-                None => std::future::pending().await,
+    /// Serves a port for each node, since a monitor tells nodes apart by their ports. A fixed port is shared,
+    /// because a firewall may admit no other.
+    fn serve_nodes(&mut self, config: &PathConfig, ports: &PathPorts, id: &str) -> Result<(), PathError> {
+        for (node, mut port) in config.nodes.iter().cloned() {
+            if self.nodes.iter().all(|(_, served)| *served != port) {
+                let may_wait = || !handover::others(config.data_dir(), id).is_empty();
+                let address = SocketAddr::new(config.address, port);
+                let served = self.serve_node(&node, address, ports, may_wait);
+                port = served.map_err(|source| PathError::Listen { address, source })?;
+                if config.address == NODE_LOOPBACK {
+                    let may_wait = || address.port() != 0 && may_wait();
+                    let _in_use = self.serve_node(&node, (Ipv4Addr::LOCALHOST, port).into(), ports, may_wait);
+                }
             }
+            self.nodes.push((node, port));
         }
+        Ok(())
+    }
+
+    /// Returns the port. If it is in use and `may_wait`, it is that of a predecessor, and served once that retires.
+    fn serve_node(
+        &mut self,
+        node: &Str,
+        address: SocketAddr,
+        ports: &PathPorts,
+        may_wait: impl FnOnce() -> bool,
+    ) -> io::Result<u16> {
+        let _context = self.threads.handle().enter();
+        let (listener, port) = match listen(address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && may_wait() => (None, address.port()),
+            listening => listening.map(|(listener, port)| (Some(listener), port))?,
+        };
+        let proxy = self.proxy.clone();
+        let tunnel = move |call| accept_tunnel(proxy.clone(), call);
+        let keys = ports.keys.clone();
+        let pages = ports.pages.get(node).cloned();
+        let retired = self.retired.subscribe();
+        let taken_over = self.pods.taken_over();
+        self.servers.push(tokio::spawn(async move {
+            let listener = match listener {
+                Some(listener) => listener,
+                None => listen_after(taken_over, address).await,
+            };
+            serve_port(listener, keys, tunnel, pages, retired).await;
+        }));
+        Ok(port)
+    }
+
+    /// Carries the router's packets, once this data path has taken over.
+    fn route(&mut self, routing: Routing, ports: &PathPorts, peers: Arc<Peers>) {
+        let report = |error| tracing::error!(%error, "the router of this host has failed: restart this program");
+        let threads = self.threads.handle();
+        self.loops.push(threads.spawn(links::run(routing.mesh.clone(), ports.keys.clone(), peers)));
+        let taken_over = self.pods.taken_over();
+        self.loops.push(threads.spawn(async move {
+            taken_over.await;
+            routing.mesh.run().await.unwrap_or_else(report);
+        }));
+        let taken_over = self.pods.taken_over();
+        let proxy = self.proxy.clone();
+        self.servers.push(threads.spawn(async move {
+            taken_over.await;
+            proxy.relay_routed().await.unwrap_or_else(report);
+        }));
+    }
+
+    /// Replaces earlier processes once everything is listed, and listens as soon as it has the lock.
+    fn take_over(&mut self, config: PathConfig, id: String, clock: Arc<dyn Clock>, lists: Vec<oneshot::Receiver<()>>) {
+        let pods = self.pods.clone();
+        let proxy = self.proxy.clone();
+        let lock = self.lock.clone();
+        self.loops.push(spawn(async move {
+            for list in lists {
+                let _dropped = list.await;
+            }
+            let inherited = handover::retire_others(config.data_dir(), &id).await;
+            pods.take_over().await;
+            let held = match inherited.lock {
+                Some(socket) => ProxyLock(socket),
+                None => ProxyLock::acquire(&config.fingerprint, &*clock).await,
+            };
+            *lock.lock() = Some(held);
+            proxy.take_over(inherited.ports);
+        }));
+    }
+
+    /// Leaves new connections and the router to a successor. Open connections go on.
+    pub(super) async fn retire(&self) -> Listeners {
+        self.loops.iter().for_each(JoinHandle::abort);
+        self.retired.send_replace(true);
+        let ports = self.proxy.retire().await;
+        Listeners { lock: self.lock.lock().take().map(|lock| lock.0), ports }
     }
 
     /// Closes all listeners and connections. Returns when they are closed.
-    pub(crate) async fn shutdown(&self) {
-        for task in &self.loops {
-            task.abort();
-        }
+    pub(super) async fn shutdown(&self) {
+        self.loops.iter().chain(&self.servers).for_each(JoinHandle::abort);
         self.proxy.shutdown().await;
+        self.lock.lock().take();
     }
 }
 
-fn open_router(options: &PathOptions, threads: &ProxyThreads) -> Result<Option<Routing>, OpenError> {
-    let _context = threads.handle().enter();
-    let RouterOptions { is_wanted, data_dir, shim, block } = &options.router;
-    let runtimes: Vec<_> =
-        options.nodes.iter().map(|node| data_dir.join("nodes").join(node.as_str()).join("containers")).collect();
-    let Some(holder) = steersman_runtime::hold_router(data_dir, &runtimes, shim, *is_wanted)? else { return Ok(None) };
-    let router = Router::open(holder, &format!("steer{block}")).and_then(|router| {
-        let stand_ins = options.remote_range.first.to_bits() & !0x7fff;
-        router.serve_host_at(stand_ins.into(), 17).map(|()| Arc::new(router))
-    });
-    let router = router.map_err(|error| {
-        OpenError::Invalid(format!(
-            "cannot route the network of pods: {error}; the kernel needs veth, and nftables with nat, ct, numgen and tproxy"
-        ))
-    })?;
-    Ok(Some(Routing { mesh: Arc::new(Mesh::new(router.clone())), router }))
+fn listen(address: SocketAddr) -> io::Result<(TcpListener, u16)> {
+    let listener = std::net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    let port = listener.local_addr()?.port();
+    Ok((TcpListener::from_std(listener)?, port))
 }
 
-/// Starts the watches of the local pods, and of what isolates them. The receivers resolve once each has listed.
-fn follow_pods(
-    options: &PathOptions,
-    pods: &Arc<LocalPods>,
-    is_routed: bool,
-) -> (Vec<JoinHandle<()>>, Vec<oneshot::Receiver<()>>) {
-    let all_in = |scope| Selection { scope, ..Selection::default() };
-    let own = options.nodes.iter().map(|node| {
-        let bound = FieldRequirement { path: "spec.nodeName".into(), value: node.clone(), equal: true };
-        Selection { fields: FieldSelector(vec![bound]), ..all_in(Scope::kind(Kind::Pod)) }
-    });
-    let policies = [NETWORK_POLICY.scope(), Scope::namespaced(Kind::EndpointSlice, "kube-system")];
-    let follow = |selection| {
-        let (listed, is_listed) = oneshot::channel();
-        let pods = pods.clone();
-        let client = options.client.clone();
-        let clock = options.clock.clone();
-        (spawn(async move { pods.follow(selection, &*client, &*clock, listed).await }), is_listed)
-    };
-    own.chain(policies.into_iter().filter(|_| is_routed).map(all_in)).map(follow).unzip()
-}
-
-/// Loads the router's rules once everything is listed, and then carries its packets.
-async fn route(routing: Routing, proxy: Arc<Proxy>, pods: Arc<LocalPods>, lists: Vec<oneshot::Receiver<()>>) {
-    for list in lists {
-        let _dropped = list.await;
+/// Listens on the port that a predecessor closes when it retires.
+async fn listen_after(taken_over: impl Future<Output = ()>, address: SocketAddr) -> TcpListener {
+    taken_over.await;
+    let retry = steersman_domain::Backoff::new(std::time::Duration::from_millis(1), std::time::Duration::from_secs(30));
+    let mut delay = retry.first;
+    loop {
+        match listen(address) {
+            Ok((listener, _)) => return listener,
+            Err(source) if delay.as_secs() > 0 => tracing::error!("{}", PathError::Listen { address, source }),
+            Err(_) => {}
+        }
+        tokio::time::sleep(delay).await;
+        delay = retry.after(delay);
     }
-    let routed = async {
-        pods.adopt(&routing.router).await?;
-        pods.is_loaded.send_replace(true);
-        tokio::try_join!(routing.mesh.run(), proxy.relay_routed())
-    };
-    if let Err(error) = routed.await {
-        tracing::error!(%error, "the router of this host has failed: restart this program");
-    }
-}
-
-/// Returns a listener with its port for each node, since a monitor tells nodes apart by their ports.
-/// A fixed port is shared, because a firewall may admit no other.
-fn listen(options: &PathOptions, threads: &ProxyThreads) -> Result<Vec<(TcpListener, u16)>, PathError> {
-    let _context = threads.handle().enter();
-    let address = SocketAddr::new(options.address, options.port);
-    let bind = |_| {
-        let listener = std::net::TcpListener::bind(address)?;
-        listener.set_nonblocking(true)?;
-        let port = listener.local_addr()?.port();
-        Ok((TcpListener::from_std(listener)?, port))
-    };
-    let count = if options.port == 0 { options.nodes.len() } else { 1 };
-    (0..count).map(bind).collect::<io::Result<_>>().map_err(|source| PathError::Listen { address, source })
-}
-
-/// Returns the task that keeps revoked nodes out of the tunnels, and the reason for which the API
-/// refuses this process, once it does.
-fn follow_revocations(options: &PathOptions) -> (impl Future<Output = ()> + use<>, watch::Receiver<Option<String>>) {
-    let (refused, refusal) = watch::channel(None);
-    let keys = options.keys.clone();
-    let client = options.client.clone();
-    let clock = options.clock.clone();
-    let task = async move {
-        refused.send_replace(Some(keys.follow_revocations(&*client, &*clock).await));
-    };
-    (task, refusal)
 }
 
 impl Drop for DataPath {
     fn drop(&mut self) {
-        for task in &self.loops {
-            task.abort();
-        }
+        self.loops.iter().chain(&self.servers).for_each(JoinHandle::abort);
     }
 }

@@ -1,7 +1,10 @@
 //! The pods of this host in its network: their host ports, their place in the router with their
 //! isolation, and their withdrawal from Services.
 
+use super::PathPorts;
+use super::routing::{Routing, Unrouted};
 use super::specs::host_ports;
+use crate::live::spawn;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -13,38 +16,33 @@ use steersman_application::network::policy::Policies;
 use steersman_domain::container_network::is_container_address;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
-use steersman_domain::ports::{Change, Clock};
-use steersman_domain::{Condition, Key, Object, Pod, Time, Uid};
+use steersman_domain::ports::{Change, Clock, Scope};
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{Condition, Key, Kind, Object, Pod, Str, Time, Uid};
 use steersman_driver::node_agent::TrafficDrain;
 use steersman_network::proxy::{PodUid, Proxy};
-use steersman_network::router::{Mesh, Router, Withdrawal};
+use steersman_network::router::{Router, Withdrawal};
 use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
 
 /// Delay before a server is asked again that shows nodes no policies, as those of earlier releases.
 const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The router of this host with its links.
-#[derive(Clone, Debug)]
-pub(super) struct Routing {
-    pub(super) router: Arc<Router>,
-    pub(super) mesh: Arc<Mesh>,
-}
-
 /// The network as the agents of this process see it.
 #[derive(Debug)]
-pub(crate) struct LocalPods {
+pub(super) struct LocalPods {
     proxy: Arc<Proxy>,
-    routing: Option<Routing>,
+    routing: Result<Routing, Unrouted>,
     state: Mutex<State>,
-    /// True once the router has the rules of all Services and policies.
-    pub(super) is_loaded: watch::Sender<bool>,
+    /// True once earlier processes have retired, and the router has the rules of all Services and policies.
+    pub(super) has_taken_over: watch::Sender<bool>,
+    /// True while the servers refuse to list policies.
+    pub(super) lacks_policies: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     policies: Policies,
-    /// True while the servers refuse to list them.
-    lacks_policies: bool,
     /// The last pod at each address. It stays isolated after its object is gone, since it may still run.
     pods: BTreeMap<Ipv4Addr, Arc<Pod>>,
     addresses: BTreeMap<Uid, Ipv4Addr>,
@@ -55,18 +53,34 @@ fn pod_uid(uid: &Uid) -> PodUid {
 }
 
 impl LocalPods {
-    pub(super) fn new(proxy: Arc<Proxy>, routing: Option<Routing>) -> Self {
-        LocalPods { proxy, routing, state: Mutex::default(), is_loaded: watch::Sender::new(false) }
+    pub(super) fn new(proxy: Arc<Proxy>, routing: Result<Routing, Unrouted>) -> Self {
+        let [has_taken_over, lacks_policies] = Default::default();
+        LocalPods { proxy, routing, state: Mutex::default(), has_taken_over, lacks_policies }
+    }
+
+    /// Starts the watches of the local pods, and of what isolates them. The receivers resolve once each has listed.
+    pub(super) fn follow_all(
+        self: &Arc<Self>,
+        nodes: &[Str],
+        ports: &PathPorts,
+    ) -> (Vec<JoinHandle<()>>, Vec<oneshot::Receiver<()>>) {
+        let all_in = |scope| Selection { scope, ..Selection::default() };
+        let own = nodes.iter().map(|node| {
+            let bound = FieldRequirement { path: "spec.nodeName".into(), value: node.clone(), equal: true };
+            Selection { fields: FieldSelector(vec![bound]), ..all_in(Scope::kind(Kind::Pod)) }
+        });
+        let policies = [NETWORK_POLICY.scope(), Scope::namespaced(Kind::EndpointSlice, "kube-system")];
+        let follow = |selection| {
+            let (listed, is_listed) = oneshot::channel();
+            let pods = self.clone();
+            let PathPorts { client, clock, .. } = ports.clone();
+            (spawn(async move { pods.follow(selection, &*client, &*clock, listed).await }), is_listed)
+        };
+        own.chain(policies.into_iter().filter(|_| self.is_routed()).map(all_in)).map(follow).unzip()
     }
 
     /// Follows pods, policies or their peers until its future is dropped. `listed` is dropped after the first list.
-    pub(super) async fn follow(
-        &self,
-        selection: Selection,
-        client: &dyn Client,
-        clock: &dyn Clock,
-        listed: oneshot::Sender<()>,
-    ) {
+    async fn follow(&self, selection: Selection, client: &dyn Client, clock: &dyn Clock, listed: oneshot::Sender<()>) {
         let mut listed = Some(listed);
         let is_of_policies = selection.scope == NETWORK_POLICY.scope();
         let mut known = BTreeMap::<Key, Object>::new();
@@ -80,7 +94,9 @@ impl LocalPods {
                 let removed =
                     before.iter().filter(|(key, _)| !known.contains_key(*key)).map(|(_, object)| (object, false));
                 self.apply(&removed.chain(known.values().map(|object| (object, true))).collect::<Vec<_>>());
-                self.state.lock().lacks_policies &= !is_of_policies;
+                if is_of_policies {
+                    self.lacks_policies.send_replace(false);
+                }
                 drop(listed.take());
                 let mut changes = client.watch(&selection, page.revision).await?;
                 loop {
@@ -101,7 +117,7 @@ impl LocalPods {
             };
             let Err::<std::convert::Infallible, ApiError>(error) = followed.await;
             if is_of_policies && matches!(error, ApiError::Forbidden { .. }) {
-                self.state.lock().lacks_policies = true;
+                self.lacks_policies.send_replace(true);
                 listed = None;
                 clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
             }
@@ -120,7 +136,7 @@ impl LocalPods {
             };
             let Some(address) = pod.status.pod_ip.parse().ok().filter(|_| !pod.spec.host_network()) else { continue };
             let is_running = *exists && !pod.is_terminal();
-            let takes_all = self.routing.as_ref().is_some_and(|routing| routing.router.serves_host());
+            let takes_all = self.routing.as_ref().is_ok_and(|routing| routing.router.serves_host());
             for (spec, exposure) in host_ports(pod, address, takes_all) {
                 match is_running {
                     true => drop(self.proxy.apply_on(&spec, &exposure)),
@@ -145,7 +161,7 @@ impl LocalPods {
     }
 
     fn isolate(&self, state: &mut State, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
-        let Some(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         if let Some(before) = state.pods.insert(address, pod.clone())
             && state.addresses.get(&before.metadata.uid) == Some(&address)
         {
@@ -161,8 +177,24 @@ impl LocalPods {
         router.isolate(address, state.policies.isolation(pod))
     }
 
+    /// Loads the router's rules, once everything is listed.
+    pub(super) async fn take_over(&self) {
+        if let Ok(Routing { router, .. }) = &self.routing
+            && let Err(error) = self.adopt(router).await
+        {
+            return tracing::error!(%error, "cannot load the rules of the router: restart this program");
+        }
+        self.has_taken_over.send_replace(true);
+    }
+
+    /// Resolves after [`LocalPods::take_over`].
+    pub(super) fn taken_over(&self) -> impl Future<Output = ()> + use<> {
+        let mut has_taken_over = self.has_taken_over.subscribe();
+        async move { drop(has_taken_over.wait_for(|it| *it).await) }
+    }
+
     /// Isolates the adopted pods anew, now that the ranges are known, and plugs them in if the router is new.
-    pub(super) async fn adopt(&self, router: &Router) -> std::io::Result<()> {
+    async fn adopt(&self, router: &Router) -> std::io::Result<()> {
         let pods = self.state.lock().pods.clone();
         pods.iter().try_for_each(|(address, pod)| self.isolate(&mut self.state.lock(), pod, *address))?;
         router.load()?;
@@ -175,7 +207,7 @@ impl LocalPods {
     /// Returns the router with the address of a pod that it serves.
     fn routed(&self, pod: &Uid) -> Option<(&Routing, Ipv4Addr)> {
         let address = self.state.lock().addresses.get(pod).copied().filter(|address| is_container_address(*address));
-        self.routing.as_ref().zip(address)
+        self.routing.as_ref().ok().zip(address)
     }
 
     /// Withdraws a pod from the kernels of all hosts, and waits for the connections that they have made.
@@ -218,28 +250,32 @@ impl TrafficDrain for LocalPods {
     }
 
     fn is_routed(&self) -> bool {
-        self.routing.is_some()
+        self.routing.is_ok()
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
-        let Some(Routing { router, .. }) = &self.routing else { return Ok(()) };
-        let _sender_is_here = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await.map(drop);
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        self.taken_over().await;
         self.isolate(&mut self.state.lock(), pod, address)?;
         router.plug(address).await
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        let (reason, message) = match self.routing {
-            Some(_) if self.state.lock().lacks_policies => (
+        let (reason, message) = match &self.routing {
+            Ok(_) if *self.lacks_policies.borrow() => (
                 "RoutedWithoutPolicies",
-                "NetworkPolicies are not enforced, since the servers do not show them: update the servers",
+                "NetworkPolicies are not enforced, since the servers do not show them: update the servers".into(),
             ),
-            Some(_) => ("Routed", "containers reach those of other routed nodes, and NetworkPolicies are enforced"),
-            None => (
-                "NotRouted",
-                "containers reach other hosts only by Services, and NetworkPolicies are not enforced: see --pod-network",
+            Ok(_) => {
+                ("Routed", "containers reach those of other routed nodes, and NetworkPolicies are enforced".into())
+            }
+            Err(Unrouted { reason, detail }) => (
+                *reason,
+                format!(
+                    "containers reach other hosts only by Services, and NetworkPolicies are not enforced: {detail}"
+                ),
             ),
         };
-        vec![Condition::new(POD_NETWORK, self.routing.is_some(), reason, message, Time::default())]
+        vec![Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default())]
     }
 }

@@ -2,6 +2,7 @@
 //! takes over when that process ends for any reason.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 use steersman_domain::ports::Clock;
@@ -14,9 +15,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The lock of a cluster's proxy on this host: an abstract socket name, which the kernel frees when
 /// the process ends.
 #[derive(Debug)]
-pub(crate) struct ProxyLock {
-    _socket: UnixListener,
-}
+pub(crate) struct ProxyLock(pub(super) OwnedFd);
 
 fn name(fingerprint: &str) -> io::Result<SocketAddr> {
     crate::data_dir::host_socket(&format!("steersman-proxy-{fingerprint}"))
@@ -26,7 +25,7 @@ impl ProxyLock {
     /// Takes the lock for the cluster with this CA. Returns `None` if another process on this host
     /// holds it.
     pub(crate) fn try_acquire(fingerprint: &str) -> Option<Self> {
-        UnixListener::bind_addr(&name(fingerprint).ok()?).ok().map(|socket| ProxyLock { _socket: socket })
+        UnixListener::bind_addr(&name(fingerprint).ok()?).ok().map(|socket| ProxyLock(socket.into()))
     }
 
     /// Waits until the lock is free and takes it. Cancel safe.

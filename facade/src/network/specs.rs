@@ -4,8 +4,8 @@ use super::LocalNodeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use steersman_domain::container_network::is_container_address;
-use steersman_domain::{EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
+use steersman_domain::container_network::{NODE_LOOPBACK, is_container_address};
+use steersman_domain::{EndpointPort, EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
 use steersman_network::proxy::{
     AppProtocol, Endpoint, EndpointState, Exposure, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
     SessionAffinity,
@@ -42,24 +42,42 @@ pub(super) fn exposure(
     let external = service.spec.external_ips().into_iter().filter_map(|ip| ip.parse().ok());
     let own = || local.0.iter().filter_map(|name| nodes.get(name)).flat_map(|node| &node.status.addresses);
     let is_own = |ip: &Ipv4Addr| own().any(|own| own.kind == "InternalIP" && own.address.parse() == Ok(*ip));
-    let (hosts, routed) = balanced.into_iter().chain(external).collect::<BTreeSet<_>>().into_iter().partition(is_own);
+    let (mut hosts, routed): (Vec<_>, _) =
+        balanced.into_iter().chain(external).collect::<BTreeSet<_>>().into_iter().partition(is_own);
+    if hosts.contains(&NODE_LOOPBACK) {
+        hosts.push(Ipv4Addr::LOCALHOST);
+    }
+    // Such a pod cannot start while the proxy has its port, so it need not be ready.
+    let on_host = slices.iter().filter(|slice| {
+        let addresses = slice.endpoints.iter().filter(|endpoint| local.has(endpoint)).flat_map(|it| &it.addresses);
+        addresses.filter_map(|address| address.parse().ok()).any(|address| is_own(&address))
+    });
+    let port = |port: &EndpointPort| Some((transport(port.protocol)?, port.port?.try_into().ok()?));
+    let left_to_pods = on_host.flat_map(|slice| &slice.ports).filter_map(port).collect();
+    let serves = |it: &&steersman_domain::Endpoint| {
+        it.conditions.terminating == Some(true) && it.conditions.serving.unwrap_or(true)
+    };
+    let terminating = slices.iter().flat_map(|slice| &slice.endpoints).filter(serves);
+    let last_resort = terminating.filter_map(|found| Some(endpoint(found, 1, local)?.pod)).collect();
     let differs = service.is_local_externally() != service.is_local_internally();
     Exposure {
         hosts,
         routed,
+        left_to_pods,
+        last_resort,
         clients: service.admitted_clients(),
         outside: differs.then(|| port_specs(service, slices, local, service.is_local_externally())),
         ..local.exposure()
     }
 }
 
-/// Returns the ports that the kernel can serve: those of routed containers, without needs that only the proxy meets.
+/// Returns the ports for the router. Its kernel can serve those of routed containers, without needs that only the proxy meets.
 pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -> Vec<RoutedPort> {
     let listed = || slices.iter().flat_map(|slice| &slice.endpoints);
     let serving = listed().filter(|endpoint| endpoint.conditions.serving.unwrap_or(true));
     let serving: BTreeSet<Ipv4Addr> = serving.filter_map(|endpoint| endpoint.addresses.first()?.parse().ok()).collect();
     let is_routed = |endpoint: &Endpoint| endpoint.node.is_none() && is_container_address(*endpoint.address.ip());
-    let is_plain = |port: &&PortSpec| {
+    let is_plain = |port: &PortSpec| {
         spec.session_affinity == SessionAffinity::None
             && port.app_protocol.is_none()
             && port.endpoints.iter().all(is_routed)
@@ -67,13 +85,14 @@ pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -
     let routed = |port: &PortSpec| {
         let in_state = |state| port.endpoints.iter().filter(move |e| e.state == state).map(|e| e.address);
         RoutedPort {
+            is_translated: is_plain(port),
             protocol: port.protocol.into(),
             address: SocketAddrV4::new(spec.virtual_ip, port.port),
             ready: in_state(EndpointState::Ready).collect(),
             terminating: in_state(EndpointState::Draining).filter(|address| serving.contains(address.ip())).collect(),
         }
     };
-    spec.ports.iter().filter(is_plain).map(routed).collect()
+    spec.ports.iter().map(routed).collect()
 }
 
 /// Returns each `hostPort` of a container pod as a Service of its own. Their names start with a slash.
@@ -153,9 +172,8 @@ fn port_spec(
     let protocol = transport(port.protocol)?;
     let mut endpoints = Vec::new();
     for slice in slices {
-        let named = |p: &&steersman_domain::EndpointPort| {
-            p.name.as_deref().unwrap_or_default() == port.name && p.protocol == port.protocol
-        };
+        let named =
+            |p: &&EndpointPort| p.name.as_deref().unwrap_or_default() == port.name && p.protocol == port.protocol;
         let Some(target) = slice.ports.iter().find(named).and_then(|p| p.port) else { continue };
         let Ok(target) = u16::try_from(target) else { continue };
         endpoints.extend(

@@ -2,6 +2,7 @@
 //! has ended.
 
 use crate::data_dir::{DataDir, DataDirError};
+use crate::network::stop_processes;
 use crate::nodes::local::CONTAINERS_DIR;
 use std::ffi::OsString;
 use std::fs;
@@ -59,7 +60,7 @@ pub struct Leftovers {
     /// The agents of provisioned nodes, which end their own pods, and the names of the running
     /// ones.
     agents: Option<(LocalNodes, Vec<Str>)>,
-    _data_dir: Arc<DataDir>,
+    data_dir: Arc<DataDir>,
 }
 
 impl std::fmt::Debug for Leftovers {
@@ -125,7 +126,7 @@ impl Leftovers {
         {
             pods.extend(running_pods(node, shim.clone()).await?);
         }
-        Ok(Leftovers { pods, agents, _data_dir: locked })
+        Ok(Leftovers { pods, agents, data_dir: locked })
     }
 
     /// Returns the running pods without an agent, as `NAMESPACE/NAME`.
@@ -164,6 +165,7 @@ impl Leftovers {
             }
         };
         let ((), ended) = tokio::join!(agents, ending.join_all());
+        stop_processes(self.data_dir.path()).await;
         ended.into_iter().collect()
     }
 }

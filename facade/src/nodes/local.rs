@@ -3,7 +3,6 @@
 use crate::data_dir::Addresses;
 use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
 use crate::live::{TokioSpawner, spawn};
-use crate::network::LocalPods;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
@@ -41,7 +40,7 @@ const DEFAULT_MAX_PIDS: u32 = 4096;
 const HIGHEST_MAX_PIDS: u32 = 1 << 22;
 
 /// The directory of a node's containers, within that of its processes.
-pub(super) const CONTAINERS_DIR: &str = "containers";
+pub(crate) const CONTAINERS_DIR: &str = "containers";
 
 /// Delay before an agent that panicked is restarted.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
@@ -65,7 +64,7 @@ pub(crate) struct NodePorts {
     /// Metrics of this process.
     pub(crate) meters: Meters,
     /// The network of this process, and the port of each node for traffic from other nodes.
-    pub(crate) proxy: Option<(Arc<LocalPods>, BTreeMap<Str, u16>)>,
+    pub(crate) proxy: Option<(Arc<dyn TrafficDrain>, BTreeMap<Str, u16>)>,
     pub(crate) default_runtime: Str,
     /// Window over which usage is averaged.
     pub(crate) usage_window: Duration,

@@ -10,7 +10,7 @@ use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
-use crate::network::{DataPath, PathError, PathOptions, RouterOptions};
+use crate::network::{HostNetwork, NetworkSettings, PathConfig, PathError, PathPorts, pages};
 use crate::nodes::leftovers::Leftovers;
 use crate::nodes::local::{NodePorts, NodeShare, ProcessNode, RunningNode};
 use crate::nodes::machine;
@@ -22,6 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::eviction::EvictionSettings;
+use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Str, Time};
@@ -85,8 +86,8 @@ pub struct NodeSettings {
     pub images: ImageSettings,
     /// Thresholds of eviction, and resources for the host.
     pub eviction: EvictionSettings,
-    /// See [`crate::ClusterBuilder::routed_network`].
-    pub routed_network: bool,
+    /// The network of this host.
+    pub network: NetworkSettings,
 }
 
 /// The reason why a node did not join. Nothing is left running.
@@ -148,7 +149,7 @@ pub struct JoinedNode {
     node: RunningNode,
     stop: watch::Sender<Stop>,
     loops: Vec<JoinHandle<()>>,
-    path: DataPath,
+    path: HostNetwork,
     options: NodeOptions,
     _addresses: Addresses,
     data_dir: Arc<DataDir>,
@@ -165,22 +166,12 @@ fn api_client(config: &RemoteConfig, server: &str) -> Result<Arc<RemoteClient>, 
     Ok(Arc::new(client))
 }
 
-fn router_options(
-    options: &NodeOptions,
-    settings: &NodeSettings,
-    dir: &DataDir,
-    addresses: &Addresses,
-) -> RouterOptions {
-    let data_dir = dir.path().to_owned();
-    RouterOptions { is_wanted: settings.routed_network, data_dir, shim: options.shim.clone(), block: addresses.block() }
-}
-
 /// Returns the metrics of a joined node, and those among them that a renewal of its certificate updates.
-fn meters(path: &DataPath, certificate: &str, clock: Arc<dyn Clock>) -> (Meters, CertificateExpiries) {
+fn meters(path: &HostNetwork, certificate: &str, clock: Arc<dyn Clock>) -> (Meters, CertificateExpiries) {
     let expiries = CertificateExpiries::new(clock);
     expiries.put("node", certificate);
     let meters = Meters::default();
-    meters.add(path.proxy().clone());
+    meters.add(path.meter.clone());
     meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     meters.add(Arc::new(expiries.clone()));
     (meters, expiries)
@@ -214,25 +205,31 @@ impl JoinedNode {
         };
         let client = api_client(&config, &options.server)?;
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
-        let address = node_address(&options).await;
+        let address = node_address(&options, &settings.network).await;
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
         let logs = Arc::new(LogRegistry::default());
-        let path = DataPath::start::<JoinError>(PathOptions {
-            nodes: vec![name.as_str().into()],
+        let stand_ins = addresses.remote_range();
+        let path = PathConfig {
+            nodes: vec![(name.as_str().into(), options.tunnel_port)],
             address,
-            port: options.tunnel_port,
-            agents: logs.clone(),
-            reviewer: Reviewer::Remote(RemoteClient::clone(&client)),
-            remote_range: addresses.remote_range(),
-            router: router_options(&options, &settings, &data_dir, &addresses),
-            keys: keys.clone(),
+            settings: settings.network,
+            block: addresses.block(),
+            stand_ins: (stand_ins.first, stand_ins.count),
+            data_dir: data_dir.path().into(),
+            shim: options.shim.clone(),
+            authority: config.authority.clone(),
             fingerprint: fingerprint(&config.authority),
+        };
+        let pages = pages(&[name.as_str().into()], &logs, &Reviewer::Remote(RemoteClient::clone(&client)));
+        let ports = PathPorts {
+            keys: keys.clone(),
+            pages,
             client: client.clone(),
             clock: clock.clone(),
             entropy: entropy.clone(),
-        });
-        let path = path.await?;
+        };
+        let path = HostNetwork::start(path, ports).await?;
         let (meters, expiries) = meters(&path, &identity.certificate, clock.clone());
         let renewal = Renewal { directory: data_dir.path().to_owned(), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
@@ -255,7 +252,7 @@ impl JoinedNode {
             spawner: TokioSpawner::new(Handle::current()),
             function_spawner: TokioSpawner::new(Handle::current()),
             logs,
-            proxy: Some((path.pods(), path.ports())),
+            proxy: Some((path.traffic.clone(), path.ports.clone())),
             default_runtime: "process".into(),
             usage_window: options.usage_window,
             metrics: options.metrics.clone(),
@@ -297,7 +294,7 @@ impl JoinedNode {
     pub async fn leave(mut self) {
         self.stop.send_replace(Stop::LeavePods);
         self.node.ended().await;
-        self.path.shutdown().await;
+        self.path.leave().await;
     }
 
     /// Stops as [`JoinedNode::stop`] does, until `force` completes: then kills all remaining pods.
@@ -355,11 +352,12 @@ fn node_share(name: &str, parts: u16, address: IpAddr) -> NodeShare {
 }
 
 /// Returns the address by which other nodes reach this one.
-async fn node_address(options: &NodeOptions) -> IpAddr {
-    match options.address {
-        Some(address) => address,
-        None => address_towards(&options.server).await.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+async fn node_address(options: &NodeOptions, network: &NetworkSettings) -> IpAddr {
+    if let Some(address) = options.address {
+        return address;
     }
+    let loopback = if network.is_routed { NODE_LOOPBACK } else { Ipv4Addr::LOCALHOST };
+    address_towards(&options.server).await.filter(|ip| *ip != Ipv4Addr::LOCALHOST).unwrap_or(loopback.into())
 }
 
 /// Returns the local address of the route to the server.

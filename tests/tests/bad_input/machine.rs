@@ -22,12 +22,13 @@ fn ports_bound(k: &steersman_tests::kubectl::Kubectl, service: &str, status: &st
 }
 
 #[test]
-fn a_service_port_in_use_is_reported_and_bound_once_free() {
+fn a_service_port_in_use_is_reported_and_other_addresses_are_served() {
     let k = kubectl("held");
     let held = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a free port");
     let port = held.local_addr().expect("an address").port();
     let web = Web { replicas: 1, ..Web::named("web") };
     let service = web.service().replace("port: 8080", &format!("port: {port}"));
+    let service = service.replace("spec:\n", "spec:\n  type: LoadBalancer\n");
     k.ok_with(&["apply", "-f", "-"], &format!("{service}---\n{}", web.deployment()));
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
 
@@ -44,9 +45,8 @@ fn a_service_port_in_use_is_reported_and_bound_once_free() {
     let reason = steer(cluster().kubeconfig(), &["why", "service/web", "--namespace", k.namespace()]);
     assert!(reason.stdout.contains(&cause), "{reason}");
 
-    drop(held);
-    ports_bound(&k, "web", "True");
-    let address = k.service_address("web", port);
+    let node_port = k.ok(&["get", "service", "web", "--output", "jsonpath={.spec.ports[0].nodePort}"]);
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, node_port.parse().expect("a port")));
     eventually(TIMEOUT, "the service answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
 }
 

@@ -1,6 +1,6 @@
 //! The network of pods, from inside and from the host.
 
-use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until, start, try_shell};
+use crate::{TIMEOUT, catalog, get_until, has, options, pod, shell, shell_until, start, try_shell};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -84,8 +84,9 @@ pub(crate) fn check_egress(k: &Kubectl) {
 
 #[test]
 #[ignore = "needs root"]
-fn pods_reach_each_other_services_and_the_host() {
-    let (_up, k) = cluster();
+fn without_a_router_pods_reach_each_other_services_and_the_host() {
+    let up = SteerUp::start_with(options(&["--pod-network=shim"]));
+    let k = up.kubectl();
     check_cluster_network(&k, 1001);
     check_egress(&k);
     let port = free_port();
@@ -115,7 +116,10 @@ fn pods_of_two_hosts_have_addresses_in_the_ranges_of_their_nodes() {
     std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
     hosts.on(0, || {
         let listen = Some(SocketAddr::new(hosts.address(0), 0).to_string());
-        let up = SteerUp::start_with(Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) });
+        let up = SteerUp::start_with(Options {
+            listen,
+            ..Options::with(&["--dashboard", "off", "--node-name", "a", "--pod-network=shim"])
+        });
         let k = up.kubectl();
         k.wait_for(TIMEOUT, "node/a", "{.spec.podCIDR}", "10.216.0.0/24");
         let agent = hosts.on(1, || Agent::join(&up, "b"));
@@ -129,17 +133,29 @@ fn pods_of_two_hosts_have_addresses_in_the_ranges_of_their_nodes() {
             start(&k, &[pod]);
         }
         assert_eq!([pod_ip(&k, "a"), pod_ip(&k, "b")].map(|ip| ip.to_string()), ["10.216.0.1", "10.216.1.1"]);
+        // Only `b` has a router.
         has(&try_shell(&k, "a", "wget -qO- 10.216.1.1").stderr, "No route to host");
+        start(&k, &[service("a", json!([{"port": 8080, "targetPort": 80}]))]);
+        shell_until(&k, "b", "echo from $(wget -qO- a:8080)", "from a");
         start(&k, &[service("b", json!([{"port": 8080, "targetPort": 80}]))]);
         shell_until(&k, "a", "echo from $(wget -qO- b:8080)", "from b");
     });
 }
 
+fn in_both_networks(check: fn(&Kubectl)) {
+    crate::catalog::publish_applications();
+    for network in ["routed", "shim"] {
+        check(&SteerUp::start_with(options(&["--pod-network", network])).kubectl());
+    }
+}
+
 #[test]
 #[ignore = "needs root"]
 fn many_connections_and_datagrams_pass() {
-    crate::catalog::publish_applications();
-    let (_up, k) = cluster();
+    in_both_networks(check_many_connections);
+}
+
+fn check_many_connections(k: &Kubectl) {
     let echo = "import socket, threading
 def serve(c):
     while data := c.recv(65536): c.sendall(data)
@@ -153,7 +169,7 @@ while True: threading.Thread(target=serve, args=[tcp.accept()[0]]).start()";
     let container =
         json!({"image": "python:3", "command": ["python3", "-c", echo], "ports": [{"containerPort": 7007}]});
     let ports = json!([{"name": "t", "port": 7007}, {"name": "u", "port": 7007, "protocol": "UDP"}]);
-    start(&k, &[pod("echo", json!({}), container), service("echo", ports)]);
+    start(k, &[pod("echo", json!({}), container), service("echo", ports)]);
     let address = k.service_address("echo", 7007);
     let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let client = format!(
@@ -170,17 +186,19 @@ try: udp.recv(1)
 except ConnectionRefusedError: print('done')",
         address.ip()
     );
-    shell_until(&k, "echo", &format!("echo ready | nc {} 7007", address.ip()), "ready");
+    shell_until(k, "echo", &format!("echo ready | nc {} 7007", address.ip()), "ready");
     assert_eq!(k.ok(&["exec", "echo", "--", "python3", "-c", &client]), "done\n");
 }
 
 #[test]
 #[ignore = "needs root"]
 fn a_response_before_a_reset_arrives_and_only_the_host_gets_sockets() {
-    crate::catalog::publish_applications();
-    let (_up, k) = cluster();
+    in_both_networks(check_reset_and_sockets);
+}
+
+fn check_reset_and_sockets(k: &Kubectl) {
     let python = json!({"image": "python:3"});
-    start(&k, &[pod("client", json!({}), python.clone()), pod("host", json!({"hostNetwork": true}), python)]);
+    start(k, &[pod("client", json!({}), python.clone()), pod("host", json!({"hostNetwork": true}), python)]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     // It closes with unread input, which resets the connection.
@@ -198,7 +216,7 @@ s = socket.socket(); s.connect(('169.254.1.1', {port})); s.sendall(b'x' * 9000);
 s = socket.socket(socket.AF_UNIX); s.connect('\\0steersman-pod-{}')
 try: s.send(b'T'); print(len(s.recv(1)))
 except ConnectionError: print(0)",
-        pod_ip(&k, "client")
+        pod_ip(k, "client")
     );
     assert_eq!(k.ok(&["exec", "host", "--", "python3", "-c", &request]), "0\n");
 }

@@ -83,7 +83,7 @@ fn with_subordinate_ids_applications_are_served() {
 #[test]
 #[ignore = "needs root"]
 fn a_routed_network_needs_no_root() {
-    let (_up, k, _dir) = cluster(&format!(r#"{RANGES}; set -- "$@" --pod-network routed"#));
+    let (_up, k, _dir) = cluster(RANGES);
     has(&condition(&k, "PodNetwork"), r#""status":"True""#);
     network::check_cluster_network(&k, 1001);
     network::check_egress(&k);
@@ -93,7 +93,7 @@ fn a_routed_network_needs_no_root() {
 #[test]
 #[ignore = "needs root"]
 fn with_one_id_containers_run_as_root_only() {
-    let (_up, k, _dir) = cluster("");
+    let (_up, k, _dir) = cluster(r#"set -- "$@" --pod-network shim"#);
     has(&condition(&k, "ContainerUsers"), "/etc/subuid");
     network::check_cluster_network(&k, 0);
     apply(&k, &[pod("user", json!({}), json!({"securityContext": {"runAsUser": 1001}}))]);

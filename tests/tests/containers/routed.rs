@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use steersman_tests::agent::{Agent, token};
+use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, nft};
 use steersman_tests::process::{Signal, signal, using_dir, write_script};
@@ -22,8 +22,6 @@ fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
     let dir = tempfile::tempdir().unwrap();
     let archive = dir.path().join("image");
     std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
-    let routed = dir.path().join("steer");
-    write_script(&routed, &format!("#!/bin/sh\nexec {} \"$@\" --pod-network routed\n", binary().display()));
     for side in [0, 1] {
         hosts.on(side, || {
             nft(&["table ip wall { chain forward { type filter hook forward priority 0; policy drop; }; }"])
@@ -34,11 +32,9 @@ fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
     });
     hosts.on(0, || {
         let listen = Some(SocketAddr::new(hosts.address(0), 0).to_string());
-        let mut up = SteerUp::start_binary(
-            &routed,
-            Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) },
-        );
-        let agent = hosts.on(1, || Agent::start_binary(&routed, up.url(), &token(&up), "b"));
+        let mut up =
+            SteerUp::start_with(Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) });
+        let agent = hosts.on(1, || Agent::join(&up, "b"));
         for data in [up.data().path(), agent.data()] {
             load(&archive, data);
         }
@@ -129,6 +125,12 @@ fn on_one_host_pods_are_served_and_isolated_and_the_host_keeps_its_ports() {
             shell_until(&k, "client", &format!("nc {address} -e true 2>&1"), "Connection refused");
         }
         check_policies(&k);
+        // The server closes first, so the router remembers the connection when its ports return.
+        shell(
+            &k,
+            "client",
+            "for _ in 1 2; do (printf 'GET / HTTP/1.0\\r\\n\\r\\n'; sleep 1) | timeout 20 nc -p 40000 sticky 8082 | grep one || exit; done",
+        );
     });
 }
 
@@ -152,6 +154,8 @@ fn pods_of_two_hosts_reach_each_other_with_their_own_addresses() {
         shell_until(&k, "far", &format!("wget -qO- {near}/cgi-bin/client"), &format!("{far}]"));
         shell_until(&k, "near", &format!("ping -c1 -s 60000 {far}"), "1 packets received");
         get_until((far, 80).into(), "far");
+        let unused = Ipv4Addr::from(far.to_bits() + 100);
+        shell_until(&k, "near", &format!("wget -T 5 -qO- {unused} 2>&1"), "No route to host");
         shell_until(&k, "far", "wget -qO- local:8080", "far");
         has(&try_shell(&k, "near", "wget -qO- local:8080").stderr, "Connection refused");
 
@@ -189,37 +193,157 @@ fn request(address: SocketAddr, path: &str) -> String {
     response
 }
 
+/// Returns the processes of a data directory with this name.
+fn named(data: &Path, name: &str) -> Vec<u32> {
+    let has_name = |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == name);
+    using_dir(data).into_iter().filter(has_name).collect()
+}
+
+fn connect(address: SocketAddr) -> BufReader<TcpStream> {
+    let stream = eventually(TIMEOUT, "a connection", || TcpStream::connect(address).map_err(|e| e.to_string()));
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    BufReader::new(stream)
+}
+
+#[track_caller]
+fn echo(stream: &mut BufReader<TcpStream>) {
+    let mut line = String::new();
+    stream.get_mut().write_all(b"ping\n").and_then(|()| stream.read_line(&mut line)).unwrap();
+    assert_eq!(line, "ping\n");
+}
+
+/// Returns a pod that echoes on port 7, with a Service that needs the proxy. Its node port is 30007.
+fn echo_pod(spec: Value) -> [Value; 3] {
+    let proxied = json!({"type": "NodePort", "selector": {"app": "echo"}, "sessionAffinity": "ClientIP"});
+    let proxied = with_spec(service("proxied", json!([{"port": 7, "nodePort": 30007}])), proxied);
+    let server = pod("echo", spec, json!({"command": ["nc", "-ll", "-p", "7", "-e", "cat"]}));
+    [server, service("echo", json!([{"port": 7}])), proxied]
+}
+
 #[test]
 #[ignore = "needs root"]
-fn a_connection_through_a_service_survives_a_crash_of_the_agent() {
+fn connections_and_names_survive_a_crash_of_the_agent() {
     on_two_hosts("routed-crash", |hosts, up, agent| {
         let k = up.kubectl();
-        let echo = pod("echo", json!({"nodeName": "b"}), json!({"command": ["nc", "-ll", "-p", "7", "-e", "cat"]}));
-        start(&k, &[echo, service("echo", json!([{"port": 7}])), pod("client", json!({"nodeName": "a"}), json!({}))]);
-        let address = k.service_address("echo", 7);
-        shell_until(&k, "client", "echo hello | nc echo 7", "hello");
-        shell_until(&k, "echo", "echo hello | nc echo 7", "hello");
-        let mut streams = [0, 1].map(|side| BufReader::new(hosts.on(side, || TcpStream::connect(address).unwrap())));
-        let exchange = |stream: &mut BufReader<TcpStream>| {
-            let mut line = String::new();
-            stream.get_mut().set_read_timeout(Some(TIMEOUT)).unwrap();
-            stream.get_mut().write_all(b"ping\n").and_then(|()| stream.read_line(&mut line)).unwrap();
-            assert_eq!(line, "ping\n");
-        };
-        streams.iter_mut().for_each(exchange);
+        start(&k, &echo_pod(json!({"nodeName": "b"})));
+        start(&k, &[pod("client", json!({"nodeName": "a"}), json!({}))]);
+        for (client, service) in [("client", "echo"), ("client", "proxied"), ("echo", "echo"), ("echo", "proxied")] {
+            shell_until(&k, client, &format!("echo hello | nc {service} 7"), "hello");
+        }
+        let ways = [k.service_address("echo", 7), k.service_address("proxied", 7), (Ipv4Addr::LOCALHOST, 30007).into()];
+        let connect_all = || [0, 1].map(|side| ways.map(|way| hosts.on(side, || connect(way))));
+        let mut streams = connect_all();
+        streams.iter_mut().flatten().for_each(echo);
+        let dns = k.ok(&["get", "service", "kube-dns", "-n", "kube-system", "-o", "jsonpath={.spec.clusterIP}"]);
         let restart = agent.crash();
-        exchange(&mut streams[1]);
+        streams.iter_mut().chain(&mut connect_all()).flatten().for_each(echo);
+        let response = hosts.on(1, || resolve(&dns, b"\x04echo\x07default\x03svc\x07cluster\x05local"));
+        assert_eq!(Ipv4Addr::from(*response.last_chunk::<4>().unwrap()), ways[0].ip());
         let agent = hosts.on(1, || restart(up));
-        streams.iter_mut().for_each(exchange);
+        // Only a process that has taken over knows this Service.
+        apply(&k, &[with_spec(service("new", json!([{"port": 7}])), json!({"selector": {"app": "echo"}}))]);
+        let new = k.service_address("new", 7);
+        echo(&mut hosts.on(1, || connect(new)));
+        streams.iter_mut().chain(&mut connect_all()).flatten().for_each(echo);
+        let processes = || named(agent.data(), "steer-network");
+        assert_eq!(processes().len(), 2);
+        drop(streams);
+        until(TIMEOUT, "the old process has ended", || processes().len() == 1, || format!("{:?}", processes()));
+
+        assert!(signal(processes()[0], Signal::KILL));
+        shell_until(&k, "echo", "echo hello | nc -w 2 proxied 7", "hello");
 
         // A new router takes the running pods over.
-        let is_router =
-            |pid: &u32| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"steer-router\n");
-        assert!(signal(using_dir(agent.data()).into_iter().find(is_router).unwrap(), Signal::KILL));
+        assert!(signal(named(agent.data(), "steer-router")[0], Signal::KILL));
         let restart = agent.crash();
         let _agent = hosts.on(1, || restart(up));
         shell_until(&k, "client", "echo hello | nc -w 2 echo 7", "hello");
     });
+}
+
+/// Returns the response of a DNS server to a query for the address of an encoded name.
+fn resolve(server: &str, name: &[u8]) -> Vec<u8> {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.send_to(&[b"\0\x01\x01\0\0\x01\0\0\0\0\0\0", name, b"\0\0\x01\0\x01"].concat(), (server, 53)).unwrap();
+    let mut response = vec![0; 512];
+    let length = socket.recv(&mut response).unwrap();
+    response[..length].to_vec()
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_default_node_is_reached_by_its_pods_and_updated_in_place() {
+    let archive = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
+    Hosts::new("routed-update").on(0, || {
+        let data = std::sync::Arc::new(tempfile::tempdir().unwrap());
+        let start_as = |reason: &str, network: &str| {
+            let flags =
+                ["--dashboard=off", "--node-name=a", "--leave-pods", "--tunnel-port=10250", "--pod-network", network];
+            let up = SteerUp::start_with(Options { data: Some(data.clone()), ..Options::with(&flags) });
+            up.kubectl().wait_for(TIMEOUT, "node/a", r#"{.status.conditions[?(@.type=="PodNetwork")].reason}"#, reason);
+            up
+        };
+        let down = || {
+            assert!(
+                Command::new(binary())
+                    .args(["down", "--grace=0s", "--data-dir"])
+                    .arg(data.path())
+                    .status()
+                    .unwrap()
+                    .success()
+            )
+        };
+        let mut up = start_as("NotRouted", "shim");
+        load(archive.path(), data.path());
+        start(&up.kubectl(), &echo_pod(json!({})));
+        shell_until(&up.kubectl(), "echo", "echo hello | nc proxied 7", "hello");
+        let mut stream = connect((Ipv4Addr::LOCALHOST, 30007).into());
+        up.stop(Signal::TERM);
+        echo(&mut stream);
+        let mut up = start_as("UnroutedContainers", "routed");
+        shell_until(&up.kubectl(), "echo", "echo hello | nc echo 7", "hello");
+        up.stop(Signal::KILL);
+        echo(&mut stream);
+        down();
+
+        let mut up = start_as("Routed", "routed");
+        let k = up.kubectl();
+        let balanced = json!({"type": "LoadBalancer", "selector": {"app": "echo"}});
+        let ports = json!([{"name": "a", "port": 8007, "targetPort": 7}, {"name": "b", "port": 22, "targetPort": 7}]);
+        start(&k, &[with_spec(service("balanced", ports), balanced), pod("client", json!({}), json!({}))]);
+        k.wait_for(TIMEOUT, "service/balanced", "{.status.loadBalancer.ingress[*].ip}", "127.0.1.1");
+        let read = |object: &str, path: &str| k.ok(&["get", object, "--output", &format!("jsonpath={path}")]);
+        let host = read("pod/client", "{.status.hostIP}");
+        shell_until(&k, "client", &format!("echo hello | nc {host} 8007"), "hello");
+        let api = || read("endpointslice/kubernetes", "{.endpoints[0].addresses[0]} {.ports[0].port}");
+        eventually(TIMEOUT, "the API", || {
+            try_shell(&k, "client", &format!("nc {} -e true", api())).status.filter(|code| *code == 0).ok_or_else(api)
+        });
+        shell(&k, "client", &format!("nc {host} 10250 -e true"));
+        echo(&mut connect((Ipv4Addr::LOCALHOST, 8007).into()));
+        TcpListener::bind("0.0.0.0:22").unwrap();
+        up.stop(Signal::KILL);
+        down();
+        let devices = || std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
+        let is_clean = || using_dir(data.path()).is_empty() && !devices().contains("steer");
+        until(TIMEOUT, "nothing is left on the host", is_clean, devices);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_host_that_cannot_route_says_so_and_runs_no_isolated_pod() {
+    let dir = tempfile::tempdir().unwrap();
+    let without_tun = dir.path().join("steer");
+    let script = format!(r#"mount -t tmpfs none /dev/net && exec {} "$@""#, binary().display());
+    write_script(&without_tun, &format!("#!/bin/sh\nexec unshare --mount sh -c '{script}' sh \"$@\"\n"));
+    let up = SteerUp::start_binary(&without_tun, Options::with(&["--dashboard=off", "--node-name=a"]));
+    let k = up.kubectl();
+    k.wait_for(TIMEOUT, "node/a", r#"{.status.conditions[?(@.type=="PodNetwork")].reason}"#, "RouterUnavailable");
+    apply(&k, &[policy("closed", json!({"podSelector": {}})), pod("isolated", json!({}), json!({}))]);
+    k.wait_for(TIMEOUT, "pod/isolated", "{.status.conditions[0].reason}", "Unschedulable");
 }
 
 #[test]

@@ -93,8 +93,8 @@ fn the_kernel_allows_what_the_policies_do() {
     };
     let sockets = PODS.map(|pod| lan.on(pod, || [0].into_iter().chain(PORTS).map(bind).collect()));
     let test = async {
-        let holder = steersman_runtime::hold_router(dir.path(), &[], &[binary().into(), "__shim".into()], true);
-        let router = Router::open(holder.unwrap().unwrap(), "steer0").unwrap();
+        let holder = steersman_runtime::hold_router(dir.path(), &[binary().into(), "__shim".into()]);
+        let router = Router::open(holder.unwrap(), 0).unwrap();
         for pod in PODS {
             plug(&router, &lan, pod).await;
         }

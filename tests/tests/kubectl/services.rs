@@ -95,10 +95,12 @@ fn a_service_without_endpoints_refuses() {
         let (phase, reason) = failure_of("web");
         assert_eq!(phase, Phase::Refused, "{reason}");
         has(&reason, "has no ready endpoints for port 8080");
-        // Other ports close the connection immediately.
+        // Other ports refuse the connection, or without root close it immediately.
         apply(k, &Web::named("raw").service().replace(", appProtocol: http", ""));
-        let (phase, reason) = failure_of("raw");
-        assert!(phase < Phase::Refused, "no response without endpoints: {phase:?} {reason}");
+        apply(k, &Web::named("later").service());
+        failure_of("later");
+        let (phase, reason) = fetch(k.service_address("raw", 8080)).expect_err("no endpoints");
+        assert!(phase < Phase::Refused && !reason.contains("no answer"), "{phase:?} {reason}");
     });
 }
 

@@ -45,9 +45,7 @@ impl User {
 
 impl Drop for User {
     fn drop(&mut self) {
-        for pid in process::using_dir(self.home()) {
-            let _sent = process::signal(pid, Signal::KILL);
-        }
+        process::kill_all_using(self.home());
     }
 }
 

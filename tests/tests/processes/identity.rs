@@ -31,9 +31,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        for pid in process::using_dir(self.0.path()) {
-            let _sent = process::signal(pid, Signal::KILL);
-        }
+        process::kill_all_using(self.0.path());
     }
 }
 

@@ -10,11 +10,13 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use steersman_application::client::Client;
 use steersman_domain::ports::Clock;
+use tokio::sync::watch;
 
 /// Certificate, key and trusted CA of a node's tunnels.
 pub struct TunnelKeys {
     roots: Arc<RootCertStore>,
     configs: RwLock<Configs>,
+    identity: watch::Sender<Identity>,
     pub(super) revocations: Revocations,
     pub(super) links: OnceLock<tokio::sync::mpsc::Sender<super::Link>>,
 }
@@ -39,7 +41,8 @@ impl TunnelKeys {
     pub fn new(authority: &str, identity: &Identity) -> Result<Self, PkiError> {
         let roots = Arc::new(pki::roots(authority)?);
         let configs = RwLock::new(configs(&roots, identity)?);
-        Ok(TunnelKeys { roots, configs, revocations: Revocations::default(), links: OnceLock::new() })
+        let identity = watch::Sender::new(identity.clone());
+        Ok(TunnelKeys { roots, configs, identity, revocations: Revocations::default(), links: OnceLock::new() })
     }
 
     /// Uses another certificate for new connections. Open connections stay.
@@ -49,7 +52,14 @@ impl TunnelKeys {
     pub fn renew(&self, identity: &Identity) -> Result<(), PkiError> {
         let new = configs(&self.roots, identity)?;
         *self.configs.write().unwrap_or_else(PoisonError::into_inner) = new;
+        self.identity.send_replace(identity.clone());
         Ok(())
+    }
+
+    /// Returns the certificate and key, and each renewed one.
+    #[doc(hidden)]
+    pub fn identity(&self) -> watch::Receiver<Identity> {
+        self.identity.subscribe()
     }
 
     /// Watches the API for revoked nodes, whose connections are then closed and refused in both

@@ -24,6 +24,8 @@ pub use keys::TunnelKeys;
 pub use link::Link;
 pub use monitoring::{Monitoring, Reviewer};
 pub use server::{Call, serve_node, serve_tunnel};
+#[doc(hidden)]
+pub use server::{Pages, serve_port};
 use std::net::SocketAddrV4;
 pub use stream::TunnelStream;
 

@@ -22,12 +22,11 @@ use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
 use steersman_driver::api::logs::{LogRegistry, LogSource as _};
-use tokio::net::TcpStream;
+use steersman_network::proxy::PodStream;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::server::TlsStream;
 
 /// Time for the one request of a connection, so that no client keeps the place of a tunnel.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -94,7 +93,8 @@ impl Monitoring {
     }
 
     /// Responds to one request over HTTP/1.1.
-    pub(super) async fn serve(self: Arc<Self>, stream: TlsStream<TcpStream>, peer: Option<Peer>) {
+    #[doc(hidden)]
+    pub async fn serve(self: Arc<Self>, stream: Box<dyn PodStream>, peer: Option<Peer>) {
         let service = service_fn(|request: Request<Incoming>| {
             let (parts, _) = request.into_parts();
             let this = self.clone();

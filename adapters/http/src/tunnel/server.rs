@@ -7,6 +7,8 @@ use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, MAX_STREAMS, STREAM_WINDOW, TunnelTarget};
 use crate::auth::pki::{self, Peer};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Method, Request, Response, StatusCode};
@@ -14,8 +16,9 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_network::proxy::PodStream;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -86,19 +89,44 @@ where
     F: Fn(Call) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = ()> + Send + 'static,
 {
+    let pages = pages.map(|pages| Arc::new(move |stream, peer| pages.clone().serve(stream, peer).boxed()) as Pages);
+    serve_port(listener, keys, handler, pages, watch::channel(false).1).await;
+}
+
+/// Serves the connection of a monitor.
+pub type Pages = Arc<dyn Fn(Box<dyn PodStream>, Option<Peer>) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Serves as [`serve_node`] does. Once `retired` is true, it takes no more connections or streams, and
+/// returns after the last one.
+pub async fn serve_port<F, A>(
+    listener: TcpListener,
+    keys: Arc<TunnelKeys>,
+    handler: F,
+    pages: Option<Pages>,
+    retired: watch::Receiver<bool>,
+) where
+    F: Fn(Call) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = ()> + Send + 'static,
+{
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         // The semaphore is never closed.
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            biased;
+            () = retirement(retired.clone()) => break,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
             Ok((stream, from)) => {
                 let keys = keys.clone();
                 let handler = handler.clone();
                 let pages = pages.clone();
+                let retired = retired.clone();
                 connections.spawn(async move {
-                    if let Err(error) = serve_connection(stream, &keys, handler, pages).await {
+                    if let Err(error) = serve_connection(stream, &keys, handler, pages, retired).await {
                         tracing::debug!(%error, %from, "tunnel closed with an error");
                     }
                     drop(permit);
@@ -110,13 +138,22 @@ where
             }
         }
     }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+async fn retirement(mut retired: watch::Receiver<bool>) {
+    if retired.wait_for(|is_retired| *is_retired).await.is_err() {
+        std::future::pending().await
+    }
 }
 
 async fn serve_connection<F, A>(
     stream: TcpStream,
     keys: &TunnelKeys,
     handler: F,
-    pages: Option<Arc<Monitoring>>,
+    pages: Option<Pages>,
+    retired: watch::Receiver<bool>,
 ) -> Result<(), AnyError>
 where
     F: Fn(Call) -> A,
@@ -134,14 +171,15 @@ where
     tokio::select! {
         biased;
         reason = keys.revocations.of_peer(stream.get_ref().1) => Err(reason.into()),
-        served = serve_peer(stream, handler, pages) => served,
+        served = serve_peer(stream, handler, pages, retired) => served,
     }
 }
 
 async fn serve_peer<F, A>(
     stream: TlsStream<TcpStream>,
     handler: F,
-    pages: Option<Arc<Monitoring>>,
+    pages: Option<Pages>,
+    retired: watch::Receiver<bool>,
 ) -> Result<(), AnyError>
 where
     F: Fn(Call) -> A,
@@ -150,7 +188,7 @@ where
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = certificate.and_then(|c| pki::peer(c));
     if let Some(pages) = pages.filter(|_| stream.get_ref().1.alpn_protocol() != Some(b"h2")) {
-        pages.serve(stream, peer).await;
+        pages(Box::new(stream), peer).await;
         return Ok(());
     }
     require_node(&peer.ok_or("the client has no certificate with a name")?)?;
@@ -160,14 +198,19 @@ where
     let mut connection = tokio::time::timeout(HANDSHAKE_TIMEOUT, builder.handshake::<_, Bytes>(stream)).await??;
     // Dropped with this future, which ends all its streams.
     let mut calls = JoinSet::new();
-    while let Some(accepted) = connection.accept().await {
-        while calls.try_join_next().is_some() {}
-        let (request, respond) = accepted?;
-        if let Some(call) = parse_call(request, respond) {
-            calls.spawn(handler(call));
+    let mut retirement = std::pin::pin!(retirement(retired).fuse());
+    loop {
+        tokio::select! {
+            () = &mut retirement => connection.graceful_shutdown(),
+            accepted = connection.accept() => {
+                while calls.try_join_next().is_some() {}
+                let Some((request, respond)) = accepted.transpose()? else { return Ok(()) };
+                if let Some(call) = parse_call(request, respond) {
+                    calls.spawn(handler(call));
+                }
+            }
         }
     }
-    Ok(())
 }
 
 fn require_node(peer: &Peer) -> Result<(), AnyError> {

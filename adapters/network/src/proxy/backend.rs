@@ -41,7 +41,11 @@ struct PodState {
 
 impl PodState {
     fn accepts_connections(&self, now: Instant) -> bool {
-        !self.drained && self.down_until.is_none_or(|until| now >= until)
+        !self.drained && self.is_up(now)
+    }
+
+    fn is_up(&self, now: Instant) -> bool {
+        self.down_until.is_none_or(|until| now >= until)
     }
 }
 
@@ -164,6 +168,12 @@ impl Backend {
         }
         ConnectionGuard::acquire(&self.pod, now).map(|guard| Lease { backend: self.clone(), guard })
     }
+
+    /// Counts a connection on a pod that may be draining. Returns `None` if it is down.
+    pub(super) fn lease_draining(self: &Arc<Self>, now: Instant) -> Option<Lease> {
+        ConnectionGuard::acquire_if(&self.pod, |state| state.is_up(now))
+            .map(|guard| Lease { backend: self.clone(), guard })
+    }
 }
 
 /// A connection that is counted on a pod, from before the connect until it is dropped.
@@ -184,8 +194,12 @@ pub(super) struct ConnectionGuard {
 impl ConnectionGuard {
     /// Counts a connection on the pod. Returns `None` if the pod accepts none.
     pub(super) fn acquire(pod: &Arc<Pod>, now: Instant) -> Option<Self> {
+        Self::acquire_if(pod, |state| state.accepts_connections(now))
+    }
+
+    fn acquire_if(pod: &Arc<Pod>, accepts: impl FnOnce(&PodState) -> bool) -> Option<Self> {
         let mut state = pod.state.lock();
-        if !state.accepts_connections(now) {
+        if !accepts(&state) {
             return None;
         }
         let number = state.next_connection;

@@ -2,7 +2,7 @@
 //! come last, and session affinity prefers the client's previous endpoint.
 
 use super::backend::{Backend, Lease, Pod};
-use super::spec::{Endpoint, EndpointState, SessionAffinity};
+use super::spec::{Endpoint, EndpointState, PodUid, SessionAffinity};
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(super) struct Table {
     backends: Vec<Arc<Backend>>,
+    /// Pods that get connections if no other does.
+    pub(super) last_resort: Vec<PodUid>,
     next: usize,
     affinity: Option<Affinity>,
     affinity_limit: usize,
@@ -33,7 +35,13 @@ struct Sticky {
 impl Table {
     /// Creates an empty table, with affinity entries for up to `affinity_limit` clients.
     pub(super) fn new(affinity_limit: usize) -> Self {
-        Self { backends: Vec::new(), next: 0, affinity: None, affinity_limit: affinity_limit.max(1) }
+        Self {
+            backends: Vec::new(),
+            last_resort: Vec::new(),
+            next: 0,
+            affinity: None,
+            affinity_limit: affinity_limit.max(1),
+        }
     }
 
     /// Replaces the endpoints, and keeps the state of those that stay. `pod_of` finds or creates
@@ -93,7 +101,11 @@ impl Table {
         if let Some(lease) = self.sticky(client, tried, now) {
             return Some(lease);
         }
-        let lease = self.round_robin(tried, now, false).or_else(|| self.round_robin(tried, now, true))?;
+        let lease = self.round_robin(tried, now, false).or_else(|| self.round_robin(tried, now, true));
+        let lease = lease.or_else(|| {
+            let serving = self.backends.iter().filter(|backend| self.last_resort.contains(&backend.pod.uid));
+            serving.filter(|backend| !was_tried(tried, backend)).find_map(|backend| backend.lease_draining(now))
+        })?;
         self.record_affinity(client, &lease.backend, now);
         Some(lease)
     }

@@ -1,13 +1,18 @@
 //! Binds Service ports. An error names the address, the cause and the remedy.
 
 use super::spec::{Protocol, ServiceKey};
+use parking_lot::Mutex;
 use socket2::{Domain, SockRef, Socket, Type};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4, TcpListener, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 /// First unprivileged port on Linux by default.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
+
+const EVERYWHERE: &str = "a program listens on all addresses";
 
 /// The reason why a port could not be bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,13 +89,31 @@ pub(super) enum BoundSocket {
 /// Binds addresses. Tests inject errors.
 pub(super) trait Binder: Send + Sync {
     fn bind(&self, protocol: Protocol, address: SocketAddrV4, backlog: i32) -> io::Result<BoundSocket>;
+
+    /// Replaces the sockets that are used in place of new ones.
+    fn inherit(&self, _sockets: Vec<OwnedFd>) {}
 }
 
 /// Binds addresses through the operating system.
-pub(super) struct SystemBinder;
+#[derive(Default)]
+pub(super) struct SystemBinder(Mutex<BTreeMap<(Protocol, SocketAddrV4), BoundSocket>>);
 
 impl Binder for SystemBinder {
+    fn inherit(&self, sockets: Vec<OwnedFd>) {
+        let entry = |socket: Socket| {
+            let address = socket.local_addr().ok()?.as_socket_ipv4()?;
+            Some(match socket.r#type().ok()? {
+                Type::STREAM => ((Protocol::Tcp, address), BoundSocket::Tcp(socket.into())),
+                _ => ((Protocol::Udp, address), BoundSocket::Udp(socket.into())),
+            })
+        };
+        *self.0.lock() = sockets.into_iter().map(Socket::from).filter_map(entry).collect();
+    }
+
     fn bind(&self, protocol: Protocol, address: SocketAddrV4, backlog: i32) -> io::Result<BoundSocket> {
+        if let Some(inherited) = self.0.lock().remove(&(protocol, address)) {
+            return Ok(inherited);
+        }
         let kind = if protocol == Protocol::Tcp { Type::STREAM } else { Type::DGRAM };
         let socket = Socket::new(Domain::IPV4, kind, None)?;
         socket.set_nonblocking(true)?;
@@ -159,6 +182,20 @@ pub(super) fn out_of_descriptors(request: &BindRequest) -> PortProblem {
     problem(request, address, &io::Error::from_raw_os_error(libc::EMFILE))
 }
 
+/// Returns the problem of a Service whose port is reserved.
+pub(super) fn reserved(request: &BindRequest) -> PortProblem {
+    let BindRequest { service, protocol, port, virtual_ip } = request.clone();
+    let cause = format!("not listening on {protocol} {virtual_ip}:{port}: the port is reserved for the host");
+    let remedy = "change the Service port, or --reserved-ports unless the API has this one".into();
+    PortProblem { service, protocol, port, kind: ProblemKind::InUse, cause, remedy }
+}
+
+/// Returns whether another program has the port of a single address on all addresses.
+pub(super) fn is_taken_everywhere(request: &BindRequest) -> bool {
+    let address = SocketAddrV4::new(request.virtual_ip, request.port);
+    !address.ip().is_unspecified() && describe_conflict(request.protocol, address).starts_with(EVERYWHERE)
+}
+
 fn mapped_port(port: u16, error: &io::Error, offset: u16) -> Option<u16> {
     let privilege = port < FIRST_UNPRIVILEGED_PORT && error.kind() == io::ErrorKind::PermissionDenied;
     if privilege { port.checked_add(offset) } else { None }
@@ -201,8 +238,8 @@ fn describe_conflict(protocol: Protocol, address: SocketAddrV4) -> String {
     // The state column: 0A is a listening TCP socket, 07 is an unconnected UDP socket.
     let state = if protocol == Protocol::Tcp { "0A" } else { "07" };
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
-    let v4 = read(format!("/proc/net/{table}"));
-    let v6 = read(format!("/proc/net/{table}6"));
+    let v4 = read(format!("/proc/thread-self/net/{table}"));
+    let v6 = read(format!("/proc/thread-self/net/{table}6"));
     let is_bound = |text: &str, local: &str| {
         let local = format!("{local}:{:04X}", address.port());
         text.lines().any(|line| {
@@ -213,9 +250,9 @@ fn describe_conflict(protocol: Protocol, address: SocketAddrV4) -> String {
     // The tables have addresses as hexadecimal words in native byte order.
     let exact = format!("{:08X}", u32::from_ne_bytes(address.ip().octets()));
     if is_bound(&v4, "00000000") {
-        format!("a program listens on all addresses ({}:{})", Ipv4Addr::UNSPECIFIED, address.port())
+        format!("{EVERYWHERE} ({}:{})", Ipv4Addr::UNSPECIFIED, address.port())
     } else if is_bound(&v6, &"0".repeat(32)) {
-        format!("a program listens on all addresses ([{}]:{})", Ipv6Addr::UNSPECIFIED, address.port())
+        format!("{EVERYWHERE} ([{}]:{})", Ipv6Addr::UNSPECIFIED, address.port())
     } else if is_bound(&v4, &exact) {
         "another socket listens on the same address".into()
     } else {
@@ -240,7 +277,7 @@ mod tests {
             if address.port() < FIRST_UNPRIVILEGED_PORT {
                 return Err(io::Error::from_raw_os_error(libc::EACCES));
             }
-            SystemBinder.bind(protocol, address, backlog)
+            SystemBinder::default().bind(protocol, address, backlog)
         }
     }
 
@@ -270,7 +307,7 @@ mod tests {
     fn the_conflicting_socket_is_reported() {
         let all = TcpListener::bind("0.0.0.0:0").unwrap();
         let port = all.local_addr().unwrap().port();
-        let binder: Arc<dyn Binder> = Arc::new(SystemBinder);
+        let binder: Arc<dyn Binder> = Arc::new(SystemBinder::default());
         let problem = bind_port(&binder, &request(port), 16, 10_000).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::InUse);
         assert!(problem.cause.contains("listens on all addresses (0.0.0.0"), "{}", problem.cause);

@@ -21,14 +21,19 @@ const UNLIMITED: usize = 1 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     free: Arc<Semaphore>,
+    size: usize,
 }
 
 impl Budget {
     /// Creates a budget of `descriptors`, or of the process's limit minus a quarter (at least 128)
     /// for everything else.
     pub(super) fn new(descriptors: Option<usize>) -> Self {
-        let count = descriptors.unwrap_or_else(|| share_of(soft_limit()));
-        Self { free: Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS))) }
+        let size = descriptors.unwrap_or_else(|| share_of(soft_limit())).min(Semaphore::MAX_PERMITS);
+        Self { free: Arc::new(Semaphore::new(size)), size }
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.free.available_permits() == self.size
     }
 
     /// Waits for the file descriptors of one connection, in FIFO order.

@@ -1,7 +1,7 @@
 //! The task of one Service port. It binds the port with retries, accepts connections within the
 //! descriptor budget, and owns them, so that they end with the task.
 
-use super::bind::{BoundSocket, PortProblem, PortState, bind_port, out_of_descriptors};
+use super::bind::{BoundSocket, PortProblem, PortState, bind_port, is_taken_everywhere, out_of_descriptors, reserved};
 use super::budget::PER_LISTENER;
 use super::connection::{is_local_exhaustion, serve};
 use super::port::Port;
@@ -9,16 +9,32 @@ use super::shared::halted;
 use super::udp;
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Backoff;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// Bounds of the delay after a failed accept: long enough for file descriptors to be freed, and
 /// short enough to go unnoticed.
 const ACCEPT_RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
+
+/// The port of a program that listens on all addresses must stay free for this many of the longest retry
+/// delays, 30 seconds by default. The program may be restarting.
+const YIELD_RETRIES: u32 = 6;
+
+/// Takes the socket of a port that stops, for another proxy.
+pub(super) type Successor = mpsc::UnboundedSender<OwnedFd>;
+
+/// Gives a socket to the successor, if the port was stopped for one.
+pub(super) fn hand_over(socket: &impl AsFd, successor: Option<Successor>) {
+    if let (Some(successor), Ok(socket)) = (successor, socket.as_fd().try_clone_to_owned()) {
+        let _gone = successor.send(socket);
+    }
+}
 
 /// A bound socket with its file descriptor budget.
 pub(super) struct BoundListener {
@@ -38,6 +54,9 @@ pub(super) fn try_listen(port: &Port) -> Option<BoundListener> {
 
 fn attempt(port: &Port) -> Result<(BoundListener, PortState), PortProblem> {
     let shared = &port.shared;
+    if shared.reserved.get().is_some_and(|reserved| reserved.contains(&port.binding.port)) {
+        return Err(reserved(&port.binding));
+    }
     let permit = shared.budget.try_take(PER_LISTENER).ok_or_else(|| out_of_descriptors(&port.binding))?;
     let (bound, state) =
         bind_port(&shared.binder, &port.binding, shared.config.backlog, shared.config.low_port_offset)?;
@@ -46,7 +65,7 @@ fn attempt(port: &Port) -> Result<(BoundListener, PortState), PortProblem> {
 
 /// Runs the port until the sender of `stop` is dropped. Existing connections then finish by
 /// themselves, unless the proxy halts.
-pub(super) async fn run(port: Arc<Port>, first: Option<BoundListener>, mut stop: oneshot::Receiver<()>) {
+pub(super) async fn run(port: Arc<Port>, first: Option<BoundListener>, mut stop: oneshot::Receiver<Successor>) {
     let mut halt = port.shared.halt.subscribe();
     let listening = tokio::select! {
         biased;
@@ -74,13 +93,17 @@ async fn listen(port: &Port, first: Option<BoundListener>) -> BoundListener {
     let retry = Backoff::new(port.shared.config.bind_retry_min, port.shared.config.bind_retry_max);
     let mut delay = retry.first;
     let mut listening = first;
+    let mut yields_until = Instant::now();
     loop {
         if let Some(listening) = listening {
             return listening;
         }
+        if is_taken_everywhere(&port.binding) {
+            yields_until = Instant::now() + port.shared.config.bind_retry_max * YIELD_RETRIES;
+        }
         tokio::time::sleep(delay).await;
         delay = retry.after(delay);
-        listening = try_listen(port);
+        listening = (Instant::now() >= yields_until).then(|| try_listen(port)).flatten();
     }
 }
 
@@ -88,7 +111,7 @@ async fn accept(
     port: &Arc<Port>,
     listener: TcpListener,
     permit: OwnedSemaphorePermit,
-    mut stop: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<Successor>,
     mut halt: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
@@ -98,7 +121,6 @@ async fn accept(
         tokio::select! {
             biased;
             () = halted(&mut halt) => return connections.shutdown().await,
-            _ = &mut stop => break,
             Some(_) = connections.join_next() => {}
             // At the limit, one client waits here and all others in the backlog.
             permit = port.shared.budget.connection(), if next.is_some() => {
@@ -106,6 +128,7 @@ async fn accept(
                     connections.spawn(with_permit(permit, serve(client, from, port.clone())));
                 }
             }
+            successor = &mut stop => break hand_over(&listener, successor.ok()),
             accepted = listener.accept(), if next.is_none() => match accepted {
                 Ok((client, from)) => {
                     delay = ACCEPT_RETRY.first;

@@ -20,7 +20,9 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::container_network::{is_metadata_service, is_proxied_address, seen_from_host};
+use steersman_domain::container_network::{
+    is_container_address, is_metadata_service, is_proxied_address, seen_from_host,
+};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -38,6 +40,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_FLOWS_PER_CLIENT: usize = 512;
 /// Datagrams that wait for the socket of one flow.
 const MAX_QUEUED_DATAGRAMS: usize = 64;
+/// Time for which the UDP flows of a retired proxy still get responses.
+const LAST_RESPONSES: Duration = Duration::from_secs(1);
 /// Delay after a failed accept, for descriptors to be freed.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -72,8 +76,12 @@ impl Proxy {
         let mut handshakes: HashMap<Flow, oneshot::Sender<TcpStream>> = HashMap::new();
         let mut flows = Flows::new();
         let mut tasks = JoinSet::new();
+        let mut retired = self.shared.retired.subscribe();
         loop {
+            let is_retired = *retired.borrow_and_update();
             tokio::select! {
+                _ = retired.changed() => {}
+                () = async { tokio::time::sleep(LAST_RESPONSES).await }, if is_retired && !flows.is_empty() => flows.clear(),
                 Some(Ok(flow)) = tasks.join_next() => {
                     if handshakes.get(&flow).is_some_and(oneshot::Sender::is_closed) {
                         handshakes.remove(&flow);
@@ -88,7 +96,7 @@ impl Proxy {
                     },
                     Ok(_) | Err(_) => tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await,
                 },
-                bytes = router.out.receive(&mut buffer) => {
+                bytes = router.out.receive(&mut buffer), if !is_retired => {
                     let bytes = bytes?;
                     let Ok(packet) = Ipv4Packet::new_checked(bytes) else { continue };
                     match (packet.next_header(), Flow::of(&packet)) {
@@ -128,6 +136,8 @@ impl Proxy {
             Some(_) => Destination::Denied,
             // On the host, another program might listen there.
             None if is_proxied_address(*to.ip()) => Destination::Refused(Unreachable::PortUnreachable),
+            // Unlike the kernel's error, this one has no rate limit, and a source that other hosts accept.
+            None if is_container_address(*to.ip()) => Destination::Refused(Unreachable::HostUnreachable),
             None if is_metadata_service(to) || to.ip().is_multicast() || to.ip().is_broadcast() => {
                 Destination::Refused(Unreachable::CommProhibited)
             }
@@ -146,6 +156,10 @@ impl Proxy {
         let from = *flow.from.ip();
         let refuse = |reason| router.out.send(&packets::refusal(&Ipv4Packet::new_unchecked(&first), reason));
         let accept = async || {
+            // The packet would reach the listener of the successor, which gets the client's next one instead.
+            if *self.shared.retired.borrow() {
+                return None;
+            }
             router.out.send(&first);
             let client = timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()?;
             keep_alive(&client);

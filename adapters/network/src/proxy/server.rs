@@ -6,7 +6,7 @@ use super::bind::{BindRequest, Binder, PortReport, PortState, SystemBinder};
 use super::budget::Budget;
 use super::config::ProxyConfig;
 use super::drain::Drain;
-use super::listener::{run, try_listen};
+use super::listener::{Successor, run, try_listen};
 use super::metrics::{self, Counters, ServiceMetrics};
 use super::pods::Pods;
 use super::port::Port;
@@ -18,12 +18,13 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use steersman_domain::container_network::is_proxied_address;
 use steersman_domain::network_policy::AddressSet;
 use steersman_domain::ports::{Meter, Page};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -109,7 +110,7 @@ fn required_ports<'a>(spec: &'a ServiceSpec, exposure: &'a Exposure) -> impl Ite
 /// endpoints.
 struct PortHandle {
     port: Arc<Port>,
-    stop: Option<oneshot::Sender<()>>,
+    stop: Option<oneshot::Sender<Successor>>,
     needs_listener: bool,
 }
 
@@ -126,7 +127,7 @@ impl Proxy {
     /// # Panics
     /// Outside of a Tokio runtime.
     pub fn start(config: ProxyConfig) -> (Self, mpsc::Receiver<PortReport>) {
-        let (proxy, reports) = Self::new(config, Arc::new(SystemBinder), None);
+        let (proxy, reports) = Self::new(config, Arc::new(SystemBinder::default()), None);
         proxy.listen();
         (proxy, reports)
     }
@@ -140,7 +141,7 @@ impl Proxy {
     /// # Panics
     /// Outside of a Tokio runtime.
     pub fn standby(config: ProxyConfig, tunnel: Arc<dyn Tunnel>) -> (Self, mpsc::Receiver<PortReport>) {
-        Self::new(config, Arc::new(SystemBinder), Some(tunnel))
+        Self::new(config, Arc::new(SystemBinder::default()), Some(tunnel))
     }
 
     #[cfg(test)]
@@ -157,8 +158,17 @@ impl Proxy {
     ) -> (Self, mpsc::Receiver<PortReport>) {
         let (reports, receiver) = mpsc::channel(MAX_REPORTS);
         let budget = Budget::new(config.descriptors);
-        let halt = watch::Sender::new(false);
-        let shared = Arc::new(Shared { config, budget, binder, tunnel, router: Default::default(), reports, halt });
+        let shared = Arc::new(Shared {
+            config,
+            budget,
+            binder,
+            tunnel,
+            reports,
+            router: Default::default(),
+            halt: Default::default(),
+            retired: Default::default(),
+            reserved: Default::default(),
+        });
         let runtime = Handle::current();
         let changed = Notify::new();
         (Self { shared, runtime, state: Mutex::default(), changed }, receiver)
@@ -175,6 +185,38 @@ impl Proxy {
                 running.stop = Some(self.launch(&running.port, &mut state.tasks));
             }
         }
+    }
+
+    /// Like [`Proxy::listen`], with the sockets of a retired proxy. Those that no Service needs are closed.
+    pub fn take_over(&self, sockets: Vec<OwnedFd>) {
+        self.shared.binder.inherit(sockets);
+        self.listen();
+        self.shared.binder.inherit(Vec::new());
+    }
+
+    /// Stops taking connections, and returns the listening sockets for [`Proxy::take_over`]. Open connections go on.
+    pub async fn retire(&self) -> Vec<OwnedFd> {
+        self.shared.retired.send_replace(true);
+        let (successor, mut handed) = mpsc::unbounded_channel();
+        {
+            let mut state = self.state.lock();
+            state.is_listening = false;
+            let ports = state.services.values_mut().flat_map(|service| service.ports.values_mut());
+            ports.filter_map(|running| running.stop.take()).for_each(move |stop| drop(stop.send(successor.clone())));
+        }
+        let mut sockets = Vec::new();
+        while handed.recv_many(&mut sockets, usize::MAX).await > 0 {}
+        sockets
+    }
+
+    /// Returns whether there are neither listeners nor connections.
+    pub fn is_idle(&self) -> bool {
+        self.shared.budget.is_unused()
+    }
+
+    /// Never listens on these ports of the host. Call it before any Service is applied.
+    pub fn reserve(&self, ports: Vec<u16>) {
+        self.shared.reserved.get_or_init(|| ports);
     }
 
     /// Applies a Service spec, and replaces the previous one of the same key.
@@ -217,16 +259,22 @@ impl Proxy {
         for (id, required) in required_ports(spec, exposure) {
             let is_filtered = id.2.is_some_and(|ip| !ip.is_unspecified());
             let clients = if is_filtered { exposure.clients.clone() } else { AddressSet::all() };
-            if let Some(running) = service.ports.get(&id) {
-                *running.port.clients.lock() = clients;
-                pods_removed |= configure(&running.port, required, spec, &mut state.pods);
-            } else {
-                let port = self.port(spec, id, &service.counters);
-                configure(&port, required, spec, &mut state.pods);
-                *port.clients.lock() = clients;
-                let needs_listener = id.2.is_some() || exposure.listens_on_virtual_ip;
-                let stop = (state.is_listening && needs_listener).then(|| self.launch(&port, &mut state.tasks));
-                service.ports.insert(id, PortHandle { port, stop, needs_listener });
+            let running = service.ports.entry(id).or_insert_with(|| PortHandle {
+                port: self.port(spec, id, &service.counters),
+                stop: None,
+                needs_listener: false,
+            });
+            *running.port.clients.lock() = clients;
+            if id.0 == Protocol::Tcp {
+                running.port.table.lock().last_resort.clone_from(&exposure.last_resort);
+            }
+            pods_removed |= configure(&running.port, required, spec, &mut state.pods);
+            running.needs_listener =
+                !exposure.left_to_pods.contains(&(id.0, id.1)) && (id.2.is_some() || exposure.listens_on_virtual_ip);
+            if !running.needs_listener {
+                running.stop = None;
+            } else if state.is_listening && running.stop.is_none() {
+                running.stop = Some(self.launch(&running.port, &mut state.tasks));
             }
         }
         if self.shared.router.get().is_some() {
@@ -300,8 +348,8 @@ impl Proxy {
 
     /// Removes a pod from all current and future specs.
     ///
-    /// On return, no new connection can reach it, and all existing ones are counted by the returned
-    /// [`Drain`]. They can finish; HTTP connections close after the current response.
+    /// On return, no new connection can reach it unless it is a last resort, and all existing ones are counted by
+    /// the returned [`Drain`]. They can finish; HTTP connections close after the current response.
     pub fn drain(&self, pod: &PodUid) -> Drain {
         Drain { pod: self.state.lock().pods.drain(pod) }
     }
@@ -359,7 +407,7 @@ impl Proxy {
     }
 
     /// Starts the port's task. Dropping the returned sender ends it.
-    fn launch(&self, port: &Arc<Port>, tasks: &mut JoinSet<()>) -> oneshot::Sender<()> {
+    fn launch(&self, port: &Arc<Port>, tasks: &mut JoinSet<()>) -> oneshot::Sender<Successor> {
         let (stop, stopped) = oneshot::channel();
         let listening = try_listen(port);
         tasks.spawn_on(run(port.clone(), listening, stopped), &self.runtime);

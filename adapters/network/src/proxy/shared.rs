@@ -20,6 +20,10 @@ pub(super) struct Shared {
     pub(super) reports: mpsc::Sender<PortReport>,
     /// Becomes true when everything must end at once.
     pub(super) halt: watch::Sender<bool>,
+    /// Becomes true when another proxy takes the new connections.
+    pub(super) retired: watch::Sender<bool>,
+    /// Ports that belong to programs of the host.
+    pub(super) reserved: OnceLock<Vec<u16>>,
 }
 
 /// Completes when everything must end at once.

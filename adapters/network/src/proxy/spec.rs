@@ -154,6 +154,10 @@ pub struct ServiceSpec {
 pub struct Exposure {
     /// If false, only the router serves the virtual IP, and the host keeps its ports.
     pub listens_on_virtual_ip: bool,
+    /// Ports without a listener, since a pod on the host's network needs them.
+    pub left_to_pods: Vec<(Protocol, u16)>,
+    /// Terminating pods that still serve. They get TCP connections if no other does, even while they drain.
+    pub last_resort: Vec<PodUid>,
     /// Addresses of this host on which the proxy listens. Listening on all would take the ports from every
     /// virtual IP.
     pub hosts: Vec<Ipv4Addr>,
@@ -168,7 +172,15 @@ pub struct Exposure {
 impl Default for Exposure {
     fn default() -> Self {
         let clients = AddressSet::all();
-        Exposure { listens_on_virtual_ip: true, hosts: Vec::new(), routed: Vec::new(), clients, outside: None }
+        Exposure {
+            listens_on_virtual_ip: true,
+            left_to_pods: Vec::new(),
+            last_resort: Vec::new(),
+            hosts: Vec::new(),
+            routed: Vec::new(),
+            clients,
+            outside: None,
+        }
     }
 }
 

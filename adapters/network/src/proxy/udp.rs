@@ -4,6 +4,7 @@
 pub(super) mod datagrams;
 
 use super::backend::Backend;
+use super::listener::{Successor, hand_over};
 use super::metrics::ActiveGuard;
 use super::port::Port;
 use super::relay::with_scratch;
@@ -62,7 +63,7 @@ impl Drop for ClientEntry {
 pub(super) async fn run(
     port: &Arc<Port>,
     socket: std::net::UdpSocket,
-    mut stop: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<Successor>,
     mut halt: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let socket = Arc::new(UdpSocket::from_std(socket)?);
@@ -73,7 +74,10 @@ pub(super) async fn run(
         tokio::select! {
             biased;
             () = halted(&mut halt) => return Ok(()),
-            _ = &mut stop => return Ok(()),
+            successor = &mut stop => {
+                hand_over(&socket, successor.ok());
+                return Ok(());
+            }
             Some(ended) = relays.join_next() => {
                 if let Ok((client, session)) = ended
                     && clients.get(&client).is_some_and(|entry| Arc::ptr_eq(&entry.session, &session))

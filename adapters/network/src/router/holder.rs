@@ -47,16 +47,28 @@ impl Held {
 #[derive(Debug)]
 pub struct Holder(Mutex<UnixStream>);
 
+fn connect(directory: &Path) -> io::Result<UnixStream> {
+    // The address of a socket has room for a short path only.
+    let directory = File::open(directory)?;
+    let stream = UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()))?;
+    stream.set_read_timeout(Some(TIMEOUT)).map(|()| stream)
+}
+
 impl Holder {
     /// Connects to the holder that runs in a directory.
     pub fn connect(directory: &Path) -> io::Result<Self> {
-        // The address of a socket has room for a short path only.
-        let directory = File::open(directory)?;
-        let stream = UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()))?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+        let stream = connect(directory)?;
         let holder = Holder(Mutex::new(stream));
         // It may be about to end.
         holder.get(Held::Namespace).map(|_| holder)
+    }
+
+    /// Returns once the holder of a directory has ended, or at once if it is still needed.
+    pub fn wait_for_end(directory: &Path) {
+        let _none = connect(directory).and_then(|mut stream| {
+            stream.shutdown(std::net::Shutdown::Write)?;
+            io::copy(&mut stream, &mut io::sink())
+        });
     }
 
     pub(super) fn get(&self, held: Held) -> io::Result<OwnedFd> {

@@ -19,7 +19,7 @@ mod table;
 mod traffic;
 mod tun;
 
-use crate::links::{LOOPBACK, MAIN_TABLE, Route, Way};
+use crate::links::{LOOPBACK, Route, Way};
 use crate::netlink::Netlink;
 use crate::pod_sockets::{Wanted, socket_in};
 pub use holder::{Held, Holder, SOCKET};
@@ -41,6 +41,8 @@ use tun::Tun;
 
 /// The source of the router's ICMP errors.
 const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 0);
+/// The ClusterIPs of block 0. Each block has a /20.
+const FIRST_SERVICES: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
 /// The table that has the route for 127.0.0.0/8, so that only a route there is preferred to it.
 const LOCAL_TABLE: u8 = 255;
 
@@ -51,8 +53,6 @@ pub struct Ranges {
     pub own: BTreeSet<Ipv4Addr>,
     /// The /24 of each routed node of another host, with its name.
     pub others: BTreeMap<Ipv4Addr, Arc<str>>,
-    /// The loopback networks that the proxy serves, with their prefix lengths.
-    proxied: BTreeSet<(Ipv4Addr, u8)>,
 }
 
 /// The router of this host.
@@ -76,6 +76,8 @@ struct State {
     mesh_device: u32,
     /// The host's namespace and its device for the router, as root.
     host: Option<(Netlink, u32)>,
+    /// The address block of this data directory.
+    block: u16,
     /// The routes to ranges, with whether they are the host's.
     routes: BTreeSet<(bool, Route)>,
     services: BTreeMap<String, Vec<RoutedPort>>,
@@ -113,19 +115,36 @@ fn connect_host(routing: &Netlink, namespace: &OwnedFd, name: &str) -> io::Resul
     Ok(Some((host, device)))
 }
 
+impl State {
+    /// Adds or removes the host's route for loopback addresses.
+    ///
+    /// A cluster whose block another one has taken keeps its ClusterIPs, so each has its own route. If several
+    /// routers serve one, that of its block is preferred, and then the oldest.
+    fn route_from_host(
+        &self,
+        network: Ipv4Addr,
+        prefix: u8,
+        change: fn(&Netlink, &Route) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Some((host, device)) = &self.host else { return Ok(()) };
+        let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
+        let way = Way::Device(*device, Some(Ipv4Addr::LOCALHOST));
+        change(host, &Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
+    }
+}
+
 impl Router {
-    /// Takes over a namespace. Its rules stay until [`Router::load`]. `host_device` is the name of the
-    /// host's veth.
+    /// Takes over a namespace. Its rules stay until [`Router::load`]. `block` is the address block of the
+    /// data directory, which names the host's veth.
     ///
     /// # Panics
     /// Outside of a Tokio runtime.
-    pub fn open(holder: Holder, host_device: &str) -> io::Result<Self> {
+    pub fn open(holder: Holder, block: u16) -> io::Result<Self> {
         let namespace = holder.get(Held::Namespace)?;
         let routing = Netlink::from(holder.get(Held::Routing)?);
         let everything = |way| Route::new(Ipv4Addr::UNSPECIFIED, 0, way);
         routing.add_address(LOOPBACK, OWN_ADDRESS, 32)?;
         routing.add_route(&everything(Way::Device(routing.start_device("out", 4096, None)?, None)))?;
-        routing.add_route(&Route::new(Ipv4Addr::new(10, 216, 0, 0), 13, Way::Unreachable))?;
         routing.add_route(&Route { table: rules::LOCAL, ..everything(Way::Local) })?;
         routing.add_rule(rules::LOCAL)?;
         let listener = Socket::from(holder.get(Held::Tcp)?);
@@ -140,7 +159,8 @@ impl Router {
         let state = State {
             table,
             mesh_device: routing.start_device("mesh", 256, None)?,
-            host: connect_host(&routing, &namespace, host_device)?,
+            host: connect_host(&routing, &namespace, &format!("steer{block}"))?,
+            block,
             routing,
             routes: BTreeSet::new(),
             services: BTreeMap::new(),
@@ -170,10 +190,7 @@ impl Router {
 
     /// Leads the host's connections to a loopback network into the router, as root.
     pub fn serve_host_at(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        if self.ranges.read().proxied.contains(&(network, prefix)) {
-            return Ok(());
-        }
-        self.change_ranges(|ranges| _ = ranges.proxied.insert((network, prefix)))
+        self.state.lock().route_from_host(network, prefix, Netlink::add_route)
     }
 
     /// Changes the ranges, and the routes with them.
@@ -190,10 +207,9 @@ impl Router {
         if let Some((_, device)) = state.host {
             // Several agents on one host have a router each. That of a range is preferred.
             let way = Way::Device(device, Some(Ipv4Addr::LOCALHOST));
-            let route = |network, prefix, table, metric| (true, Route { network, prefix, way, table, metric });
-            routes.extend(ranges.own.iter().map(|range| route(*range, 24, MAIN_TABLE, 0)));
-            routes.extend(ranges.others.keys().map(|range| route(*range, 24, MAIN_TABLE, device)));
-            routes.extend(ranges.proxied.iter().map(|(network, prefix)| route(*network, *prefix, LOCAL_TABLE, device)));
+            let route = |range: &Ipv4Addr, metric| (true, Route { metric, ..Route::new(*range, 24, way) });
+            routes.extend(ranges.own.iter().map(|range| route(range, 0)));
+            routes.extend(ranges.others.keys().map(|range| route(range, device)));
         }
         let netlink =
             |is_hosts: bool| state.host.as_ref().filter(|_| is_hosts).map_or(&state.routing, |(host, _)| host);

@@ -10,15 +10,18 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Protocol;
+use steersman_domain::container_network::is_proxied_address;
 use tokio::time::Instant;
 
 /// Time for which a pod stays withdrawn. Its EndpointSlices have followed by then.
 const HOLD: Duration = Duration::from_secs(10);
 const CONNTRACK: u16 = 1 << 8;
 
-/// A port of a Service whose endpoints are all routed containers.
+/// A port of a Service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutedPort {
+    /// False if it needs the proxy, as it does unless all endpoints are routed containers.
+    pub is_translated: bool,
     /// The transport protocol.
     pub protocol: Protocol,
     /// The cluster IP and the port.
@@ -61,7 +64,7 @@ impl RoutedPort {
 
 impl State {
     fn translate(&mut self, service: &str) -> io::Result<()> {
-        let ports = self.services.get(service).into_iter().flatten();
+        let ports = self.services.get(service).into_iter().flatten().filter(|port| port.is_translated);
         let items = ports.flat_map(|port| {
             rules::service(rules::number(port.protocol), port.address, &port.endpoints(&self.withdrawn))
         });
@@ -79,7 +82,7 @@ impl State {
 }
 
 impl Router {
-    /// Replaces the translated ports of a Service. Packets for its other ports go to the proxy.
+    /// Replaces the ports of a Service. Packets for those that are not translated go to the proxy.
     pub fn set_service(&self, service: &str, ports: Vec<RoutedPort>) -> io::Result<()> {
         let mut state = self.state.lock();
         let before = state.services.remove(service).unwrap_or_default();
@@ -87,9 +90,16 @@ impl Router {
             state.services.insert(service.to_owned(), ports.clone());
         }
         state.translate(service)?;
-        for old in before.iter().filter(|old| old.protocol == Protocol::Udp) {
+        let address =
+            |ports: &[RoutedPort]| ports.first().map(|port| *port.address.ip()).filter(|ip| is_proxied_address(*ip));
+        if address(&before) != address(&ports) {
+            let _replaced = address(&before).map(|ip| state.route_from_host(ip, 32, Netlink::remove_route));
+            address(&ports).map_or(Ok(()), |ip| state.route_from_host(ip, 32, Netlink::add_route))?;
+        }
+        for old in before.iter().filter(|old| old.is_translated && old.protocol == Protocol::Udp) {
             let new = ports.iter().find(|new| (new.protocol, new.address) == (old.protocol, old.address));
-            let kept = new.map(|new| new.endpoints(&state.withdrawn)).unwrap_or_default();
+            let kept =
+                new.filter(|new| new.is_translated).map(|new| new.endpoints(&state.withdrawn)).unwrap_or_default();
             if old.all().any(|endpoint| !kept.contains(endpoint)) {
                 forget_datagrams(state.table.netlink(), old.address, &kept)?;
             }
@@ -119,11 +129,11 @@ impl Router {
         }
     }
 
-    /// Returns whether a Service lists a pod, and has no other that is ready.
-    pub(super) fn is_last_endpoint(&self, pod: Ipv4Addr) -> bool {
+    /// Returns whether all Service ports that list a pod have another ready endpoint. `None`: none lists it.
+    pub(super) fn has_replacement(&self, pod: Ipv4Addr) -> Option<bool> {
         let state = self.state.lock();
-        let mut ports = state.services.values().flatten();
-        ports.any(|port| port.lists(pod) && port.ready.iter().all(|endpoint| *endpoint.ip() == pod))
+        let listing = state.services.values().flatten().filter(|port| port.lists(pod));
+        listing.map(|port| port.ready.iter().any(|endpoint| *endpoint.ip() != pod)).min()
     }
 }
 
@@ -157,7 +167,13 @@ mod tests {
     #[test]
     fn terminating_endpoints_serve_only_without_ready_ones() {
         let [a, b, c] = [1, 2, 3].map(|host| SocketAddrV4::new(Ipv4Addr::new(10, 216, 0, host), 80));
-        let port = RoutedPort { protocol: Protocol::Tcp, address: a, ready: vec![a, b], terminating: vec![c] };
+        let port = RoutedPort {
+            is_translated: true,
+            protocol: Protocol::Tcp,
+            address: a,
+            ready: vec![a, b],
+            terminating: vec![c],
+        };
         let mut withdrawn = Withdrawn::from([(*a.ip(), (Withdrawal::Down, Instant::now()))]);
         assert_eq!(port.endpoints(&withdrawn), [b]);
         withdrawn.insert(*b.ip(), (Withdrawal::Draining, Instant::now()));

@@ -7,13 +7,17 @@ use crate::pod_sockets::{Wanted, socket_in};
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use steersman_domain::container_network::{is_container_address, range_of};
 use tokio::time::Instant;
 
 /// Silence after which a connection is idle, if the pod has sent last.
 const IDLE_AFTER: Duration = Duration::from_millis(500);
 /// Longest wait for the last pod of a Service, whose replacement may wait for its end.
 const LAST_ENDPOINT_WAIT: Duration = Duration::from_millis(1800);
-/// Longest wait for other pods. Ingress controllers take up to two seconds to follow EndpointSlices.
+/// Shortest wait for a pod that others replace, while a container is connected to it. That may be an ingress
+/// controller, which takes up to two seconds to follow EndpointSlices.
+const CLIENT_WAIT: Duration = Duration::from_millis(2500);
+/// Longest wait for other pods.
 const WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -22,8 +26,8 @@ const HANDSHAKE: u8 = 3;
 const CLOSE_WAIT: u8 = 8;
 const LISTEN: u8 = 10;
 
-/// Returns for each accepted connection from outside the pod whether it is busy.
-fn connections(netlink: &Netlink, pod: Ipv4Addr) -> io::Result<Vec<bool>> {
+/// Returns for each accepted connection from outside the pod its client, and whether it is busy.
+fn connections(netlink: &Netlink, pod: Ipv4Addr) -> io::Result<Vec<(Ipv4Addr, bool)>> {
     let states = [ESTABLISHED, HANDSHAKE, CLOSE_WAIT, LISTEN].iter().fold(0_u32, |all, state| all | 1 << state);
     let mut sockets = Vec::new();
     for family in [2, 10] {
@@ -33,10 +37,8 @@ fn connections(netlink: &Netlink, pod: Ipv4Addr) -> io::Result<Vec<bool>> {
     }
     // `struct inet_diag_msg`: the state at 1, the own port at 4, and the peer's address at 24.
     let (listeners, others): (Vec<_>, Vec<_>) = sockets.iter().partition(|socket| socket[1] == LISTEN);
-    let is_from_outside = |socket: &[u8]| {
-        let peer = if socket[0] == 2 { &socket[24..28] } else { &socket[36..40] };
-        !matches!(peer[0], 0 | 127) && peer != pod.octets()
-    };
+    let peer = |socket: &[u8]| Ipv4Addr::from([0, 1, 2, 3].map(|i| socket[if socket[0] == 2 { 24 } else { 36 } + i]));
+    let is_outside = |peer: Ipv4Addr| !matches!(peer.octets()[0], 0 | 127) && peer != pod;
     let accepted = others.into_iter().filter(|socket| listeners.iter().any(|listener| listener[4..6] == socket[4..6]));
     let is_busy = |socket: &Vec<u8>| {
         let age = |offset| Some(u32::from_ne_bytes(*attribute(&socket[72..], &[2])?.get(offset..)?.first_chunk()?));
@@ -44,7 +46,7 @@ fn connections(netlink: &Netlink, pod: Ipv4Addr) -> io::Result<Vec<bool>> {
         // Bytes of the client without a response are probably a request.
         Duration::from_millis(sent.min(received).into()) < if received < sent { WAIT } else { IDLE_AFTER }
     };
-    Ok(accepted.filter(|socket| is_from_outside(socket)).map(is_busy).collect())
+    Ok(accepted.map(|socket| (peer(socket), is_busy(socket))).filter(|(peer, _)| is_outside(*peer)).collect())
 }
 
 impl Router {
@@ -52,9 +54,17 @@ impl Router {
     /// request seems to be in flight.
     pub async fn drained(&self, pod: Ipv4Addr, ignores_idle: bool) -> io::Result<()> {
         let netlink = Netlink::from(socket_in(pod, Wanted::Diagnosis).await?);
-        let latest = Instant::now() + if self.is_last_endpoint(pod) { LAST_ENDPOINT_WAIT } else { WAIT };
-        while connections(&netlink, pod)?.into_iter().any(|is_busy| !ignores_idle || is_busy && Instant::now() < latest)
-        {
+        let (longest, shortest) = match self.has_replacement(pod) {
+            Some(true) => (WAIT, CLIENT_WAIT),
+            Some(false) => (LAST_ENDPOINT_WAIT, Duration::ZERO),
+            None => (WAIT, Duration::ZERO),
+        };
+        let start = Instant::now();
+        let is_awaited = |(client, is_busy): (Ipv4Addr, bool)| {
+            let is_container = is_container_address(client) && client != range_of(client);
+            !ignores_idle || is_busy && start.elapsed() < longest || is_container && start.elapsed() < shortest
+        };
+        while connections(&netlink, pod)?.into_iter().any(is_awaited) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())

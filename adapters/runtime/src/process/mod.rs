@@ -43,7 +43,7 @@ pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
 pub use nodes::LocalNodes;
 pub use oom::protect_from_oom_killer;
 pub use pid1::serve_as_first_process;
-pub use router::hold_router;
+pub use router::{hold_router, running_pods};
 pub use shim::{init, shim_main};
 
 /// Opens the runtime for processes, or with images the one for containers.

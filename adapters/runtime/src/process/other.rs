@@ -39,17 +39,17 @@ pub async fn open(_: ProcessConfig, _: Option<crate::LocalImages>) -> Result<Arc
     Err(OpenError::Unsupported(NEEDS_LINUX))
 }
 
-/// Returns no router, since this system has no containers.
+/// Returns no pod, since this system has none.
+pub fn running_pods(_: &[std::path::PathBuf]) -> impl Iterator<Item = Option<bool>> {
+    std::iter::empty()
+}
+
+/// Fails, since this system has no network namespaces.
 ///
 /// # Errors
-/// Never.
-pub fn hold_router(
-    _: &std::path::Path,
-    _: &[std::path::PathBuf],
-    _: &[OsString],
-    _: bool,
-) -> Result<Option<steersman_network::router::Holder>, OpenError> {
-    Ok(None)
+/// Always.
+pub fn hold_router(_: &std::path::Path, _: &[OsString]) -> std::io::Result<steersman_network::router::Holder> {
+    Err(std::io::Error::other(NEEDS_LINUX))
 }
 
 /// Nodes as processes, which cannot exist on this system.

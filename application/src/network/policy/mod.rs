@@ -25,12 +25,19 @@ use spec::{Clause, Ports};
 use std::collections::BTreeMap;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::condition;
-use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, Rule};
+use steersman_domain::network_policy::{
+    AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, ROUTER_UNAVAILABLE, Rule,
+};
 use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Str};
 
 /// Returns whether a node has a router.
 pub fn is_routed(node: &Node) -> bool {
     condition(&node.status.conditions, POD_NETWORK).is_some_and(Condition::is_true)
+}
+
+/// Returns whether a node has a router, or lacks only the means for one.
+pub(crate) fn should_be_routed(node: &Node) -> bool {
+    condition(&node.status.conditions, POD_NETWORK).is_some_and(|it| it.is_true() || it.reason == ROUTER_UNAVAILABLE)
 }
 
 /// Returns whether a node enforces policies. A simulated one does, since its pods have no traffic.

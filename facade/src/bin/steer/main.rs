@@ -56,6 +56,9 @@ fn main() -> ExitCode {
 
 /// Runs a command line of `steer`.
 fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
+    if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
+        return server::network::run().map(|()| ExitCode::SUCCESS);
+    }
     run(config::command_line::<Cli>(&kclone::expand_alias(line))?.command)
 }
 

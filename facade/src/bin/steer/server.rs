@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod down;
 mod eviction_flags;
 pub(crate) mod image_flags;
+pub(crate) mod network;
 pub(crate) mod notify;
 pub(crate) mod parent;
 pub(crate) mod settings;

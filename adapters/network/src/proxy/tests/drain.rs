@@ -125,3 +125,22 @@ async fn an_unknown_protocol_is_awaited_until_its_response_and_below_two_seconds
         waited = quiet_after(&drain) => assert_eq!(waited, Some(Duration::from_millis(1800))),
     }
 }
+
+#[tokio::test]
+async fn a_terminating_pod_serves_only_while_no_other_does() {
+    let net = Net(28);
+    let _pods = (net.echo_pod(0).await, net.echo_pod(1).await);
+    let mut spec = net.service([0, 1]);
+    spec.ports[0].endpoints[0].state = EndpointState::Draining;
+    let proxy = start(&spec);
+    proxy.apply_on(&spec, &Exposure { last_resort: vec![uid(0)], ..Exposure::default() }).unwrap();
+    let drain = proxy.drain(&uid(0));
+    for _ in 0..4 {
+        assert_eq!(request(net.vip()).await.unwrap().0, 1);
+    }
+    proxy.endpoint_down(&uid(1));
+    let (pod, _open) = request(net.vip()).await.unwrap();
+    assert_eq!((pod, drain.active()), (0, 1));
+    proxy.endpoint_down(&uid(0));
+    request(net.vip()).await.unwrap_err();
+}

@@ -35,7 +35,7 @@ impl Binder for Unprivileged {
         if address.port() < 1024 {
             return Err(std::io::Error::from_raw_os_error(libc::EACCES));
         }
-        SystemBinder.bind(protocol, address, backlog)
+        SystemBinder::default().bind(protocol, address, backlog)
     }
 }
 
@@ -84,4 +84,53 @@ async fn ports_and_addresses_change_in_place() {
     spec.ports.push(spec.ports[0].clone());
     assert!(matches!(proxy.apply(&spec), Err(ApplyError::DuplicatePort { .. })));
     assert_eq!(request(moved).await.unwrap().0, 0, "a refused spec changes nothing");
+}
+
+#[tokio::test]
+async fn a_successor_gets_the_waiting_clients_and_open_connections_stay() {
+    let net = Net(47);
+    let _pods = (net.echo_pod(0).await, net.echo_pod(1).await);
+    let old = start(&net.service([0]));
+    let (_, mut open) = request(net.vip()).await.unwrap();
+    let sockets = old.retire().await;
+    let mut waiting = TcpStream::connect(net.vip()).await.unwrap();
+    let new = start(&net.service([1]));
+    new.retire().await;
+    new.take_over(sockets);
+    assert_eq!(within("the new pod", waiting.read_u8()).await.unwrap(), 1);
+    open.write_u8(7).await.unwrap();
+    assert_eq!((open.read_u8().await.unwrap(), old.is_idle()), (7, false));
+    drop(open);
+    eventually(|| old.is_idle(), |is_idle| *is_idle).await;
+}
+
+#[tokio::test]
+async fn reserved_ports_and_those_of_pods_stay_free() {
+    let net = Net(48);
+    let spec = net.service([0]);
+    let (reserving, _reports) = Proxy::start(fast_retries());
+    reserving.reserve(vec![8080]);
+    reserving.apply(&spec).unwrap();
+    let PortState::Blocked { problem } = reserving.ports(&key()).remove(0).state else { panic!("it listens") };
+    assert!(problem.cause.contains("reserved"), "{}", problem.cause);
+    let proxy = start(&spec);
+    let is_free = || std::net::TcpListener::bind(net.vip()).is_ok();
+    assert!(!is_free());
+    proxy.apply_on(&spec, &Exposure { left_to_pods: vec![(Protocol::Tcp, 8080)], ..Exposure::default() }).unwrap();
+    eventually(is_free, |is_free| *is_free).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_daemon_that_restarts_finds_its_port_free() {
+    let daemon = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+    let mut spec = Net(49).service([0]);
+    spec.ports[0].port = daemon.local_addr().unwrap().port();
+    let proxy = start(&spec);
+    let is_listening = || matches!(proxy.ports(&key())[0].state, PortState::Listening { .. });
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    drop(daemon);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert!(!is_listening());
+    tokio::time::sleep(Duration::from_secs(3600)).await;
+    assert!(is_listening());
 }

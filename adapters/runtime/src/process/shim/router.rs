@@ -27,7 +27,7 @@ const FIRST_WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 
 /// Settings below `net.ipv4`. A new namespace inherits some from the host.
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 12] = [
     ("ip_forward", "1"),
     ("conf.all.route_localnet", "1"),
     ("conf.all.send_redirects", "0"),
@@ -40,6 +40,8 @@ const SETTINGS: [(&str, &str); 11] = [
     // Below the ports that pods and hosts choose, since the proxy connects with their addresses.
     ("ip_local_port_range", "1024 32767"),
     ("tcp_tw_reuse", "1"),
+    // A new connection would meet the closed socket of an earlier one with its ports, and not be forwarded.
+    ("ip_early_demux", "0"),
     ("icmp_ratelimit", "0"),
 ];
 
@@ -95,19 +97,31 @@ impl Holder {
         SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("net.ipv4.{name}"), value))?;
         OPTIONAL_SETTINGS.iter().for_each(|(name, value)| drop(set_sysctl(name, value)));
         let _missing = fs::remove_file(SOCKET);
-        Ok(Holder { listener: UnixListener::bind(SOCKET)?, out, mesh, claims })
+        let listener = UnixListener::bind(SOCKET)?;
+        std::env::set_current_dir("/")?;
+        Ok(Holder { listener, out, mesh, claims })
     }
 
-    /// Serves one agent at a time, until there is none and no pod.
-    fn serve(&self) {
+    /// Serves until there is neither an agent nor a pod. A retired network process still counts as an agent.
+    fn serve(&self) -> ! {
+        let mut agents: Vec<UnixStream> = Vec::new();
         let mut wait = FIRST_WAIT;
         loop {
-            if rustix::event::poll(&mut [PollFd::new(&self.listener, PollFlags::IN)], Some(&wait)) == Ok(1) {
-                let _disconnected = self.listener.accept().and_then(|(agent, _)| self.respond(agent));
+            let sockets = agents.iter().map(UnixStream::as_fd).chain([self.listener.as_fd()]);
+            let mut polled: Vec<_> = sockets.map(|socket| PollFd::from_borrowed_fd(socket, PollFlags::IN)).collect();
+            let _interrupted = rustix::event::poll(&mut polled, agents.is_empty().then_some(&wait));
+            let ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
+            let mut ready = ready.into_iter();
+            let has_left = |agent: &mut UnixStream| ready.next() == Some(true) && self.respond(agent).is_err();
+            // They stay open during the decision, for those that wait for the end of this process.
+            let _left: Vec<UnixStream> = agents.extract_if(.., has_left).collect();
+            if ready.next() == Some(true) {
+                agents.extend(self.listener.accept().map(|(agent, _)| agent));
             }
-            if self.has_pods().is_ok_and(|has_pods| !has_pods) {
+            if agents.is_empty() && self.has_pods().is_ok_and(|has_pods| !has_pods) {
                 // Closing connections keep the namespace for minutes, and with it the routes of the host.
-                return drop(Netlink::routing().map(|netlink| netlink.remove_device("host")));
+                let _not_root = Netlink::routing().map(|netlink| netlink.remove_device("host"));
+                exec::exit_now(0);
             }
             wait = POLL_INTERVAL;
         }
@@ -122,13 +136,11 @@ impl Holder {
         Ok(running.into_iter().any(|pod| devices.contains(&pod_device(pod))))
     }
 
-    fn respond(&self, mut agent: UnixStream) -> io::Result<()> {
-        loop {
-            let mut request = [0];
-            agent.read_exact(&mut request)?;
-            let descriptor = Held::from_byte(request[0]).and_then(|held| self.descriptor(held).ok());
-            descriptors::send(agent.as_fd(), &request, descriptor.as_ref().map(OwnedFd::as_fd))?;
-        }
+    fn respond(&self, mut agent: &UnixStream) -> io::Result<()> {
+        let mut request = [0];
+        agent.read_exact(&mut request)?;
+        let descriptor = Held::from_byte(request[0]).and_then(|held| self.descriptor(held).ok());
+        descriptors::send(agent.as_fd(), &request, descriptor.as_ref().map(OwnedFd::as_fd))
     }
 
     fn descriptor(&self, held: Held) -> io::Result<OwnedFd> {

@@ -2,6 +2,7 @@
 
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
+use crate::server::network::NetworkFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, PROGRAM, metrics, seconds};
 use crate::server::stop::PodShutdown;
 use crate::server::up::background;
@@ -35,9 +36,8 @@ pub(crate) struct Agent {
     /// Port on that address for traffic from other nodes to pods; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
-    /// Network of containers. `routed` connects those of all hosts, and enforces NetworkPolicies
-    #[arg(long, value_name = "KIND", default_value = "shim", value_parser = ["shim", "routed"])]
-    pod_network: String,
+    #[command(flatten)]
+    network: NetworkFlags,
     /// Name of the node. Default: the host name
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
@@ -108,7 +108,7 @@ pub(crate) struct AgentOptions {
     pub(crate) metrics_source: String,
     pub(crate) max_pods: u16,
     pub(crate) pod_max_pids: u32,
-    pub(crate) pod_network: String,
+    pub(crate) network: NetworkFlags,
     pub(crate) runtimes: Vec<String>,
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
@@ -173,7 +173,7 @@ impl Agent {
             machine_parts,
             max_pods,
             pod_max_pids: self.pod_max_pids,
-            pod_network: self.pod_network,
+            network: self.network,
             runtimes: self.node_runtimes,
             images: self.images.settings()?,
             eviction: self.eviction.settings(),
@@ -208,7 +208,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
     };
     let mut settings = NodeSettings::default();
     settings.pod_max_pids = Some(options.pod_max_pids);
-    settings.routed_network = options.pod_network == "routed";
+    settings.network = options.network.settings();
     settings.max_pods = Some(options.max_pods);
     (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);
     settings.eviction = options.eviction;

@@ -52,6 +52,16 @@ pub(crate) fn block_on<F>(serve: impl FnOnce(StopSignals) -> F) -> anyhow::Resul
 where
     F: Future<Output = anyhow::Result<()>>,
 {
+    init_log();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let result = runtime.block_on(async { Box::pin(serve(StopSignals::new()?)).await });
+    // Blocked threads, such as a DNS lookup, must not delay the exit.
+    runtime.shutdown_background();
+    result
+}
+
+/// Sends the log to standard error.
+pub(crate) fn init_log() {
     // An error means that a logger is already installed, which is sufficient.
     let _logs = tracing_subscriber::fmt()
         .with_max_level(Level::TRACE)
@@ -63,11 +73,6 @@ where
         .finish()
         .with(log_filter(std::env::var("RUST_LOG").ok().as_deref()))
         .try_init();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(async { Box::pin(serve(StopSignals::new()?)).await });
-    // Blocked threads, such as a DNS lookup, must not delay the exit.
-    runtime.shutdown_background();
-    result
 }
 
 /// Parses the value of `RUST_LOG`: levels, also by target, as in `info,hyper=warn`. A value that is

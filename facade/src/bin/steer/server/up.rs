@@ -6,6 +6,7 @@ pub(crate) mod check;
 use crate::dashboard;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
+use crate::server::network::NetworkFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
@@ -70,9 +71,8 @@ pub(crate) struct Up {
     /// Maximum number of processes and threads in each container; 0 for no limit
     #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
     pod_max_pids: u32,
-    /// Network of containers. `routed` connects those of all hosts, and enforces NetworkPolicies
-    #[arg(long, value_name = "KIND", default_value = "shim", value_parser = ["shim", "routed"])]
-    pod_network: String,
+    #[command(flatten)]
+    network: NetworkFlags,
     /// Port on the host's address for traffic from other nodes to pods; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
@@ -106,7 +106,7 @@ pub(crate) struct UpOptions {
     pub(crate) simulated_nodes: u16,
     pub(crate) max_pods: u16,
     pub(crate) pod_max_pids: u32,
-    pub(crate) pod_network: String,
+    pub(crate) network: NetworkFlags,
     pub(crate) tunnel_port: u16,
     /// Name of the first node, and prefix of the others.
     pub(crate) name: Option<String>,
@@ -163,7 +163,7 @@ impl Up {
             simulated_nodes,
             max_pods,
             pod_max_pids: self.pod_max_pids,
-            pod_network: self.pod_network,
+            network: self.network,
             tunnel_port,
             name,
             wait,
@@ -201,13 +201,13 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
     let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
     let flags = flags.chain(eviction_flags::to_flags(&options.eviction));
     let flags = flags.chain([format!("--pod-max-pids={}", options.pod_max_pids).into()]);
-    let flags = flags.chain([format!("--pod-network={}", options.pod_network).into()]);
+    let flags = flags.chain(options.network.to_flags());
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
         let (in_process, provisioned) = options.nodes;
         let builder = builder
             .pod_max_pids(options.pod_max_pids)
-            .routed_network(options.pod_network == "routed")
+            .network(options.network.settings())
             .max_pods(options.max_pods)
             .images(options.images.clone())
             .eviction(options.eviction.clone())

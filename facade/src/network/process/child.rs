@@ -1,0 +1,132 @@
+//! The network process itself.
+
+use super::api::{API, ParentApi};
+use super::wire::{self, Wire};
+use super::{Call, Keys, Start, Status};
+use crate::live::{OsEntropy, SystemClock, spawn};
+use crate::network::handover::{PROCESS, Sockets};
+use crate::network::path::{DataPath, PathError, PathPorts};
+use std::io;
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::meter::MetricsSnapshot;
+use steersman_domain::ports::Meter;
+use steersman_driver::node_agent::TrafficDrain as _;
+use steersman_http::auth::pki::Identity;
+use steersman_http::tunnel::TunnelKeys;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::watch;
+
+/// The first argument of a network process.
+pub const NETWORK_ARGUMENT: &str = "__network";
+/// Interval at which a process without `steer` looks for its pods and connections.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug)]
+enum Phase {
+    Serving,
+    Retired,
+    /// With the connection of the caller, which waits for its end.
+    Stopped(#[allow(dead_code, reason = "it is only held")] Arc<Wire>),
+}
+
+/// Runs a network process until it is stopped, or has neither `steer`, pods nor connections. The process must
+/// exit then. `detach` must close the standard error, for whose end the caller of `steer` may wait.
+///
+/// # Errors
+/// When the standard input is not the socket of `steer`.
+pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
+    let input = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    input.set_nonblocking(true)?;
+    let mut parent = Wire::new(UnixStream::from_std(input)?);
+    let Start { id, config, keys } = parent.receive().await?;
+    let sockets = Arc::new(Sockets::open(config.data_dir(), &id)?);
+    let keys = Arc::new(TunnelKeys::new(&config.authority, &identity(keys)).map_err(io::Error::other)?);
+    let api = ParentApi(sockets.clone());
+    let ports = PathPorts {
+        keys: keys.clone(),
+        pages: config.nodes.iter().map(|(node, _)| (node.clone(), api.pages(node.clone()))).collect(),
+        client: Arc::new(api.clone()),
+        clock: Arc::new(SystemClock::new()),
+        entropy: Arc::new(OsEntropy),
+    };
+    let path = match DataPath::start(config.clone(), ports, id).await {
+        Ok(path) => Arc::new(path),
+        Err(PathError::Listen { address, source }) => {
+            return parent.send(&Status::CannotListen { address, code: source.raw_os_error().unwrap_or(0) }).await;
+        }
+        Err(error) => return parent.send(&Status::Failed(error.to_string())).await,
+    };
+    let revoking = keys.clone();
+    spawn(async move { drop(revoking.follow_revocations(&api, &SystemClock::new()).await) });
+    let _of_a_killed_one = std::fs::remove_file(sockets.path(PROCESS));
+    let listener = UnixListener::bind(sockets.path(PROCESS))?;
+    let (phase, mut phases) = watch::channel(Phase::Serving);
+    let working = async {
+        let Err(_ended) = follow_parent(&mut parent, &path, &keys).await;
+        detach();
+        let is_needed = || {
+            matches!(*phase.borrow(), Phase::Serving)
+                && *path.pods.has_taken_over.borrow()
+                && config.running_pods(|pods| pods.next().is_some())
+        };
+        while is_needed() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        drop(path.retire().await);
+        while !path.proxy.is_idle() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = working => {}
+        _ = async { phases.wait_for(|phase| matches!(phase, Phase::Stopped(_))).await.is_ok() } => {}
+        never = wire::serve(listener, |wire| handle(wire, path.clone(), phase.clone())) => never,
+    }
+    path.shutdown().await;
+    [PROCESS, API].into_iter().for_each(|socket| drop(std::fs::remove_file(sockets.path(socket))));
+    // The caller of `Stop` waits until the kernel closes its connection, with all other sockets.
+    std::mem::forget(phases);
+    Ok(())
+}
+
+fn identity([certificate, key]: Keys) -> Identity {
+    Identity { certificate, key }
+}
+
+/// Reports the status and takes certificates, until `steer` ends.
+async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
+    let mut changes = path.pods.lacks_policies.subscribe();
+    loop {
+        parent.send(&Status::Running { nodes: path.nodes.clone(), conditions: path.pods.conditions() }).await?;
+        tokio::select! {
+            _ = changes.changed() => {}
+            renewed = parent.receive() => if let Err(error) = keys.renew(&identity(renewed?)) {
+                tracing::error!(%error, "cannot use the renewed certificate of this node");
+            },
+        }
+    }
+}
+
+async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>) -> io::Result<()> {
+    let pods = &path.pods;
+    match wire.receive().await? {
+        Call::EndpointDown(pod) => wire.respond(pods.endpoint_down(&pod)).await,
+        Call::EndpointUp(pod) => wire.respond(pods.endpoint_up(&pod)).await,
+        Call::Drain(pod, deadline) => wire.respond(pods.drain(&pod, deadline)).await,
+        Call::DrainRequests(pod, deadline) => wire.respond(pods.drain_requests(&pod, deadline)).await,
+        Call::Attach(pod, address) => {
+            wire.respond(async { pods.attach(&pod, address).await.map_err(|error| error.to_string()) }).await
+        }
+        Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.proxy as &dyn Meter])).await,
+        Call::Retire => {
+            phase.send_replace(Phase::Retired);
+            path.retire().await.send(&wire.stream.into_inner().into_std()?)
+        }
+        Call::Stop => {
+            phase.send_replace(Phase::Stopped(Arc::new(wire)));
+            Ok(())
+        }
+    }
+}
