@@ -2,7 +2,10 @@
 
 import json
 import os
+import shutil
+import signal
 import subprocess
+import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable
@@ -66,6 +69,17 @@ class Host:
             raise RuntimeError(f"{name} has ended: see {log}")
 
 
+def prepare(output: Path) -> None:
+    """Prepares this process for running clusters, and empties the directory for their files."""
+    if os.geteuid() != 0:
+        sys.exit("the tests create network namespaces: run them as root")
+    # Unwinds the stack, which stops the clusters.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if output.exists():
+        shutil.rmtree(output)
+    output.mkdir(parents=True)
+
+
 def wait(condition: Callable[[], bool], problem: str) -> None:
     deadline = time.monotonic() + TIMEOUT
     while not condition():
@@ -91,7 +105,7 @@ class Cluster:
         self.directory = directory
         self.first = Host(stack, directory, "first")
         # Without a node, it is only the other end of the link.
-        second = Host(stack, directory, "second")
+        self.second = second = Host(stack, directory, "second")
         peer = ("peer", "name", "eth0", "netns", str(second.holder.pid))
         self.first.run("ip", "link", "add", "eth0", "type", "veth", *peer)
         for host, address in zip((self.first, second), ADDRESSES, strict=True):

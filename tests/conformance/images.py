@@ -86,6 +86,11 @@ def programs(root: Path, *paths: str) -> dict[str, Entry]:
     return entries
 
 
+def static_programs(*names: str) -> dict[str, Entry]:
+    """Returns programs on `PATH` that need no libraries, such as conda-forge's builds of Go programs."""
+    return {f"usr/local/bin/{name}": file(Path(shutil.which(name) or name)) for name in names}
+
+
 def base_layer(root: Path) -> Layer:
     applets = subprocess.check_output([root / "bin/busybox", "--list"], text=True).split()
     return layer(
@@ -129,6 +134,17 @@ def write_agnhost(registry: Registry, tools: Path, alpine: list[Layer]) -> None:
         registry.add(f"{E2E}{pet}:1.7", [*agnhost, pages], Entrypoint=["/agnhost"], Cmd=["test-webserver"])
 
 
+def nginx_files(root: Path) -> dict[str, Entry]:
+    return {
+        **programs(root, "usr/sbin/nginx"),
+        "var/lib/nginx": Entry(),
+        "var/log/nginx/access.log": Entry(link="/dev/stdout"),
+        "var/log/nginx/error.log": Entry(link="/dev/stderr"),
+        "usr/share/nginx/html/index.html": text("<h1>Welcome to nginx!</h1>\n"),
+        "etc/nginx/nginx.conf": text(NGINX_SETTINGS),
+    }
+
+
 def write_web_servers(registry: Registry, root: Path, alpine: list[Layer]) -> None:
     modules = "".join(f"LoadModule {name}_module /{path}\n" for name, path in HTTPD_MODULES.items())
     httpd = {
@@ -138,21 +154,13 @@ def write_web_servers(registry: Registry, root: Path, alpine: list[Layer]) -> No
         "usr/local/apache2/conf/httpd.conf": text(modules + HTTPD_SETTINGS),
         "usr/local/bin/httpd-foreground": Entry(HTTPD_SCRIPT),
     }
-    nginx = {
-        **programs(root, "usr/sbin/nginx"),
-        "var/lib/nginx": Entry(),
-        "var/log/nginx/access.log": Entry(link="/dev/stdout"),
-        "var/log/nginx/error.log": Entry(link="/dev/stderr"),
-        "usr/share/nginx/html/index.html": text("<h1>Welcome to nginx!</h1>\n"),
-        "etc/nginx/nginx.conf": text(NGINX_SETTINGS),
-    }
     # The label gives each tag its own digest.
     for tag in ("2.4.38-4", "2.4.39-4"):
         config = {"Cmd": ["httpd-foreground"], "WorkingDir": "/usr/local/apache2", "Labels": {"version": tag}}
         registry.add(f"{E2E}httpd:{tag}", [*alpine, layer(httpd)], **config)
     for tag in ("1.14-4", "1.15-4"):
         config = {"Cmd": ["nginx", "-g", "daemon off;"], "Labels": {"version": tag}}
-        registry.add(f"{E2E}nginx:{tag}", [*alpine, layer(nginx)], **config)
+        registry.add(f"{E2E}nginx:{tag}", [*alpine, layer(nginx_files(root))], **config)
 
 
 def write_all(tools: Path, directory: Path) -> None:
@@ -172,7 +180,5 @@ def write_all(tools: Path, directory: Path) -> None:
     for name, tag in (("sample-apiserver", "1.29.2"), ("regression-issue-74839", "1.2")):
         program = layer({name: file(tools / "bin" / name)})
         registry.add(f"{E2E}{name}:{tag}", [*alpine, program], Entrypoint=[f"/{name}"])
-    # conda-forge's build is static.
-    etcd = layer({"usr/local/bin/etcd": file(Path(shutil.which("etcd") or "etcd"))})
-    registry.add("etcd:3.6.4-0", [base, etcd], Cmd=["etcd"])
+    registry.add("etcd:3.6.4-0", [base, layer(static_programs("etcd"))], Cmd=["etcd"])
     registry.add("pause:3.10.1", [layer({"pause": compiled(PAUSE)})], Entrypoint=["/pause"], User="65535:65535")

@@ -22,7 +22,8 @@ class Entry:
 
 @dataclass(frozen=True)
 class Layer:
-    compressed: bytes
+    data: bytes
+    kind: str
     diff_id: str
 
 
@@ -30,7 +31,7 @@ def digest(data: bytes) -> str:
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
-def layer(entries: dict[str, Entry]) -> Layer:
+def layer(entries: dict[str, Entry], compressed: bool = True) -> Layer:
     """Packs entries by their relative paths, with their parent directories."""
     parents = {str(parent): Entry() for path in entries for parent in PurePosixPath(path).parents[:-1]}
     buffer = io.BytesIO()
@@ -46,7 +47,10 @@ def layer(entries: dict[str, Entry]) -> Layer:
             else:
                 header.size = len(entry.content)
             archive.addfile(header, io.BytesIO(entry.content or b""))
-    return Layer(gzip.compress(buffer.getvalue(), 1, mtime=0), digest(buffer.getvalue()))
+    data = buffer.getvalue()
+    if compressed:
+        return Layer(gzip.compress(data, 1, mtime=0), "layer.v1.tar+gzip", digest(data))
+    return Layer(data, "layer.v1.tar", digest(data))
 
 
 class Registry:
@@ -63,7 +67,7 @@ class Registry:
             "schemaVersion": 2,
             "mediaType": MEDIA_TYPE + "manifest.v1+json",
             "config": self.blob(name, "_layers", image.encode(), "config.v1+json"),
-            "layers": [self.blob(name, "_layers", one.compressed, "layer.v1.tar+gzip") for one in layers],
+            "layers": [self.blob(name, "_layers", one.data, one.kind) for one in layers],
         }
         data = json.dumps(manifest).encode()
         self.blob(name, "_manifests/revisions", data, "manifest.v1+json")

@@ -2,9 +2,6 @@
 
 import argparse
 import json
-import os
-import shutil
-import signal
 import subprocess
 import sys
 from collections import Counter
@@ -13,7 +10,7 @@ from pathlib import Path
 
 import images
 import specs
-from cluster import REGISTRY, Cluster
+from cluster import REGISTRY, Cluster, prepare
 
 # Clusters for the tests that need one to themselves. They run beside the cluster of all other tests.
 SERIAL_CLUSTERS = 3
@@ -95,13 +92,7 @@ def report(shares: dict[Path, list[str]]) -> bool:
 
 def main() -> None:
     options = arguments()
-    if os.geteuid() != 0:
-        sys.exit("the tests create network namespaces: run them as root")
-    # Unwinds the stack, which stops the clusters.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    if options.output.exists():
-        shutil.rmtree(options.output)
-    options.output.mkdir(parents=True)
+    prepare(options.output)
     names = select(options)
     registry = options.output / "registry"
     images.write_all(options.tools, registry)
