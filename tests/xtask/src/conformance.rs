@@ -40,7 +40,7 @@ pub(crate) fn conformance(options: &[&str]) -> Result<()> {
     let tools = tools_dir()?.join("conformance");
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([kubernetes()?, GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
-    unpack_packages(&tools.join("sysroot"))?;
+    unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
     println!("-- building the tests of Kubernetes, which takes some minutes the first time");
     run(Command::new(scripts.join("programs.sh")).arg(tools.join("bin")).env("PATH", &path))?;
     build_steer(&["--test", "clients"])?;
@@ -51,15 +51,18 @@ pub(crate) fn conformance(options: &[&str]) -> Result<()> {
 }
 
 /// Unpacks the packages and all their dependencies once.
-fn unpack_packages(dir: &Path) -> Result<()> {
+///
+/// # Errors
+/// When a package is not available.
+pub(crate) fn unpack_packages(packages: &[&str], dir: &Path) -> Result<()> {
     let mark = dir.join("packages");
-    let wanted = PACKAGES.join("\n");
+    let wanted = packages.join("\n");
     if std::fs::read_to_string(&mark).is_ok_and(|unpacked| unpacked == wanted) {
         return Ok(());
     }
     println!("-- fetching the packages of the test images once into {}", dir.display());
     let cache = dir.join("downloads");
-    for package in download_with_dependencies(&PACKAGES, &cache)? {
+    for package in download_with_dependencies(packages, &cache)? {
         run(Command::new("dpkg-deb").arg("-x").arg(package).arg(dir))?;
     }
     std::fs::remove_dir_all(&cache).context("cannot remove the packages")?;

@@ -1,5 +1,5 @@
 //! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
-//! layers | conformance | vm | released | semver | schema | dist`.
+//! layers | conformance | applications | vm | released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
@@ -9,6 +9,7 @@
 //! - `compare` compares with a real Kubernetes.
 //! - `layers` compares unpacked images with those of containerd.
 //! - `conformance` runs Kubernetes' conformance tests.
+//! - `applications` runs real applications on two hosts.
 //! - `vm` runs some of the tests in an emulated machine.
 //! - `released` runs the earlier releases beside this tree, `semver` compares their public API.
 //! - `schema` generates the field tables.
@@ -21,6 +22,7 @@
 // The output of a task runner goes to standard output.
 #![allow(clippy::print_stdout)]
 
+mod applications;
 mod binaries;
 mod clients;
 mod compare;
@@ -63,6 +65,8 @@ usage: cargo xtask TASK
                     as root, compare the files that containers see with those of containerd, for generated layers
   conformance [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]... [--processes N]
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
+  applications [--only NAME]...
+                    as root, run Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed network
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
@@ -86,6 +90,7 @@ fn main() -> ExitCode {
         ["compare", files @ ..] => compare::compare(files),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
+        ["applications", options @ ..] => applications::applications(options),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),

@@ -1,0 +1,41 @@
+//! `applications`: runs Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed
+//! network. This module provides the programs, and `tests/conformance/applications.py` does the rest.
+
+use crate::binaries::build_steer;
+use crate::compare::kubernetes;
+use crate::conda;
+use crate::conformance::unpack_packages;
+use crate::run::{root, run, target_dir};
+use crate::tools::tools_dir;
+use anyhow::Result;
+use std::process::{Command, Stdio};
+
+/// The Debian packages of the registry, and those that the images are made of.
+const PACKAGES: [&str; 8] = [
+    "busybox",
+    "coreutils",
+    "docker-registry",
+    "nginx",
+    "procps",
+    "prometheus-alertmanager",
+    "prometheus-node-exporter",
+    "util-linux",
+];
+
+/// Checks the applications that the options of `applications.py` select.
+///
+/// # Errors
+/// When a tool is not available, or the build or an application fails.
+pub(crate) fn applications(options: &[&str]) -> Result<()> {
+    let script = root()?.join("tests/conformance/applications.py");
+    let tools = tools_dir()?.join("applications");
+    let servers = conda::programs("applications/conda", &["traefik=3", "prometheus=2"])?;
+    let installed = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::env::join_paths([servers, kubernetes()?].into_iter().chain(std::env::split_paths(&installed)))?;
+    unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
+    build_steer(&["--test", "clients"])?;
+    let mut tests = Command::new("python3");
+    tests.arg(script).arg("--tools").arg(&tools).args(options);
+    tests.arg("--output").arg(target_dir()?.join("applications")).arg("--steer").arg(target_dir()?.join("debug/steer"));
+    run(tests.env("PATH", &path).stdin(Stdio::null()))
+}
