@@ -116,20 +116,15 @@ fn connect_host(routing: &Netlink, namespace: &OwnedFd, name: &str) -> io::Resul
 }
 
 impl State {
-    /// Adds or removes the host's route for loopback addresses.
+    /// Adds the host's route for loopback addresses.
     ///
     /// A cluster whose block another one has taken keeps its ClusterIPs, so each has its own route. If several
     /// routers serve one, that of its block is preferred, and then the oldest.
-    fn route_from_host(
-        &self,
-        network: Ipv4Addr,
-        prefix: u8,
-        change: fn(&Netlink, &Route) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn route_from_host(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
         let Some((host, device)) = &self.host else { return Ok(()) };
         let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
         let way = Way::Device(*device, Some(Ipv4Addr::LOCALHOST));
-        change(host, &Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
+        host.add_route(&Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
     }
 }
 
@@ -190,7 +185,7 @@ impl Router {
 
     /// Leads the host's connections to a loopback network into the router, as root.
     pub fn serve_host_at(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        self.state.lock().route_from_host(network, prefix, Netlink::add_route)
+        self.state.lock().route_from_host(network, prefix)
     }
 
     /// Changes the ranges, and the routes with them.

@@ -90,11 +90,10 @@ impl Router {
             state.services.insert(service.to_owned(), ports.clone());
         }
         state.translate(service)?;
-        let address =
-            |ports: &[RoutedPort]| ports.first().map(|port| *port.address.ip()).filter(|ip| is_proxied_address(*ip));
-        if address(&before) != address(&ports) {
-            let _replaced = address(&before).map(|ip| state.route_from_host(ip, 32, Netlink::remove_route));
-            address(&ports).map_or(Ok(()), |ip| state.route_from_host(ip, 32, Netlink::add_route))?;
+        let address = |ports: &[RoutedPort]| ports.first().map(|port| *port.address.ip());
+        // The route outlasts the Service, as its connections do.
+        if let Some(new) = address(&ports).filter(|new| is_proxied_address(*new) && address(&before) != Some(*new)) {
+            state.route_from_host(new, 32)?;
         }
         for old in before.iter().filter(|old| old.is_translated && old.protocol == Protocol::Udp) {
             let new = ports.iter().find(|new| (new.protocol, new.address) == (old.protocol, old.address));
