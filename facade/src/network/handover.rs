@@ -1,6 +1,6 @@
 //! The network processes of a data directory, as a later start of `steer` finds them.
 //!
-//! Each has a socket `network/ID.sock`. Every release must understand its two requests, which are lines:
+//! Each has a socket `network/ID.sock`, with two requests for its successors. They are lines:
 //!
 //! | Request | Effect | Response |
 //! |---|---|---|
@@ -19,7 +19,7 @@ use steersman_network::router::Holder;
 
 const DIR: &str = "network";
 /// The extension of the socket of a network process.
-pub(super) const PROCESS: &str = "sock";
+const PROCESS: &str = "sock";
 /// The byte of the proxy's lock, and that of a Service port.
 const LOCK: u8 = b'L';
 const PORT: u8 = b'P';
@@ -57,20 +57,39 @@ impl Sockets {
     }
 
     /// Returns a short path, for which the address of a socket has room.
-    pub(super) fn path(&self, extension: &str) -> PathBuf {
-        format!("/proc/self/fd/{}/{}.{extension}", self.dir.as_raw_fd(), self.id).into()
+    fn path(&self, name: &str) -> PathBuf {
+        format!("/proc/self/fd/{}/{name}", self.dir.as_raw_fd()).into()
     }
+
+    /// Returns the socket of the network process of this start.
+    pub(super) fn process(&self) -> PathBuf {
+        self.path(&format!("{}.{PROCESS}", self.id))
+    }
+
+    /// Returns the sockets of all network processes.
+    pub(super) fn processes(&self) -> Vec<PathBuf> {
+        processes(&self.dir)
+    }
+
+    /// Returns the socket of the `steer` that runs now.
+    pub(super) fn api(&self) -> PathBuf {
+        self.path("api")
+    }
+}
+
+fn processes(dir: &File) -> Vec<PathBuf> {
+    let entries = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd())).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == PROCESS)).collect()
 }
 
 /// Connects to all network processes but that of `id`, and removes the sockets of those that have ended.
 pub(super) fn others(data_dir: &Path, id: &str) -> Vec<UnixStream> {
     let Ok(dir) = File::open(data_dir.join(DIR)) else { return Vec::new() };
-    let entries = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd())).into_iter().flatten().flatten();
     let connect = |path: PathBuf| match UnixStream::connect(&path) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(&path).ok().and(None),
-        connected => connected.ok().filter(|_| path.extension().is_some_and(|extension| extension == PROCESS)),
+        connected => connected.ok(),
     };
-    let paths = entries.map(|entry| entry.path());
+    let paths = processes(&dir).into_iter();
     paths.filter(|path| path.file_stem().is_some_and(|stem| stem != id)).filter_map(connect).collect()
 }
 

@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Delay after a failed bind or accept. Another agent of this host may have the port.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay after a failed bind or accept. Another network process of this host may have the port.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time for one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent requests of one port. Further ones wait in the backlog.

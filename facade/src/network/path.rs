@@ -19,6 +19,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_application::client::Client;
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::ports::{Clock, Entropy};
@@ -106,6 +107,8 @@ pub(super) struct DataPath {
     pub(super) pods: Arc<LocalPods>,
     /// The nodes with the ports that they got.
     pub(super) nodes: Vec<(Str, u16)>,
+    /// True once it has asked earlier processes to retire.
+    pub(super) is_successor: Arc<AtomicBool>,
     lock: Arc<Mutex<Option<ProxyLock>>>,
     retired: watch::Sender<bool>,
     /// The tasks that a successor replaces.
@@ -137,6 +140,7 @@ impl DataPath {
             pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone())),
             proxy: proxy.clone(),
             nodes: Vec::new(),
+            is_successor: Arc::default(),
             lock: Arc::default(),
             retired: watch::Sender::new(false),
             loops: Vec::new(),
@@ -241,10 +245,12 @@ impl DataPath {
         let pods = self.pods.clone();
         let proxy = self.proxy.clone();
         let lock = self.lock.clone();
+        let is_successor = self.is_successor.clone();
         self.loops.push(spawn(async move {
             for list in lists {
                 let _dropped = list.await;
             }
+            is_successor.store(true, Ordering::Relaxed);
             let inherited = handover::retire_others(config.data_dir(), &id).await;
             pods.take_over().await;
             let held = match inherited.lock {

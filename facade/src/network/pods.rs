@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::policy::Policies;
-use steersman_domain::container_network::is_container_address;
+use steersman_domain::container_network::{is_container_address, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
 use steersman_domain::ports::{Change, Clock, Scope};
@@ -28,6 +28,8 @@ use tokio::task::JoinHandle;
 /// Delay before a server is asked again that shows nodes no policies, as those of earlier releases.
 const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
+const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The network as the agents of this process see it.
 #[derive(Debug)]
 pub(super) struct LocalPods {
@@ -35,7 +37,7 @@ pub(super) struct LocalPods {
     routing: Result<Routing, Unrouted>,
     state: Mutex<State>,
     /// True once earlier processes have retired, and the router has the rules of all Services and policies.
-    pub(super) has_taken_over: watch::Sender<bool>,
+    has_taken_over: watch::Sender<bool>,
     /// True while the servers refuse to list policies.
     pub(super) lacks_policies: watch::Sender<bool>,
 }
@@ -179,10 +181,11 @@ impl LocalPods {
 
     /// Loads the router's rules, once everything is listed.
     pub(super) async fn take_over(&self) {
-        if let Ok(Routing { router, .. }) = &self.routing
+        while let Ok(Routing { router, .. }) = &self.routing
             && let Err(error) = self.adopt(router).await
         {
-            return tracing::error!(%error, "cannot load the rules of the router: restart this program");
+            tracing::error!(%error, "cannot load the rules of the router");
+            tokio::time::sleep(LOAD_RETRY_INTERVAL).await;
         }
         self.has_taken_over.send_replace(true);
     }
@@ -197,6 +200,11 @@ impl LocalPods {
     async fn adopt(&self, router: &Router) -> std::io::Result<()> {
         let pods = self.state.lock().pods.clone();
         pods.iter().try_for_each(|(address, pod)| self.isolate(&mut self.state.lock(), pod, *address))?;
+        // A running pod whose object is gone, or lacks its address, might be one that a policy selects.
+        let is_unknown = |ip: &Ipv4Addr| router.is_own_range(range_of(*ip)) && !pods.contains_key(ip);
+        for address in steersman_runtime::claimed_addresses()?.into_iter().filter(is_unknown) {
+            router.isolate(address, Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()) })?;
+        }
         router.load()?;
         for address in pods.into_keys().filter(|address| is_container_address(*address)) {
             let _not_running = router.plug(address).await;

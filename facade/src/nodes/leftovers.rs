@@ -131,7 +131,7 @@ impl Leftovers {
 
     /// Returns the running pods without an agent, as `NAMESPACE/NAME`.
     pub fn pods(&self) -> impl Iterator<Item = &str> {
-        self.pods.iter().map(|pod| pod.name.as_str())
+        self.pods.iter().filter(|pod| !pod.containers.is_empty()).map(|pod| pod.name.as_str())
     }
 
     /// Returns the nodes whose agents still run.
@@ -148,8 +148,8 @@ impl Leftovers {
     /// The error of the first pod that could not be ended. All others have ended.
     pub async fn end(self, grace: Duration) -> Result<(), LeftoversError> {
         let mut ending = JoinSet::new();
-        for RunningPod { runtime, uid, name, containers } in self.pods {
-            for container in containers {
+        for RunningPod { runtime, uid, name, containers } in &self.pods {
+            for container in containers.clone() {
                 let runtime = runtime.clone();
                 let uid = uid.clone();
                 let pod = name.clone();
@@ -165,12 +165,20 @@ impl Leftovers {
             }
         };
         let ((), ended) = tokio::join!(agents, ending.join_all());
-        stop_processes(self.data_dir.path()).await;
+        // Their shims would stay for some seconds, and with them the network.
+        for pod in self.pods.iter().filter(|_| ended.iter().all(Result::is_ok)) {
+            let reset = pod.runtime.reset_sandbox(&pod.uid).await;
+            reset.map_err(|source| LeftoversError::Pod { pod: pod.name.clone(), source })?;
+        }
+        let agents = subdirs(&self.data_dir.path().join("agents"))?;
+        for dir in agents.iter().map(PathBuf::as_path).chain([self.data_dir.path()]) {
+            stop_processes(dir).await;
+        }
         ended.into_iter().collect()
     }
 }
 
-/// Returns the running pods of a node.
+/// Returns the pods of a node, also those without a running container.
 async fn running_pods(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningPod>, LeftoversError> {
     // Nothing is started here, so any address range will do.
     let runtime = steersman_runtime::open(ProcessConfig::new(node, Ipv4Addr::new(127, 72, 0, 0), shim), None).await?;
@@ -181,5 +189,5 @@ async fn running_pods(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningP
         uid: sandbox.spec.uid,
         containers: sandbox.containers.into_iter().filter(|c| c.exit.is_none()).map(|c| c.name).collect(),
     });
-    Ok(pods.filter(|pod| !pod.containers.is_empty()).collect())
+    Ok(pods.collect())
 }

@@ -155,7 +155,7 @@ fn pods_of_two_hosts_reach_each_other_with_their_own_addresses() {
         shell_until(&k, "near", &format!("ping -c1 -s 60000 {far}"), "1 packets received");
         get_until((far, 80).into(), "far");
         let unused = Ipv4Addr::from(far.to_bits() + 100);
-        shell_until(&k, "near", &format!("wget -T 5 -qO- {unused} 2>&1"), "No route to host");
+        shell_until(&k, "near", &format!("timeout 5 wget -qO- {unused} 2>&1"), "No route to host");
         shell_until(&k, "far", "wget -qO- local:8080", "far");
         has(&try_shell(&k, "near", "wget -qO- local:8080").stderr, "Connection refused");
 

@@ -197,6 +197,7 @@ impl Proxy {
     /// Stops taking connections, and returns the listening sockets for [`Proxy::take_over`]. Open connections go on.
     pub async fn retire(&self) -> Vec<OwnedFd> {
         self.shared.retired.send_replace(true);
+        self.shared.router.get().inspect(|router| router.release());
         let (successor, mut handed) = mpsc::unbounded_channel();
         {
             let mut state = self.state.lock();

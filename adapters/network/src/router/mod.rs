@@ -178,6 +178,11 @@ impl Router {
         self.state.lock().table.load()
     }
 
+    /// Changes no rule from now on, since another process loads its own.
+    pub fn release(&self) {
+        self.state.lock().table.release();
+    }
+
     /// Returns whether the host's own connections to containers and Services go through the router.
     pub fn serves_host(&self) -> bool {
         self.state.lock().host.is_some()
@@ -275,7 +280,8 @@ impl Router {
         socket.bind(&SocketAddrV4::new(source, 0).into()).map(|()| socket)
     }
 
-    fn is_own_range(&self, range: Ipv4Addr) -> bool {
+    /// Returns whether a /24 is that of a node of this host.
+    pub fn is_own_range(&self, range: Ipv4Addr) -> bool {
         self.ranges.read().own.contains(&range)
     }
 

@@ -97,6 +97,11 @@ impl Table {
         })
     }
 
+    /// Leaves the kernel's table to another process.
+    pub(super) fn release(&mut self) {
+        self.name = None;
+    }
+
     pub(super) fn is_missing(&self) -> io::Result<bool> {
         Ok(self.in_kernel()?.is_empty())
     }

@@ -40,7 +40,7 @@ fn gap(pod: &Pod, snapshot: &Snapshot) -> Option<(&'static str, String)> {
         Attachment::Simulated | Attachment::HostNetwork => None,
         Attachment::Container | Attachment::Loopback if !is_enforced_on(node) => Some((
             "NetworkPolicyNotEnforced",
-            format!("node {name} enforces no policy, since it is not routed: start it with --pod-network routed"),
+            format!("node {name} enforces no policy, since it is not routed: see its condition PodNetwork"),
         )),
         Attachment::Container => None,
         Attachment::Loopback => Some((

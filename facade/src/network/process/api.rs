@@ -17,8 +17,6 @@ use steersman_domain::{Key, Kind, Object, Revision, Stored, Str};
 use steersman_http::auth::pki::Peer;
 use steersman_http::tunnel::Pages;
 
-/// The extension of the socket.
-pub(super) const API: &str = "api";
 /// Delay of the error of a lost connection. Usually `steer` has ended, which is no reason for a warning.
 const LOST_DELAY: Duration = Duration::from_secs(1);
 
@@ -143,7 +141,7 @@ async fn received<T>(response: io::Result<Response<T>>) -> Result<T, ApiError> {
 
 impl ParentApi {
     async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, ApiError> {
-        received(async { Wire::call(&self.0.path(API), &request).await?.receive().await }.await).await
+        received(async { Wire::call(&self.0.api(), &request).await?.receive().await }.await).await
     }
 
     /// Returns the pages of a node, which are those of `steer`.
@@ -153,7 +151,7 @@ impl ParentApi {
             let request = Request::Monitor(node.clone(), peer.map(|peer| (peer.user, peer.groups)));
             let sockets = sockets.clone();
             Box::pin(async move {
-                if let Ok(mut wire) = Wire::call(&sockets.path(API), &request).await {
+                if let Ok(mut wire) = Wire::call(&sockets.api(), &request).await {
                     let (mut from, mut to) = tokio::io::split(&mut monitor);
                     let (mut responses, mut requests) = wire.stream.get_mut().split();
                     // The time limit of `steer` also ends a monitor that keeps its side open.
@@ -181,7 +179,7 @@ impl Client for ParentApi {
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
         let request = Request::Watch(Selected::of(selection)?, after);
-        let wire = received(Wire::call(&self.0.path(API), &request).await.map(Ok)).await?;
+        let wire = received(Wire::call(&self.0.api(), &request).await.map(Ok)).await?;
         Ok(Box::new(ParentWatch { wire, progress: after }))
     }
 

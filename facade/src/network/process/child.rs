@@ -1,14 +1,15 @@
 //! The network process itself.
 
-use super::api::{API, ParentApi};
+use super::api::ParentApi;
 use super::wire::{self, Wire};
 use super::{Call, Keys, Start, Status};
 use crate::live::{OsEntropy, SystemClock, spawn};
-use crate::network::handover::{PROCESS, Sockets};
+use crate::network::handover::Sockets;
 use crate::network::path::{DataPath, PathError, PathPorts};
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::Meter;
@@ -60,15 +61,15 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     };
     let revoking = keys.clone();
     spawn(async move { drop(revoking.follow_revocations(&api, &SystemClock::new()).await) });
-    let _of_a_killed_one = std::fs::remove_file(sockets.path(PROCESS));
-    let listener = UnixListener::bind(sockets.path(PROCESS))?;
+    let _of_a_killed_one = std::fs::remove_file(sockets.process());
+    let listener = UnixListener::bind(sockets.process())?;
     let (phase, mut phases) = watch::channel(Phase::Serving);
     let working = async {
         let Err(_ended) = follow_parent(&mut parent, &path, &keys).await;
         detach();
         let is_needed = || {
             matches!(*phase.borrow(), Phase::Serving)
-                && *path.pods.has_taken_over.borrow()
+                && path.is_successor.load(Ordering::Relaxed)
                 && config.running_pods(|pods| pods.next().is_some())
         };
         while is_needed() {
@@ -85,7 +86,7 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
         never = wire::serve(listener, |wire| handle(wire, path.clone(), phase.clone())) => never,
     }
     path.shutdown().await;
-    [PROCESS, API].into_iter().for_each(|socket| drop(std::fs::remove_file(sockets.path(socket))));
+    let _removed = std::fs::remove_file(sockets.process());
     // The caller of `Stop` waits until the kernel closes its connection, with all other sockets.
     std::mem::forget(phases);
     Ok(())

@@ -2,13 +2,14 @@
 //!
 //! Every start of `steer` starts such a process. It lists all objects, and then takes the listening sockets
 //! and the router from its predecessor, which keeps its connections (`handover`). So a restart is the same
-//! as an update, and only processes of one binary exchange the messages of this module.
+//! as an update. A retired process still drains pods and follows revocations, so later releases must keep the
+//! requests of the last two sockets.
 //!
 //! | Socket | Content |
 //! |---|---|
 //! | the standard input | [`Start`] and each renewed certificate; back come [`Status`]es. It closes when either side ends |
 //! | `network/ID.sock` | a [`Call`] of the node agents |
-//! | `network/ID.api` | a list, a watch or a write of the data path, or the connection of a monitor (`api`) |
+//! | `network/api` | a list, a watch or a write of the data path, or the connection of a monitor (`api`) |
 
 mod api;
 mod child;
@@ -42,7 +43,7 @@ enum Status {
 }
 
 /// A method of `TrafficDrain` or `Meter`, or a request of `handover`.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 enum Call {
     EndpointDown(Uid),
     EndpointUp(Uid),

@@ -1,10 +1,10 @@
 //! The network process as `steer` sees it. It is started again if it is killed.
 
-use super::api::{self, API};
+use super::api;
 use super::wire::{self, Wire};
 use super::{Call, Keys, NETWORK_ARGUMENT, Start, Status};
 use crate::live::spawn;
-use crate::network::handover::{PROCESS, Sockets};
+use crate::network::handover::Sockets;
 use crate::network::{PathConfig, PathError, PathPorts};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use steersman_driver::node_agent::TrafficDrain;
 use steersman_http::auth::pki::Identity;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 /// Time for a call beyond its own deadline. It only ends the wait for a process that was suspended.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,6 +49,11 @@ fn keys(identity: &mut watch::Receiver<Identity>) -> Keys {
     [certificate, key]
 }
 
+async fn call<T: DeserializeOwned>(socket: PathBuf, call: Call, deadline: Duration) -> io::Result<T> {
+    let response = async { Wire::call(&socket, &call).await?.receive().await };
+    tokio::time::timeout(deadline.saturating_add(CALL_TIMEOUT), response).await?
+}
+
 impl NetworkProcess {
     /// Starts the process. Returns it with the ports of its nodes, and the task that serves it.
     pub(in crate::network) async fn start(
@@ -56,7 +62,8 @@ impl NetworkProcess {
     ) -> Result<(Arc<Self>, Vec<(Str, u16)>, JoinHandle<()>), PathError> {
         let id = format!("{:016x}", ports.entropy.random());
         let sockets = Sockets::open(config.data_dir(), &id).map_err(failed)?;
-        let listener = UnixListener::bind(sockets.path(API)).map_err(failed)?;
+        let _of_an_earlier_start = std::fs::remove_file(sockets.api());
+        let listener = UnixListener::bind(sockets.api()).map_err(failed)?;
         let process = Arc::new(NetworkProcess { id, sockets, conditions: Mutex::default() });
         let mut identity = ports.keys.identity();
         let child = process.launch(&mut config, keys(&mut identity)).await?;
@@ -126,18 +133,20 @@ impl NetworkProcess {
         }
     }
 
-    async fn call<T: DeserializeOwned>(&self, call: Call, deadline: Duration) -> io::Result<T> {
-        let response = async { Wire::call(&self.sockets.path(PROCESS), &call).await?.receive().await };
-        tokio::time::timeout(deadline.saturating_add(CALL_TIMEOUT), response).await?
-    }
-
-    /// Makes a call whose failure changes nothing for the agent: the next process reads the state of pods itself.
-    async fn tell(&self, call: Call, deadline: Duration) {
-        self.call(call, deadline).await.unwrap_or_else(|error| tracing::debug!(%error, "no network process"));
+    /// Tells all network processes, since retired ones have connections too. A failure changes nothing for
+    /// the agent: the next process reads the state of pods itself.
+    async fn tell(&self, message: Call, deadline: Duration) {
+        let mut calls = JoinSet::new();
+        for socket in self.sockets.processes() {
+            calls.spawn(call::<()>(socket, message.clone(), deadline));
+        }
+        for error in calls.join_all().await.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "a network process did not respond");
+        }
     }
 
     fn metrics(&self) -> io::Result<MetricsSnapshot> {
-        let mut stream = std::os::unix::net::UnixStream::connect(self.sockets.path(PROCESS))?;
+        let mut stream = std::os::unix::net::UnixStream::connect(self.sockets.process())?;
         stream.set_read_timeout(Some(METRICS_TIMEOUT))?;
         stream.write_all(&wire::line(&Call::Metrics)?)?;
         let mut response = Vec::new();
@@ -178,7 +187,8 @@ impl TrafficDrain for NetworkProcess {
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {
-        let attached: Result<(), String> = self.call(Call::Attach(pod.clone(), address), Duration::ZERO).await?;
+        let attached: Result<(), String> =
+            call(self.sockets.process(), Call::Attach(pod.clone(), address), Duration::ZERO).await?;
         attached.map_err(io::Error::other)
     }
 

@@ -46,9 +46,9 @@ pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     };
     let pods = leftovers.pods().map(|pod| format!("pod {pod}"));
     let all: Vec<String> = pods.chain(leftovers.nodes().map(|node| format!("node {node} with its pods"))).collect();
+    leftovers.end(down.grace).await?;
     if all.is_empty() && !was_running {
         return out::println(format!("nothing is running in {}", data_dir.display()));
     }
-    leftovers.end(down.grace).await?;
     all.iter().try_for_each(|item| out::println(format!("{item} ended")))
 }
