@@ -6,9 +6,9 @@ use crate::explain::RecordExplainer;
 use std::sync::Arc;
 use steersman_apiserver::ApiServer;
 use steersman_application::client::Client;
-use steersman_application::controllers::Settings;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::cluster::housekeeping::Retention;
+use steersman_application::controllers::{Reconciler, Settings};
 use steersman_application::scheduling::SchedulingContext;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Consensus, Entropy, Spawner, Store};
@@ -21,6 +21,10 @@ use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
 use steersman_http::User;
 use steersman_http::auth::pki::Authority;
+
+/// The users whose writes are those of the controllers and of the scheduler.
+pub(crate) const CONTROLLER_USER: &str = "system:kube-controller-manager";
+pub(crate) const SCHEDULER_USER: &str = "system:kube-scheduler";
 
 /// The ports that the core needs.
 pub(crate) struct CorePorts {
@@ -124,7 +128,7 @@ impl Core {
     }
 
     /// Returns the client of a control loop, whose writes count only in the term of its leader, if it has one.
-    fn control_client(&self, user: &str, term: Option<u64>) -> Arc<dyn Client> {
+    pub(crate) fn control_client(&self, user: &str, term: Option<u64>) -> Arc<dyn Client> {
         let client = self.server.control_client(user);
         match term {
             Some(term) => Arc::new(Fenced::new(client, term)),
@@ -149,36 +153,43 @@ impl Core {
 
     /// Runs these tasks whenever this server is the leader.
     pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
-        let consensus = self.consensus.clone();
-        let store = self.store.clone();
-        let gate = Gate { consensus, store, clock: self.clock.clone(), spawner };
-        Box::pin(gate.run(self.clone().leader_tasks()))
+        Box::pin(self.gate(spawner).run(self.clone().leader_tasks()))
+    }
+
+    pub(crate) fn gate(&self, spawner: Arc<dyn Spawner>) -> Gate {
+        Gate { consensus: self.consensus.clone(), store: self.store.clone(), clock: self.clock.clone(), spawner }
     }
 
     /// Starts the controllers with empty caches.
     pub(crate) fn controllers(&self, term: Option<u64>) -> Task {
-        let reconcilers = match self.is_api_server_only {
+        self.run_controllers(self.reconcilers(), self.control_client(CONTROLLER_USER, term))
+    }
+
+    pub(crate) fn reconcilers(&self) -> Vec<Box<dyn Reconciler>> {
+        match self.is_api_server_only {
             true => steersman_application::controllers::of_api_server(&self.api_access),
             false => steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
-        };
-        let host = ControllerHost::new(reconcilers, self.reasons.clone());
-        let host = host.with_meter(self.controller_meter.clone());
-        Box::pin(controllers::run(
-            host,
-            self.control_client("system:kube-controller-manager", term),
-            self.clock.clone(),
-        ))
+        }
+    }
+
+    pub(crate) fn run_controllers(&self, reconcilers: Vec<Box<dyn Reconciler>>, client: Arc<dyn Client>) -> Task {
+        let host = ControllerHost::new(reconcilers, self.reasons.clone()).with_meter(self.controller_meter.clone());
+        Box::pin(controllers::run(host, client, self.clock.clone()))
     }
 
     /// Starts the scheduler with an empty cache. The decisions of former schedulers can still be
     /// explained.
     pub(crate) fn scheduler(&self, term: Option<u64>, entropy: Arc<dyn Entropy>) -> Task {
+        self.run_scheduler(self.control_client(SCHEDULER_USER, term), entropy)
+    }
+
+    pub(crate) fn run_scheduler(&self, client: Arc<dyn Client>, entropy: Arc<dyn Entropy>) -> Task {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.config.default_runtime);
         let core = SchedulerCore::new(scheduler, context, self.records.clone(), self.clock.clone(), entropy);
         let core = core.with_meter(self.scheduler_meter.clone());
         let core = core.rebalancing(self.settings.rebalancing);
-        Box::pin(scheduler::run(core, self.control_client("system:kube-scheduler", term), self.clock.clone()))
+        Box::pin(scheduler::run(core, client, self.clock.clone()))
     }
 
     /// Starts the compaction of the store's history for one term.

@@ -59,7 +59,7 @@ mod trace;
 
 use crate::Timeout;
 #[cfg(all(feature = "raft", feature = "testing"))]
-pub use crate::cluster::simulated_servers::{RaftSimulation, SimulatedServers};
+pub use crate::cluster::simulated_servers::{RaftSimulation, SimulatedServers, hooks};
 pub use builder::{SimulationBuilder, StartError, size};
 pub use cluster::SimulatedCluster;
 pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat, SimulatedNode};

@@ -36,7 +36,7 @@ pub(crate) async fn client(sim: Arc<Sim>, number: usize, rng: SeededRng) {
             continue;
         }
         written += 1;
-        let id = server.id;
+        let id = server.number;
         let name = format!("{number}-{written}");
         let txn = put(&name, &sim);
         let floor = sim.oracle().floor();
@@ -56,7 +56,7 @@ pub(crate) async fn client(sim: Arc<Sim>, number: usize, rng: SeededRng) {
 }
 
 async fn read(sim: &Sim, number: usize, server: Server) {
-    let id = server.id;
+    let id = server.number;
     let floor = sim.oracle().floor();
     let stale = sim.bug == Some(Bug::StaleReads);
     let request = async move {

@@ -1,9 +1,8 @@
 //! API access for nodes and users. A connection stays on one server while it responds, then moves
 //! to another; its watches end with it.
 
-use crate::network::Network;
 use crate::server_watch::ServerWatch;
-use crate::sim::Server;
+use crate::sim::{Server, Sim};
 use async_trait::async_trait;
 use std::future::Future;
 use std::sync::Arc;
@@ -11,29 +10,28 @@ use steersman_application::client::{ApiError, Client, Selection, Write, WriteOpt
 use steersman_domain::ports::{Change, ListPage, StoreError, WatchStream};
 use steersman_domain::{Key, Object, Revision, Stored};
 use steersman_driver::virtual_time::SeededRng;
-use steersman_raft::MemberId;
 use tokio::sync::watch;
 
 /// A connection to a server.
 pub(crate) struct Connection {
     /// Network address of the client.
-    address: u64,
-    network: Arc<Network>,
+    address: usize,
+    sim: Arc<Sim>,
     rng: SeededRng,
     /// Current server.
-    server: watch::Sender<Option<MemberId>>,
+    server: watch::Sender<Option<usize>>,
 }
 
 impl Connection {
-    pub(crate) fn new(address: u64, network: Arc<Network>, rng: SeededRng) -> Arc<Self> {
-        Arc::new(Connection { address, network, rng, server: watch::Sender::new(None) })
+    pub(crate) fn new(address: usize, sim: Arc<Sim>, rng: SeededRng) -> Arc<Self> {
+        Arc::new(Connection { address, sim, rng, server: watch::Sender::new(None) })
     }
 
     /// Returns the current server, or another running one.
-    fn server(&self) -> Result<MemberId, ApiError> {
-        let sim = self.network.sim();
-        let current = self.server.borrow().filter(|id| sim.servers().contains_key(id));
-        let chosen = current.or_else(|| sim.random_server(&self.rng).map(|server| server.id));
+    fn server(&self) -> Result<usize, ApiError> {
+        let sim = &self.sim;
+        let current = self.server.borrow().filter(|id| sim.network().server(*id).is_some());
+        let chosen = current.or_else(|| sim.random_server(&self.rng).map(|server| server.number));
         let unavailable = || ApiError::Unavailable("no server can be reached".into());
         let id = chosen.ok_or_else(unavailable)?;
         self.server.send_if_modified(|server| server.replace(id) != Some(id));
@@ -52,7 +50,7 @@ impl Connection {
         F: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let id = self.server()?;
-        let response = self.network.call(self.address, id, request).await;
+        let response = self.sim.network().call(self.address, id, request).await;
         let response = response.unwrap_or_else(|| Err(ApiError::Unavailable(format!("server {id} does not respond"))));
         if matches!(response, Err(ApiError::Unavailable(_))) {
             self.server.send_replace(None);
@@ -65,24 +63,24 @@ impl Connection {
 impl Client for Connection {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         let key = key.clone();
-        self.call(move |server| async move { server.api.get(&key).await }).await
+        self.call(move |server| async move { server.client.get(&key).await }).await
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
         let selection = selection.clone();
-        self.call(move |server| async move { server.api.list(&selection).await }).await
+        self.call(move |server| async move { server.client.list(&selection).await }).await
     }
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
         let selection = selection.clone();
         let address = self.address;
-        let network = self.network.clone();
+        let sim = self.sim.clone();
         let open = move |server: Server| async move {
             let remote = RemoteWatch {
-                inner: server.api.watch(&selection, after).await?,
-                from: server.id,
+                inner: server.client.watch(&selection, after).await?,
+                from: server.number,
                 to: address,
-                network,
+                sim,
             };
             Ok(ServerWatch::spawn(&server.tasks, after, async { Ok(Box::new(remote) as Box<dyn WatchStream>) }))
         };
@@ -94,7 +92,7 @@ impl Client for Connection {
         let count = writes.len();
         let options = options.clone();
         let writes: Vec<_> = writes.into_iter().map(round_trip).collect();
-        let written = self.call(move |server| async move { Ok(server.api.write(writes, &options).await) }).await;
+        let written = self.call(move |server| async move { Ok(server.client.write(writes, &options).await) }).await;
         written.unwrap_or_else(|error| vec![Err(error); count])
     }
 }
@@ -114,9 +112,9 @@ fn round_trip(write: Write) -> Write {
 /// A watch whose changes cross the network.
 struct RemoteWatch {
     inner: Box<dyn WatchStream>,
-    from: MemberId,
-    to: u64,
-    network: Arc<Network>,
+    from: usize,
+    to: usize,
+    sim: Arc<Sim>,
 }
 
 #[async_trait]
@@ -125,7 +123,7 @@ impl WatchStream for RemoteWatch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         let changes = self.inner.next().await?;
         let broken = || StoreError::Unavailable("the connection is broken".into());
-        self.network.transmit(self.from, self.to).await.ok_or_else(broken)?;
+        self.sim.network().transmit(self.from, self.to).await.ok_or_else(broken)?;
         Ok(changes)
     }
 
@@ -137,7 +135,7 @@ impl WatchStream for RemoteWatch {
 /// A watch that ends when the connection moves to another server.
 struct ConnectionWatch {
     inner: ServerWatch,
-    server: watch::Receiver<Option<MemberId>>,
+    server: watch::Receiver<Option<usize>>,
 }
 
 #[async_trait]

@@ -1,9 +1,10 @@
 //! Records which controllers delete which pods. The history shows them as a single writer, but only
 //! some must respect disruption budgets.
 
+use crate::oracle::Oracle;
 use crate::plan::Bug;
-use crate::sim::Sim;
-use std::sync::Arc;
+use crate::sim::lock;
+use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::{Moment, Outcome, Reconciler};
 use steersman_application::snapshot::Snapshot as Cluster;
@@ -17,7 +18,8 @@ pub(crate) const NODE_CONTROLLER: &str = "node-controller";
 /// A controller whose deletions are reported to the oracle.
 pub(crate) struct ObservedReconciler {
     pub(crate) reconciler: Box<dyn Reconciler>,
-    pub(crate) sim: Arc<Sim>,
+    pub(crate) oracle: Arc<Mutex<Oracle>>,
+    pub(crate) bug: Option<Bug>,
 }
 
 impl Reconciler for ObservedReconciler {
@@ -40,9 +42,9 @@ impl Reconciler for ObservedReconciler {
             if pod.kind == Kind::Pod
                 && let Some(pod) = cluster.get::<Pod>(&pod.namespace, &pod.name)
             {
-                self.sim.oracle().record_deletion(&pod.metadata.uid, self.reconciler.name());
+                lock(&self.oracle).record_deletion(&pod.metadata.uid, self.reconciler.name());
             }
-            if let (Some(Bug::UncheckedBudgets), Write::Evict(pod, options)) = (self.sim.bug, &*write) {
+            if let (Some(Bug::UncheckedBudgets), Write::Evict(pod, options)) = (self.bug, &*write) {
                 *write = Write::Delete(pod.clone(), options.clone());
             }
         }

@@ -2,13 +2,16 @@
 //! never occur, and some runs have time to recover in between.
 
 use crate::machines::{COUNT, FIRST_ADDRESS, Machines};
-use crate::network::{LinkQuality, bridge, partition};
+use crate::partitions::{bridge, partition};
 use crate::servers::Servers;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_domain::ports::Clock as _;
 use steersman_driver::virtual_time::SeededRng;
 use steersman_raft::testing::Fault;
+
+/// Maximum error of a server's wall clock.
+const MAX_SKEW: Duration = Duration::from_secs(60);
 
 /// A failure or a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,8 +101,9 @@ pub(crate) async fn inject_faults(servers: &mut Servers) {
 
 async fn inject(servers: &mut Servers, kind: FaultKind) {
     let id = servers.random_id();
+    let group = servers.sim.servers.clone();
     let addresses = servers.addresses();
-    let machine = FIRST_ADDRESS + servers.rng.below(COUNT as usize) as u64;
+    let machine = FIRST_ADDRESS + servers.rng.below(COUNT);
     let subset = |rng: &SeededRng| addresses.iter().copied().filter(|_| rng.below(2) == 0).collect::<BTreeSet<_>>();
     match kind {
         FaultKind::Crash => servers.crash(id),
@@ -110,15 +114,18 @@ async fn inject(servers: &mut Servers, kind: FaultKind) {
         }
         FaultKind::Partition => {
             let symmetric = servers.rng.below(3) > 0;
-            servers.network.cut(partition(&addresses, &subset(&servers.rng), symmetric));
+            group.cut_links(partition(&addresses, &subset(&servers.rng), symmetric));
         }
-        FaultKind::Bridge => servers.network.cut(bridge(&addresses, &subset(&servers.rng), id)),
-        FaultKind::Reconnect => servers.network.cut(BTreeSet::new()),
+        FaultKind::Bridge => group.cut_links(bridge(&addresses, &subset(&servers.rng), id)),
+        FaultKind::Reconnect => group.cut_links([]),
         FaultKind::LinkQuality => {
-            let delay = servers.rng.duration(Duration::from_millis(150));
-            let loss = servers.rng.below(20);
-            let duplication = servers.rng.below(20);
-            servers.network.set_quality(LinkQuality { delay, loss, duplication });
+            let probability = || match servers.rng.below(20) {
+                0 => 0.0,
+                one_in => 1.0 / one_in as f64,
+            };
+            group.delay_messages(servers.rng.duration(Duration::from_millis(150)));
+            group.lose_messages(probability());
+            group.duplicate_messages(probability());
         }
         FaultKind::Disk => {
             let after = servers.rng.below(6);
@@ -132,9 +139,11 @@ async fn inject(servers: &mut Servers, kind: FaultKind) {
             servers.sim.clock.sleep(servers.rng.duration(Duration::from_secs(1))).await;
             servers.crash(id);
         }
-        FaultKind::Pause => servers.pause(id, servers.rng.duration(Duration::from_secs(6))),
+        FaultKind::Pause => group.pause(id, servers.rng.duration(Duration::from_secs(6))),
         FaultKind::OlderDisk => servers.roll_back_disk(id).await,
-        FaultKind::Clock => servers.set_clock(id),
+        FaultKind::Clock => {
+            group.skew_clock(id, servers.rng.duration(2 * MAX_SKEW).as_secs_f64() - MAX_SKEW.as_secs_f64())
+        }
         FaultKind::Replacement => servers.replace_server().await,
         FaultKind::Node => servers.machines.crash(machine),
         FaultKind::Agent => servers.machines.kill_agent(machine),

@@ -4,8 +4,8 @@
 //! of rollouts must hold at each of them. Ledgers are checked at the end of the transaction that
 //! writes them, and again when no transaction is in progress.
 
-use crate::control::LEADER_PREFIX;
 use crate::deletions::NODE_CONTROLLER;
+use crate::hooks::LEADER_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::snapshot::Snapshot;

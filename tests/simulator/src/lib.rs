@@ -3,20 +3,21 @@
 //! reorders messages, disks lose data, and clocks differ. The run is a function of the seed. An
 //! oracle observes every server, revision and response, and reports violations. Injected bugs test
 //! which mistakes it detects.
+//!
+//! The servers, their network and their clocks are the library's `SimulatedServers`.
 
 #![warn(missing_docs)]
 
 mod clients;
-mod clock;
 mod connection;
-mod control;
 mod deletions;
 mod faults;
+mod hooks;
 mod invariants;
 mod machines;
-mod network;
 mod oracle;
 mod parallel;
+mod partitions;
 mod plan;
 mod revisions;
 mod run;
@@ -28,6 +29,6 @@ mod trace;
 mod watchers;
 mod workloads;
 
-pub use parallel::{REPORT_FLAG, run_in_thread, run_parallel};
+pub use parallel::{REPORT_FLAG, run_parallel};
 pub use plan::{Bug, Plan, Report};
 pub use run::simulate;

@@ -2,8 +2,7 @@
 //! servers.
 
 use crate::connection::Connection;
-use crate::control::HEARTBEAT_INTERVAL;
-use crate::network::Network;
+use crate::sim::Sim;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,13 +17,18 @@ use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
 use steersman_raft::testing::TaskGroup;
 use tokio::sync::watch;
 
+/// Heartbeat interval and timeout of nodes, shorter than the defaults, so that some nodes are lost
+/// in each run.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(12);
+
 /// First network address of the machines; servers have lower ones.
-pub(crate) const FIRST_ADDRESS: u64 = 10_000;
+pub(crate) const FIRST_ADDRESS: usize = 10_000;
 /// Number of machines.
-pub(crate) const COUNT: u64 = 4;
+pub(crate) const COUNT: usize = 4;
 
 /// Returns the node name of a machine.
-pub(crate) fn name(address: u64) -> String {
+pub(crate) fn name(address: usize) -> String {
     format!("node-{}", address - FIRST_ADDRESS)
 }
 
@@ -38,10 +42,10 @@ struct Machine {
 
 /// All machines.
 pub(crate) struct Machines {
-    network: Arc<Network>,
+    sim: Arc<Sim>,
     spawner: TaskSpawner,
     seed: u64,
-    running: Mutex<BTreeMap<u64, Machine>>,
+    running: Mutex<BTreeMap<usize, Machine>>,
     /// Number of agents so far; each has its own random sequence.
     agents: Mutex<u64>,
 }
@@ -55,29 +59,29 @@ fn container_behavior() -> SimulatedLife {
 }
 
 impl Machines {
-    pub(crate) fn new(network: Arc<Network>, spawner: TaskSpawner, seed: u64) -> Arc<Self> {
+    pub(crate) fn new(sim: Arc<Sim>, spawner: TaskSpawner, seed: u64) -> Arc<Self> {
         let running = Mutex::default();
         let agents = Mutex::default();
-        Arc::new(Machines { network, spawner, seed, running, agents })
+        Arc::new(Machines { sim, spawner, seed, running, agents })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Machine>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Machine>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Network addresses of all machines, with or without power.
-    pub(crate) fn addresses() -> impl Iterator<Item = u64> {
+    pub(crate) fn addresses() -> impl Iterator<Item = usize> {
         FIRST_ADDRESS..FIRST_ADDRESS + COUNT
     }
 
     fn next_rng(&self) -> SeededRng {
         let mut agents = self.agents.lock().unwrap_or_else(PoisonError::into_inner);
         *agents += 1;
-        SeededRng::of(self.seed, FIRST_ADDRESS + *agents)
+        SeededRng::of(self.seed, FIRST_ADDRESS as u64 + *agents)
     }
 
     /// Powers on a machine if needed, and starts its agent if needed.
-    pub(crate) fn start(&self, address: u64) {
+    pub(crate) fn start(&self, address: usize) {
         let mut running = self.lock();
         let machine = running.entry(address).or_insert_with(|| {
             let subnet = u8::try_from(address - FIRST_ADDRESS).unwrap_or(u8::MAX);
@@ -88,26 +92,26 @@ impl Machines {
                 ..SimulatedConfig::default()
             };
             let tasks = TaskGroup::new(self.spawner.clone());
-            let clock = Arc::new(self.network.sim().clock.clone());
+            let clock = Arc::new(self.sim.clock.clone());
             let runtime = SimulatedRuntime::new(config, clock, Arc::new(tasks.clone()));
             Machine { runtime, tasks, agent: None }
         });
         if machine.agent.is_none() {
-            self.network.sim().trace.record(format_args!("the agent of {} starts", name(address)));
+            self.sim.trace.record(format_args!("the agent of {} starts", name(address)));
             machine.agent = Some(self.agent(address, machine));
         }
     }
 
-    fn agent(&self, address: u64, machine: &Machine) -> (watch::Sender<Stop>, SpawnHandle) {
+    fn agent(&self, address: usize, machine: &Machine) -> (watch::Sender<Stop>, SpawnHandle) {
         let mut config = AgentConfig::new(&name(address));
         config.capacity = Resources { cpu_milli: 2000, memory_bytes: 8 << 30, pods: 110, ..Resources::default() };
         (config.lease_interval, config.usage_interval) = (HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         config.default_runtime = "simulated".into();
         let ports = AgentPorts {
-            client: Connection::new(address, self.network.clone(), self.next_rng()),
+            client: Connection::new(address, self.sim.clone(), self.next_rng()),
             runtimes: vec![Arc::new(machine.runtime.clone())],
             metrics: None,
-            clock: Arc::new(self.network.sim().clock.clone()),
+            clock: Arc::new(self.sim.clock.clone()),
             entropy: Arc::new(self.next_rng()),
             spawner: Arc::new(machine.tasks.clone()),
             traffic: Arc::new(NoTraffic),
@@ -122,16 +126,16 @@ impl Machines {
     }
 
     /// Powers off a machine, which ends all its pods.
-    pub(crate) fn crash(&self, address: u64) {
+    pub(crate) fn crash(&self, address: usize) {
         let removed = self.lock().remove(&address);
         let Some(machine) = removed else { return };
-        self.network.sim().trace.record(format_args!("{} loses its power", name(address)));
+        self.sim.trace.record(format_args!("{} loses its power", name(address)));
         machine.tasks.kill();
     }
 
     /// Kills the agent of a machine; its pods keep running.
-    pub(crate) fn kill_agent(&self, address: u64) {
-        self.network.sim().trace.record(format_args!("the agent of {} dies", name(address)));
+    pub(crate) fn kill_agent(&self, address: usize) {
+        self.sim.trace.record(format_args!("the agent of {} dies", name(address)));
         let agent = self.lock().get_mut(&address).and_then(|machine| machine.agent.take());
         drop(agent);
     }

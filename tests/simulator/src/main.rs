@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 use std::process::ExitCode;
-use steersman_simulator::{Bug, Plan, REPORT_FLAG, Report, run_in_thread, run_parallel};
+use steersman_simulator::{Bug, Plan, REPORT_FLAG, Report, run_parallel, simulate};
 
 const USAGE: &str = "\
 usage: cargo xtask simulate [--seeds N] [--seed FIRST] [--trace] [--bug NAME]
@@ -72,10 +72,7 @@ fn main() -> ExitCode {
     let plan = |seed| Plan { trace, bug, ..Plan::new(seed) };
     if report {
         for seed in seeds {
-            println!(
-                "{}",
-                serde_json::to_string(&run_in_thread(plan(seed))).expect("numbers and texts are always JSON")
-            );
+            println!("{}", serde_json::to_string(&simulate(plan(seed))).expect("numbers and texts are always JSON"));
         }
         return ExitCode::SUCCESS;
     }
@@ -85,7 +82,7 @@ fn main() -> ExitCode {
     match std::env::current_exe() {
         Ok(program) if !trace => run_parallel(&program, seeds, bug, on_report),
         // Events are printed as they occur.
-        _ => seeds.for_each(|seed| on_report(seed, run_in_thread(plan(seed)))),
+        _ => seeds.for_each(|seed| on_report(seed, simulate(plan(seed)))),
     }
     println!("{count} seeds, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

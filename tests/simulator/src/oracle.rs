@@ -12,7 +12,6 @@ use std::task::{Context, Poll, Waker};
 use steersman_application::snapshot::Snapshot as Cluster;
 use steersman_domain::ports::{Change, Consensus as _, ListQuery, Store as _};
 use steersman_domain::{Revision, Uid};
-use steersman_raft::MemberId;
 use steersman_raft::testing::EntryDigest;
 use steersman_store::Replica;
 use steersman_tests::register::Record;
@@ -28,12 +27,12 @@ struct Progress {
 #[derive(Default)]
 pub(crate) struct Oracle {
     /// Leader of each term.
-    leaders: BTreeMap<u64, MemberId>,
+    leaders: BTreeMap<u64, usize>,
     log: BTreeMap<u64, EntryDigest>,
     /// Unapplied log entries by term and index: hash of the contents, and term of the previous
     /// entry.
     pending: BTreeMap<(u64, u64), (u64, u64)>,
-    progress: BTreeMap<MemberId, Progress>,
+    progress: BTreeMap<usize, Progress>,
     /// Hash of each revision's change.
     revisions: BTreeMap<Revision, u64>,
     /// Latest checked revision.
@@ -97,17 +96,17 @@ impl Oracle {
     }
 
     /// Starts a new lifetime of a member, which may be behind its earlier state.
-    pub(crate) fn on_start(&mut self, id: MemberId) {
+    pub(crate) fn on_start(&mut self, id: usize) {
         self.progress.remove(&id);
     }
 
     /// Checks the running members.
     pub(crate) fn check_members(&mut self, servers: &[Server]) {
         let confirmed = servers.iter().filter(|server| server.member.leadership().is_self);
-        let confirmed: Vec<_> = confirmed.map(|server| server.id).collect();
+        let confirmed: Vec<_> = confirmed.map(|server| server.number).collect();
         self.expect(confirmed.len() < 2, || format!("members {confirmed:?} are all confirmed leaders"));
         let mut states = BTreeMap::new();
-        for Server { id, member, .. } in servers {
+        for Server { number: id, member, .. } in servers {
             let now = member.inspect();
             if now.is_leader {
                 let leader = *self.leaders.entry(now.term).or_insert(*id);
@@ -138,7 +137,7 @@ impl Oracle {
 
     /// Logs with an entry of the same term and index are identical up to it (the Log Matching
     /// Property of Raft).
-    fn match_logs(&mut self, id: MemberId, pending: &[EntryDigest]) {
+    fn match_logs(&mut self, id: usize, pending: &[EntryDigest]) {
         for pair in pending.windows(2) {
             let entry = (pair[1].hash, pair[0].term);
             let at = (pair[1].term, pair[1].index);

@@ -1,17 +1,13 @@
 //! Runs seeds in parallel, each in its own process, so that crashes and memory problems stay
 //! isolated.
 
-use crate::plan::{Bug, Plan, Report};
-use crate::run::simulate;
+use crate::plan::{Bug, Report};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::mpsc::channel;
-
-/// Deep async code needs more than the default stack size of a thread.
-const STACK_SIZE: usize = 16 << 20;
 
 /// The flag that requests the report of one seed as JSON.
 pub const REPORT_FLAG: &str = "--report";
@@ -73,14 +69,4 @@ fn run_in_subprocess(program: &Path, seed: u64, bug: Option<Bug>) -> Report {
             failed(format!("its process ended with {}: {}", output.status, stderr.trim()))
         }),
     }
-}
-
-/// Runs a plan in this process.
-///
-/// # Panics
-/// When no thread can be started.
-pub fn run_in_thread(plan: Plan) -> Report {
-    let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);
-    let running = thread.spawn(move || simulate(plan)).expect("a thread can be started");
-    running.join().expect("a run catches its panics")
 }

@@ -4,32 +4,33 @@
 use crate::clients::{client, put};
 use crate::connection::Connection;
 use crate::faults::inject_faults;
-use crate::machines::Machines;
-use crate::network::{LinkQuality, Network};
+use crate::hooks::SimulatorHooks;
+use crate::machines::{GRACE_PERIOD, Machines};
 use crate::plan::{Plan, Report};
 use crate::servers::Servers;
 use crate::shared_clients::{read_and_record, shared_client};
-use crate::sim::{REQUEST_TIMEOUT, ResultSlot, Server, Sim, timeout};
+use crate::sim::{Server, Sim, timeout};
 use crate::trace::Trace;
 use crate::watchers::{compactor, watcher};
 use crate::workloads::User;
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
+use steersman::simulation::hooks::{self, Network};
+use steersman::{Cluster, Healing};
 use steersman_domain::ports::{Clock as _, Scope, Spawner as _, Store as _, StoreError};
 use steersman_driver::virtual_time::{Executor, Order, SeededRng};
 
 /// Number of clients of each type.
 const CLIENTS: u64 = 3;
 /// First network address of users, whose connections are never partitioned.
-const USER_ADDRESS: u64 = 20_000;
+const USER_ADDRESS: usize = 20_000;
 
 /// Repairs everything; the group must work again within a minute.
 async fn heal(servers: &mut Servers) {
     let sim = servers.sim.clone();
     sim.trace.record(format_args!("all faults are repaired"));
-    servers.network.cut(BTreeSet::new());
-    servers.network.set_quality(LinkQuality::HEALTHY);
+    sim.servers.repair_network();
     for id in servers.ids.clone() {
         // A server with a failed disk keeps running without doing anything.
         servers.crash(id);
@@ -38,13 +39,13 @@ async fn heal(servers: &mut Servers) {
     Machines::addresses().for_each(|address| servers.machines.start(address));
     sim.end();
     // Lets running operations finish.
-    sim.clock.sleep(REQUEST_TIMEOUT).await;
+    sim.clock.sleep(Network::REQUEST_TIMEOUT).await;
     if servers.rng.below(2) == 0 {
         servers.replace_server().await;
     }
     servers.finish_replacement().await;
     let running = sim.running();
-    for Server { id, member, .. } in &running {
+    for Server { number: id, member, .. } in &running {
         // A server that is far behind may receive its own write in a snapshot, which produces no
         // response.
         let mut written = None;
@@ -79,7 +80,7 @@ async fn compare(servers: &Servers, running: &[Server]) {
     }
     for server in running {
         if let Err(error) = replay_history(sim, server).await {
-            sim.violation(format!("after recovery, server {} cannot serve its history: {error}", server.id));
+            sim.violation(format!("after recovery, server {} cannot serve its history: {error}", server.number));
         }
     }
 }
@@ -102,13 +103,16 @@ pub fn simulate(plan: Plan) -> Report {
     let clock = executor.clock().clone();
     let spawner = executor.spawner();
     let trace = Trace::new(clock.clone(), plan.trace);
-    let sim = Sim::new(clock, trace.clone(), plan.bug);
-    let network = Network::new(sim.clone(), SeededRng::of(plan.seed, 1001));
-    let mut servers = Servers::new(plan, sim.clone(), network, spawner);
-    let result = catch_unwind(AssertUnwindSafe(|| executor.run(run_phases(&mut servers))));
+    let rng = SeededRng::of(plan.seed, 1001);
+    let hooks = Arc::new(SimulatorHooks { trace: trace.clone(), oracle: Arc::default(), bug: plan.bug, rng });
+    let healing = Healing::default().node_grace(GRACE_PERIOD).evacuate_after(GRACE_PERIOD);
+    let options = Cluster::builder().nodes(0).default_runtime("simulated").healing(healing);
+    let mut simulation = hooks::simulation(options, plan.seed, executor, hooks.clone());
+    let sim = Sim::new(clock, &hooks, simulation.servers().clone());
+    let mut servers = Servers::new(plan, sim.clone(), spawner);
+    let result = catch_unwind(AssertUnwindSafe(|| simulation.run(async |_| run_phases(&mut servers).await)));
     // Breaks the reference cycle.
     sim.observe(None);
-    drop(std::mem::take(&mut *sim.servers()));
     let mut violations = std::mem::take(&mut sim.oracle().violations);
     match result {
         Ok(Ok(())) => {}
@@ -120,6 +124,7 @@ pub fn simulate(plan: Plan) -> Report {
         }
     }
     let (hash, events) = trace.finish();
+    drop(simulation);
     let oracle = sim.oracle();
     let writes = oracle.writes;
     let reads = oracle.reads;
@@ -133,9 +138,8 @@ pub fn simulate(plan: Plan) -> Report {
 /// Creates a user of the cluster.
 fn user(servers: &Servers, number: u64) -> User {
     let sim = servers.sim.clone();
-    let network = servers.network.clone();
     let rng = |purpose| SeededRng::of(servers.plan.seed, purpose);
-    User::new(sim, Connection::new(USER_ADDRESS, network, rng(number)), rng(number + 10))
+    User::new(sim.clone(), Connection::new(USER_ADDRESS, sim, rng(number)), rng(number + 10))
 }
 
 /// Starts all clients of the store.
@@ -157,16 +161,15 @@ fn start_clients(servers: &Servers) {
 
 async fn run_phases(servers: &mut Servers) {
     servers.start_all().await;
-    let first = servers.sim.servers().get(&1).map(|server| server.member.clone());
-    if let Some(first) = first {
-        let result = first.bootstrap(servers.peers()).await;
+    if let Some(first) = servers.sim.network().server(0) {
+        let result = first.member.bootstrap(servers.peers()).await;
         result.unwrap_or_else(|error| servers.sim.violation(error.to_string()));
     }
     start_clients(servers);
     let sim = servers.sim.clone();
-    let over = ResultSlot::<()>::new();
     let checks = async move {
-        while timeout(&sim.clock, Duration::from_millis(10), over.take()).await.is_none() {
+        loop {
+            sim.clock.sleep(Duration::from_millis(10)).await;
             sim.check().await;
         }
     };

@@ -91,7 +91,7 @@ enum Attempt {
 
 /// Sends a request once.
 async fn attempt(sim: &Sim, server: Server, name: &str, operation: ClientOp, request: u64) -> Attempt {
-    let id = server.id;
+    let id = server.number;
     let bug = sim.bug;
     let key = Key::new(Kind::ConfigMap, NAMESPACE, name);
     let at = sim.clock.now();

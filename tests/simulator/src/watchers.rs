@@ -29,7 +29,7 @@ pub(crate) async fn watcher(sim: Arc<Sim>, number: u64, rng: SeededRng) {
 
 /// Starts with a complete list.
 async fn list(sim: &Sim, number: u64, server: Server) -> Option<Revision> {
-    let id = server.id;
+    let id = server.number;
     let floor = sim.oracle().floor();
     let request = async move {
         server.member.fresh().await?;
@@ -46,7 +46,7 @@ async fn list(sim: &Sim, number: u64, server: Server) -> Option<Revision> {
 /// if the client must list again.
 async fn watch_until(sim: &Sim, number: u64, server: Server, from: Revision, deadline: Duration) -> Option<Revision> {
     let mut seen = from;
-    let id = server.id;
+    let id = server.number;
     let member = server.member;
     let mut watch = ServerWatch::spawn(&server.tasks, seen, async move { member.watch(Scope::default(), from).await });
     loop {
@@ -84,7 +84,7 @@ pub(crate) async fn compactor(sim: Arc<Sim>, rng: SeededRng) {
         sim.clock.sleep(rng.duration(Duration::from_secs(5))).await;
         let Some(server) = sim.random_server(&rng) else { continue };
         let before = Revision(sim.oracle().floor().0.saturating_sub(RETAINED_REVISIONS));
-        let id = server.id;
+        let id = server.number;
         let member = server.member;
         let oldest = sim.call(&server.tasks, async move { member.compact(before).await }).await;
         sim.trace.record(format_args!("server {id} compacts before {before}: {oldest:?}"));

@@ -69,3 +69,71 @@ fn writes_that_disks_have_lost_are_reported() {
     let is_named = |lost: &Vec<Key>| lost.iter().any(|key| key.name == "lost");
     assert!(outcomes.iter().flatten().any(is_named), "{outcomes:?}");
 }
+
+#[test]
+fn a_leader_that_is_paused_or_not_heard_is_replaced() {
+    let scenario = async |servers: &SimulatedServers| {
+        let paused = servers.wait_for_leader().await;
+        servers.pause(paused, TIMEOUT);
+        servers.sleep(TIMEOUT / 2).await;
+        let mute = servers.leader().expect("the others have a quorum");
+        assert_ne!(mute, paused);
+        servers.sleep(TIMEOUT).await;
+        write(&servers.server(paused), "resumed").await.expect("acknowledged");
+        servers.cut_links((0..3).map(|other| (mute, other)));
+        servers.sleep(TIMEOUT).await;
+        assert_ne!(servers.wait_for_leader().await, mute);
+        servers.repair_network();
+        servers.sleep(TIMEOUT).await;
+        assert_eq!(servers.lost_writes().await, Ok(Vec::new()));
+    };
+    three_servers(1).run(scenario).expect("ends");
+}
+
+#[test]
+fn faults_of_messages_and_clocks_have_their_effect() {
+    let scenario = async |servers: &SimulatedServers| {
+        let leader = servers.wait_for_leader().await;
+        let clock = |number| servers.server(number).clock();
+        servers.skew_clock(1, -30.0);
+        assert_eq!(clock(0).now().micros() - clock(1).now().micros(), 30_000_000);
+        servers.clock_rate(1, 1.5);
+        servers.sleep(Duration::from_secs(2)).await;
+        assert_eq!(clock(1).monotonic() - clock(0).monotonic(), Duration::from_secs(1));
+        servers.clock_rate(1, 1.0);
+        servers.delay_messages(Duration::from_millis(100));
+        servers.duplicate_messages(1.0);
+        let began = servers.now();
+        for name in ["a", "b", "c", "d", "e"] {
+            write(&servers.server(leader), name).await.expect("acknowledged");
+        }
+        assert!(servers.now() - began > Duration::from_millis(150), "without the delay, each takes up to 20 ms");
+        servers.lose_messages(1.0);
+        servers.sleep(TIMEOUT).await;
+        assert_eq!(servers.leader(), None);
+        servers.repair_network();
+        servers.sleep(TIMEOUT).await;
+        assert_eq!(servers.lost_writes().await, Ok(Vec::new()));
+    };
+    three_servers(1).run(scenario).expect("ends");
+}
+
+/// Prints the figure of `docs/benchmarks.md`.
+#[test]
+fn ten_minutes_pass_without_a_lost_write() {
+    let began = std::time::Instant::now();
+    let scenario = async |servers: &SimulatedServers| {
+        servers.server(0).apply(WEB).await.expect("acknowledged");
+        for minute in 0..10 {
+            let leader = servers.wait_for_leader().await;
+            write(&servers.server(leader), &format!("minute-{minute}")).await.expect("acknowledged");
+            servers.crash(leader);
+            servers.sleep(Duration::from_secs(10)).await;
+            servers.start(leader).await.expect("starts");
+            servers.sleep(Duration::from_secs(50)).await;
+        }
+        assert_eq!(servers.lost_writes().await, Ok(Vec::new()));
+    };
+    three_servers(1).run(scenario).expect("ends");
+    eprintln!("ten simulated minutes took {:.1?}", began.elapsed());
+}

@@ -6,9 +6,10 @@
 //! reused, and only `steersman` and the stores are checked. A crate is still visible to `steersman`
 //! only if one of its features enables it.
 
-use crate::run::{capture, cargo, root, run};
-use anyhow::{Context, Result, ensure};
+use crate::run::{capture, cargo, run};
+use anyhow::{Context, Result};
 use serde_json::Value;
+use std::process::Command;
 
 /// Features that the step `lints` covers: those of the binary, and one that only adds to `raft`.
 const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
@@ -24,33 +25,30 @@ const SELECTION: [&str; 6] = [
         steersman-raft/testing,steersman-raft/tls",
 ];
 
-/// Lints every combination, and checks that the dependency lines of the guides are among them.
+/// Lints every combination.
 ///
 /// # Errors
-/// When a combination has an error or a warning, or a guide names another one.
+/// When a combination has an error or a warning.
 pub(crate) fn check() -> Result<()> {
     let features = library_features()?;
-    for entry in std::fs::read_dir(root()?.join("docs/guides"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "md") {
-            for name in features_in_guide(&std::fs::read_to_string(&path)?) {
-                ensure!(
-                    name == "testing" || features.iter().any(|known| known == name),
-                    "{}: no library feature {name}",
-                    path.display()
-                );
-            }
-        }
-    }
     // `redis` includes `postgres`.
     for combination in
         combinations(&features).into_iter().filter(|it| it.contains(&"postgres") || !it.contains(&"redis"))
     {
-        let mut clippy = cargo(&["clippy", "--quiet"])?;
-        clippy.args(SELECTION).args(combination.iter().map(|name| format!("--features=steersman/{name}")));
-        run(clippy.args(["--", "--deny", "warnings"])).with_context(|| format!("features = {combination:?}"))?;
+        run(&mut clippy(&combination, "human")?).with_context(|| format!("features = {combination:?}"))?;
     }
     Ok(())
+}
+
+/// Returns the command that lints the library with exactly these features.
+///
+/// # Errors
+/// When the root of the workspace is unknown.
+pub(crate) fn clippy(features: &[&str], message_format: &str) -> Result<Command> {
+    let mut clippy = cargo(&["clippy", "--quiet", "--message-format", message_format])?;
+    clippy.args(SELECTION).args(features.iter().map(|name| format!("--features=steersman/{name}")));
+    clippy.args(["--", "--deny", "warnings"]);
+    Ok(clippy)
 }
 
 fn library_features() -> Result<Vec<String>> {
@@ -71,13 +69,6 @@ fn combinations(features: &[String]) -> Vec<Vec<&str>> {
     all
 }
 
-/// Returns the features that the dependency lines of a guide enable in `steersman`.
-fn features_in_guide(guide: &str) -> impl Iterator<Item = &str> {
-    let lines = guide.lines().filter(|line| line.starts_with("steersman = {"));
-    let lists = lines.filter_map(|line| line.split_once(" features = [")?.1.split_once(']'));
-    lists.flat_map(|(list, _)| list.split('"').skip(1).step_by(2))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,12 +77,5 @@ mod tests {
     fn every_subset_is_a_combination() {
         let features = ["a".to_owned(), "b".to_owned()];
         assert_eq!(combinations(&features), [vec![], vec!["a"], vec!["b"], vec!["a", "b"]]);
-    }
-
-    #[test]
-    fn features_are_read_from_the_lines_of_the_library() {
-        let guide = "steersman = { default-features = false, features = [\"a\", \"b\"] }  # or git = \"URL\"\n\
-            steersman = { default-features = false }\ntokio = { version = \"1\", features = [\"rt\"] }";
-        assert_eq!(features_in_guide(guide).collect::<Vec<_>>(), ["a", "b"]);
     }
 }

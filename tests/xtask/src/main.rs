@@ -30,6 +30,7 @@ mod conda;
 mod conformance;
 mod dist;
 mod features;
+mod guides;
 mod kubectl;
 mod layers;
 mod npm;

@@ -1,12 +1,12 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::run::{Steps, cargo, run};
-use crate::{features, python, schema, tools};
+use crate::{features, guides, python, schema, tools};
 use anyhow::Result;
 
-/// Checks formatting, lints, every combination of the library's features, the documentation, the
-/// licences, bans and sources of all dependencies, that each is used, and that the generated field
-/// tables are current.
+/// Checks formatting, lints, every combination of the library's features, the programs of the guides,
+/// the documentation, the licences, bans and sources of all dependencies, that each is used, and that
+/// the generated field tables are current.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
@@ -23,6 +23,7 @@ pub(crate) fn verify() -> Result<()> {
         run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "--deny", "warnings"])?)
     });
     steps.step("combinations of features", features::check);
+    steps.step("programs of the guides", guides::check);
     // The embeddable crate alone, with only those features of its dependencies that it asks for.
     steps.step("small crate", || {
         run(&mut cargo(&[

@@ -4,8 +4,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
+use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::ports::{ListPage, Store, StoreError, WatchStream};
-use steersman_domain::{Key, MetricReport, Revision, Stored};
+use steersman_domain::{Key, Kind, MetricReport, Revision, Stored};
 
 /// The last acknowledged write of an object.
 #[derive(Clone)]
@@ -45,6 +46,11 @@ impl Acknowledged {
     }
 }
 
+/// Returns whether servers keep the changes of an object in memory only.
+fn is_heartbeat(key: &Key) -> bool {
+    key.kind == Kind::Lease && key.namespace == LEASE_NAMESPACE
+}
+
 /// A client that notes its successful writes.
 pub(super) struct NotingClient(pub(super) Arc<dyn Client>, pub(super) Arc<Acknowledged>);
 
@@ -74,6 +80,7 @@ impl Client for NotingClient {
         let mut all = self.1.0.lock();
         for (result, effect) in results.iter().zip(effects) {
             if let (Ok(stored), Some(is_deletion)) = (result, effect)
+                && !is_heartbeat(&stored.key)
                 && all.get(&stored.key).is_none_or(|last| last.stored.revision <= stored.revision)
             {
                 all.insert(stored.key.clone(), LastWrite { stored: stored.clone(), is_deletion });

@@ -2,6 +2,10 @@
 //! log up to its nodes. Only disks, network and clock are simulated.
 
 mod acknowledged;
+mod clock;
+mod heartbeats;
+#[doc(hidden)]
+pub mod hooks;
 mod network;
 mod server;
 
@@ -9,14 +13,15 @@ use super::ClusterBuilder;
 use crate::Handle;
 use crate::simulation::{StartError, on_large_stack};
 use acknowledged::Acknowledged;
-use network::Network;
+use hooks::{Hooks, NoHooks};
+use network::{Network, Quality};
 use parking_lot::Mutex;
-use server::{Machine, Server};
+use server::{Machine, member_id, peer};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
-use steersman_domain::ports::{Clock as _, Consensus as _};
+use steersman_domain::ports::{Clock as _, Consensus as _, Spawner as _};
 use steersman_driver::virtual_time::{Executor, Order, Stalled, TaskSpawner, VirtualClock};
 use steersman_raft::testing::Fault;
 
@@ -39,9 +44,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// ```
 #[derive(Debug)]
 pub struct RaftSimulation {
-    // Dropped first, since it ends tasks of the executor.
     servers: SimulatedServers,
     executor: Executor,
+}
+
+impl Drop for RaftSimulation {
+    fn drop(&mut self) {
+        self.servers.numbers().for_each(|number| self.servers.crash(number));
+    }
 }
 
 impl RaftSimulation {
@@ -52,18 +62,8 @@ impl RaftSimulation {
         {
             return Err(StartError::NeedsMachine(setting));
         }
-        let executor = Executor::new(Order::Seeded(seed));
-        let servers = SimulatedServers {
-            network: Arc::new(Network::new(executor.clock().clone(), seed)),
-            machines: Mutex::new((0..count).map(|_| Machine::default()).collect()),
-            acknowledged: Arc::default(),
-            clock: executor.clock().clone(),
-            spawner: executor.spawner(),
-            options,
-            seed,
-        };
-        let mut simulation = RaftSimulation { servers, executor };
-        simulation.run(async |servers| servers.bootstrap().await)??;
+        let mut simulation = hooks::simulation(options, seed, Executor::new(Order::Seeded(seed)), Arc::new(NoHooks));
+        simulation.run(async |servers| servers.bootstrap(count).await)??;
         Ok(simulation)
     }
 
@@ -78,9 +78,12 @@ impl RaftSimulation {
 }
 
 /// The servers of a [`RaftSimulation`], numbered from 0. Methods panic for a number out of range.
+/// Clones share the servers.
+#[derive(Clone)]
 pub struct SimulatedServers {
-    options: ClusterBuilder,
-    machines: Mutex<Vec<Machine>>,
+    options: Arc<ClusterBuilder>,
+    machines: Arc<Mutex<Vec<Machine>>>,
+    hooks: Arc<dyn Hooks>,
     network: Arc<Network>,
     acknowledged: Arc<Acknowledged>,
     clock: VirtualClock,
@@ -94,31 +97,20 @@ impl std::fmt::Debug for SimulatedServers {
     }
 }
 
-impl Drop for SimulatedServers {
-    fn drop(&mut self) {
-        self.numbers().for_each(|number| self.crash(number));
-    }
-}
-
 impl SimulatedServers {
     fn numbers(&self) -> std::ops::Range<usize> {
         0..self.machines.lock().len()
     }
 
-    fn running(&self) -> Vec<(usize, Server)> {
-        let machines = self.machines.lock();
-        machines.iter().enumerate().filter_map(|(number, machine)| Some((number, machine.server.clone()?))).collect()
-    }
-
-    async fn bootstrap(&self) -> Result<(), ApiError> {
-        for number in self.numbers() {
-            self.start(number).await?;
+    async fn bootstrap(&self, count: usize) -> Result<(), ApiError> {
+        for _ in 0..count {
+            self.start(self.add_server()).await?;
         }
-        let (_, first) = self.running().remove(0);
-        let peers = self.numbers().map(|number| (network::id(number), server::peer(number))).collect();
+        let first = self.network.running().remove(0);
+        let peers = self.numbers().map(|number| (member_id(number), peer(number))).collect();
         first.member.bootstrap(peers).await.map_err(|error| ApiError::Unavailable(error.to_string()))?;
         self.wait_for_leader().await;
-        first.core.api.bootstrap().await
+        first.api.bootstrap().await
     }
 
     /// Returns the handle of a running server. [`Self::lost_writes`] checks the writes through it.
@@ -126,12 +118,12 @@ impl SimulatedServers {
     /// # Panics
     /// When the server has crashed.
     pub fn server(&self, number: usize) -> Handle {
-        self.machines.lock()[number].server.as_ref().expect("the server is running").handle.clone()
+        self.machines.lock()[number].handle.clone().expect("the server is running")
     }
 
     /// Returns the server that leads, if one does.
     pub fn leader(&self) -> Option<usize> {
-        self.running().into_iter().find(|(_, server)| server.member.leadership().is_self).map(|(number, _)| number)
+        self.network.running().iter().find(|server| server.member.leadership().is_self).map(|server| server.number)
     }
 
     /// Waits until a server leads, and returns it.
@@ -154,27 +146,85 @@ impl SimulatedServers {
         self.clock.monotonic()
     }
 
-    /// Cuts these servers off from the others, and reconnects all that an earlier call has named.
+    /// Cuts these servers off from the others, and restores all other links.
     pub fn cut_off(&self, numbers: &[usize]) {
-        self.network.cut_off(numbers);
+        let others = self.numbers().filter(|number| !numbers.contains(number));
+        self.cut_links(others.flat_map(|other| numbers.iter().flat_map(move |one| [(*one, other), (other, *one)])));
+    }
+
+    /// Blocks the messages from the first to the second server of each pair, and restores all other links.
+    pub fn cut_links(&self, links: impl IntoIterator<Item = (usize, usize)>) {
+        self.network.block(links.into_iter().collect());
+    }
+
+    /// Has each message take up to this long, which also reorders them. By default 5 ms.
+    pub fn delay_messages(&self, max_delay: Duration) {
+        self.network.change_quality(|quality| quality.max_delay = max_delay);
+    }
+
+    /// Loses each message with a probability from 0 to 1.
+    pub fn lose_messages(&self, probability: f64) {
+        self.network.change_quality(|quality| quality.loss = probability);
+    }
+
+    /// Delivers each request of Raft twice with a probability from 0 to 1.
+    pub fn duplicate_messages(&self, probability: f64) {
+        self.network.change_quality(|quality| quality.duplication = probability);
+    }
+
+    /// Restores all links, ends loss and duplication, and sets the default delay.
+    pub fn repair_network(&self) {
+        self.cut_links([]);
+        self.network.change_quality(|quality| *quality = Quality::HEALTHY);
     }
 
     /// Cuts the power of a server and its nodes. Its disk loses any part of what was not synced.
     pub fn crash(&self, number: usize) {
-        let server = self.machines.lock()[number].server.take();
-        self.network.detach(number);
-        server.into_iter().for_each(|server| server.tasks.kill());
+        let _handle = self.machines.lock()[number].handle.take();
+        if let Some(server) = self.network.detach(number) {
+            self.hooks.trace(format_args!("server {number} loses its power"));
+            server.tasks.kill();
+        }
+    }
+
+    /// Suspends a running server and its nodes for a while, and returns at once. Its clock continues.
+    pub fn pause(&self, number: usize, duration: Duration) {
+        let Some(server) = self.network.server(number) else { return };
+        self.hooks.trace(format_args!("server {number} pauses for {duration:?}"));
+        server.tasks.pause();
+        let servers = self.clone();
+        let resume = async move {
+            servers.sleep(duration).await;
+            servers.hooks.trace(format_args!("server {number} resumes"));
+            server.tasks.resume();
+        };
+        self.spawner.spawn("pause", Box::pin(resume)).detach();
+    }
+
+    /// Sets the wall clock of a server and its nodes this many seconds ahead, or behind if negative.
+    pub fn skew_clock(&self, number: usize, seconds: f64) {
+        self.hooks.trace(format_args!("the clock of server {number} is wrong by {seconds} s"));
+        self.machines.lock()[number].clock.set_offset(seconds);
+    }
+
+    /// Has the timers of a server and its nodes run at this rate: at 1.04 they are 4 % too fast.
+    ///
+    /// # Panics
+    /// When the rate is not between 0.1 and 10.
+    pub fn clock_rate(&self, number: usize, rate: f64) {
+        assert!((0.1..=10.0).contains(&rate), "the rate of a clock must be between 0.1 and 10, not {rate}");
+        self.machines.lock()[number].clock.set_rate(rate);
     }
 
     /// Has each operation of a server's disk take up to this long. By default 5 ms.
     pub fn slow_disk(&self, number: usize, delay: Duration) {
-        *self.machines.lock()[number].disk_delay.lock() = Some(delay);
+        *self.machines.lock()[number].disk_delay.lock() = delay;
     }
 
     /// Has the disk of a server confirm syncs without doing them, until its next crash. No log survives
     /// that on a majority, so it shows that a test notices lost writes.
     pub fn ignore_syncs(&self, number: usize) {
-        self.machines.lock()[number].disk.iter().for_each(|disk| disk.inject(Fault::LyingSync));
+        self.disk(number).iter().for_each(|disk| disk.inject(Fault::LyingSync));
     }
 
     /// Returns the objects for which a running server lacks the last write that a handle has
@@ -184,7 +234,7 @@ impl SimulatedServers {
     /// When a running server cannot reach a leader: reconnect them first.
     pub async fn lost_writes(&self) -> Result<Vec<Key>, ApiError> {
         let mut lost = std::collections::BTreeSet::new();
-        for (_, server) in self.running() {
+        for server in self.network.running() {
             lost.extend(self.acknowledged.missing_in(&server.member).await?);
         }
         Ok(lost.into_iter().collect())

@@ -1,7 +1,12 @@
-//! The network between simulated servers: it delays messages, and loses those across a partition.
+//! The network between simulated servers. It delays, reorders, loses and duplicates messages, and
+//! blocks links in one or both directions.
+//!
+//! The address of a server is its number. Clients may use any other address.
 
+use super::hooks::Hooks;
+use super::server::{Server, number_of};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -9,77 +14,202 @@ use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Spawner as _};
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
 use steersman_raft::testing::TaskGroup;
-use steersman_raft::{Member, MemberId, Peer, Peers, Unreachable};
+use steersman_raft::{MemberId, Peer, Peers, Unreachable};
 use tokio::sync::oneshot;
 
-/// Maximum delay of a message.
-const MAX_DELAY: Duration = Duration::from_millis(5);
+/// Retransmission delay on a connection.
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
+/// Time without a response until a connection counts as broken.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the ID in the group of the server with a number.
-pub(super) fn id(number: usize) -> MemberId {
-    number as MemberId + 1
+/// The treatment of messages on links that are not blocked.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Quality {
+    pub(super) max_delay: Duration,
+    /// Probability that a message is lost.
+    pub(super) loss: f64,
+    /// Probability that a request arrives twice.
+    pub(super) duplication: f64,
 }
 
-#[derive(Default)]
+impl Quality {
+    pub(super) const HEALTHY: Quality = Quality { max_delay: Duration::from_millis(5), loss: 0.0, duplication: 0.0 };
+}
+
 struct State {
-    members: BTreeMap<MemberId, (Member, TaskGroup)>,
-    cut_off: Vec<MemberId>,
+    running: BTreeMap<usize, Server>,
+    quality: Quality,
+    /// Blocked links, as sender and receiver.
+    blocked: BTreeSet<(usize, usize)>,
     trace: DefaultHasher,
 }
 
-pub(super) struct Network {
+/// The running servers, and the links to them.
+pub struct Network {
     clock: VirtualClock,
     rng: SeededRng,
+    hooks: Arc<dyn Hooks>,
     state: Mutex<State>,
 }
 
+impl std::fmt::Debug for Network {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Network").finish_non_exhaustive()
+    }
+}
+
 impl Network {
-    pub(super) fn new(clock: VirtualClock, seed: u64) -> Self {
-        Network { clock, rng: SeededRng::of(seed, 0), state: Mutex::default() }
+    /// Timeout of clients. It is above that of members, so that later responses are impossible.
+    pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+    pub(super) fn new(clock: VirtualClock, seed: u64, hooks: Arc<dyn Hooks>) -> Self {
+        let state = State {
+            running: BTreeMap::new(),
+            quality: Quality::HEALTHY,
+            blocked: BTreeSet::new(),
+            trace: DefaultHasher::new(),
+        };
+        Network { clock, rng: SeededRng::of(seed, 0), hooks, state: Mutex::new(state) }
     }
 
-    pub(super) fn attach(&self, number: usize, member: Member, tasks: TaskGroup) {
-        self.state.lock().members.insert(id(number), (member, tasks));
+    pub(super) fn attach(&self, server: Server) {
+        self.state.lock().running.insert(server.number, server);
     }
 
-    pub(super) fn detach(&self, number: usize) {
-        let _member = self.state.lock().members.remove(&id(number));
+    pub(super) fn detach(&self, number: usize) -> Option<Server> {
+        self.state.lock().running.remove(&number)
     }
 
-    pub(super) fn cut_off(&self, numbers: &[usize]) {
-        self.state.lock().cut_off = numbers.iter().copied().map(id).collect();
+    /// Returns a server if it runs.
+    pub fn server(&self, number: usize) -> Option<Server> {
+        self.state.lock().running.get(&number).cloned()
+    }
+
+    /// Returns the running servers, in the order of their numbers.
+    pub fn running(&self) -> Vec<Server> {
+        self.state.lock().running.values().cloned().collect()
+    }
+
+    pub(super) fn block(&self, links: BTreeSet<(usize, usize)>) {
+        self.hooks.trace(format_args!("cut: {links:?}"));
+        self.state.lock().blocked = links;
+    }
+
+    pub(super) fn change_quality(&self, change: impl FnOnce(&mut Quality)) {
+        change(&mut self.state.lock().quality);
+        self.hooks.trace(format_args!("network: {:?}", self.quality()));
     }
 
     pub(super) fn trace_hash(&self) -> u64 {
         self.state.lock().trace.finish()
     }
 
-    /// Returns `None` if the message is lost.
-    async fn send(&self, from: MemberId, to: MemberId, message: &[u8]) -> Option<()> {
-        self.clock.sleep(self.rng.duration(MAX_DELAY)).await;
-        let mut state = self.state.lock();
-        (self.clock.monotonic(), from, to, message.len()).hash(&mut state.trace);
-        (state.cut_off.contains(&from) == state.cut_off.contains(&to)).then_some(())
+    fn quality(&self) -> Quality {
+        self.state.lock().quality
     }
 
-    async fn call(&self, from: MemberId, to: MemberId, request: Vec<u8>) -> Option<Vec<u8>> {
+    fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.state.lock().blocked.contains(&(from, to))
+    }
+
+    fn happens(&self, probability: f64) -> bool {
+        const STEPS: usize = 1 << 20;
+        probability > 0.0 && (self.rng.below(STEPS) as f64) < probability * STEPS as f64
+    }
+
+    /// Transfers a message between members. Returns `None` if it is lost.
+    async fn send(&self, from: usize, to: usize, message: &[u8]) -> Option<()> {
+        let quality = self.quality();
+        let is_lost = self.happens(quality.loss);
+        self.clock.sleep(self.rng.duration(quality.max_delay)).await;
+        let arrives = !is_lost && !self.is_blocked(from, to);
+        let size = message.len();
+        // The type follows the version of the format.
+        let kind = message.get(1).unwrap_or(&0);
+        (self.clock.monotonic(), from, to, size).hash(&mut self.state.lock().trace);
+        let fate = if arrives { "" } else { ", lost" };
+        self.hooks.trace(format_args!("{from} -> {to} type {kind}, {size} bytes{fate}"));
+        arrives.then_some(())
+    }
+
+    /// Transfers the request of a member and its response. Returns `None` if either is lost.
+    async fn deliver(&self, from: usize, to: usize, request: Vec<u8>) -> Option<Vec<u8>> {
         self.send(from, to, &request).await?;
-        let (member, tasks) = self.state.lock().members.get(&to).cloned()?;
-        let (sender, response) = oneshot::channel();
-        // In a task of the receiver, so that its crash cancels the response.
-        tasks.spawn("response", Box::pin(async move { drop(sender.send(member.handle_rpc(&request).await)) })).detach();
-        let response = response.await.ok()?;
+        let Server { member, tasks, .. } = self.server(to)?;
+        let response = spawn(&tasks, async move { member.handle_rpc(&request).await }).await.ok()?;
         self.send(to, from, &response).await.map(|()| response)
+    }
+
+    /// Transfers data on a connection, which retransmits it. Returns `None` if the connection breaks.
+    pub async fn transmit(&self, from: usize, to: usize) -> Option<()> {
+        let quality = self.quality();
+        let retransmit = if self.happens(quality.loss) { RETRANSMIT_DELAY } else { Duration::ZERO };
+        self.clock.sleep(self.rng.duration(quality.max_delay) + retransmit).await;
+        if self.is_blocked(from, to) {
+            self.clock.sleep(CONNECTION_TIMEOUT).await;
+        }
+        (!self.is_blocked(from, to)).then_some(())
+    }
+
+    /// Calls a server over a connection. Returns `None` without a response: the outcome is then unknown.
+    pub async fn call<T, F>(&self, from: usize, to: usize, request: impl FnOnce(Server) -> F + Send) -> Option<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+    {
+        self.transmit(from, to).await?;
+        let server = self.server(to)?;
+        let tasks = server.tasks.clone();
+        let response = self.run_on(&tasks, request(server)).await?;
+        self.transmit(to, from).await.map(|()| response)
+    }
+
+    /// Runs a request among the tasks of a server. Returns `None` after a crash or a timeout.
+    pub async fn run_on<T: Send + 'static>(
+        &self,
+        tasks: &TaskGroup,
+        request: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            response = spawn(tasks, request) => response.ok(),
+            () = self.clock.sleep(Self::REQUEST_TIMEOUT) => None,
+        }
     }
 }
 
-/// The network as one server sees it.
-pub(super) struct Link(pub(super) Arc<Network>, pub(super) MemberId);
+/// Handles a request in a task of the receiver, so that its crash cancels the response.
+fn spawn<T: Send + 'static>(
+    tasks: &TaskGroup,
+    request: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (sender, response) = oneshot::channel();
+    tasks.spawn("request", Box::pin(async move { drop(sender.send(request.await)) })).detach();
+    response
+}
+
+/// The network as one member sees it.
+pub(super) struct Link {
+    pub(super) network: Arc<Network>,
+    pub(super) from: usize,
+    pub(super) tasks: TaskGroup,
+}
 
 #[async_trait::async_trait]
 impl Peers for Link {
     async fn call(&self, to: MemberId, _: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        match self.0.call(self.1, to, request).await {
+        let from = self.from;
+        let to = number_of(to);
+        if let Some(response) = self.network.hooks.intercept(&request) {
+            return Ok(response);
+        }
+        if self.network.happens(self.network.quality().duplication) {
+            let network = self.network.clone();
+            let request = request.clone();
+            let duplicate = async move { drop(network.deliver(from, to, request).await) };
+            self.tasks.spawn("duplicate", Box::pin(duplicate)).detach();
+        }
+        match self.network.deliver(from, to, request).await {
             Some(response) => Ok(response),
             // The sender has a timeout.
             None => pending().await,

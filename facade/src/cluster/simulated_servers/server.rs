@@ -2,8 +2,11 @@
 
 use super::SimulatedServers;
 use super::acknowledged::NotingClient;
-use super::network::{Link, id};
+use super::clock::SkewedClock;
+use super::heartbeats::LeaderLink;
+use super::network::Link;
 use crate::Handle;
+use crate::cluster::core::{CONTROLLER_USER, SCHEDULER_USER};
 use crate::cluster::simulated::simulated_size;
 use crate::cluster::{Core, CorePorts};
 use crate::functions::{self, FunctionEnvironment, Functions};
@@ -11,39 +14,76 @@ use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Client};
 use steersman_domain::ports::{Clock, Runtime, Spawner};
-use steersman_driver::api::ServiceCidr;
+use steersman_driver::api::{Api, ServiceCidr};
+use steersman_driver::leadership::Leading;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop,
 };
-use steersman_driver::virtual_time::SeededRng;
+use steersman_driver::virtual_time::{SeededRng, VirtualClock};
 use steersman_raft::testing::{SimulatedDisk, TaskGroup, slow_disk};
-use steersman_raft::{Host, Member, Peer, Settings, Timing};
+use steersman_raft::{Host, Member, MemberId, Peer, Settings};
+use steersman_store::HeartbeatStore;
 use tokio::sync::watch;
 
 /// Default maximum time of a disk operation.
 const DISK_DELAY: Duration = Duration::from_millis(5);
 
 /// The state of a server that survives its crashes.
-#[derive(Default)]
 pub(super) struct Machine {
-    pub(super) server: Option<Server>,
+    pub(super) clock: Arc<SkewedClock>,
     pub(super) disk: Option<Arc<SimulatedDisk>>,
-    pub(super) disk_delay: Arc<Mutex<Option<Duration>>>,
+    pub(super) disk_delay: Arc<Mutex<Duration>>,
+    /// `None` while the server does not run.
+    pub(super) handle: Option<Handle>,
     starts: u64,
 }
 
-#[derive(Clone)]
-pub(super) struct Server {
-    pub(super) member: Member,
-    pub(super) tasks: TaskGroup,
-    pub(super) core: Arc<Core>,
-    pub(super) handle: Handle,
+impl Machine {
+    pub(super) fn new(clock: VirtualClock) -> Self {
+        let clock = Arc::new(SkewedClock::new(clock));
+        Machine { clock, disk: None, disk_delay: Arc::new(Mutex::new(DISK_DELAY)), handle: None, starts: 0 }
+    }
 }
 
-pub(super) fn peer(number: usize) -> Peer {
+/// A running server.
+#[derive(Clone)]
+pub struct Server {
+    /// Its number, which is also its address.
+    pub number: usize,
+    /// Its member of the Raft group.
+    pub member: Member,
+    /// Its tasks, which pause and end with it.
+    pub tasks: TaskGroup,
+    /// Its API without admission.
+    pub api: Arc<Api>,
+    /// A client of its API server.
+    pub client: Arc<dyn Client>,
+}
+
+impl std::fmt::Debug for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Server").field("number", &self.number).finish_non_exhaustive()
+    }
+}
+
+/// Returns the ID of a server in the group.
+pub fn member_id(number: usize) -> MemberId {
+    number as MemberId + 1
+}
+
+pub(super) fn number_of(id: MemberId) -> usize {
+    id as usize - 1
+}
+
+/// Returns a server as other members know it.
+pub fn peer(number: usize) -> Peer {
     Peer { name: format!("server-{number}").as_str().into(), address: "".into() }
+}
+
+pub(super) fn number_of_name(name: &str) -> Option<usize> {
+    name.strip_prefix("server-")?.parse().ok()
 }
 
 impl SimulatedServers {
@@ -53,68 +93,104 @@ impl SimulatedServers {
     /// When its log is damaged.
     pub async fn start(&self, number: usize) -> Result<(), ApiError> {
         let tasks = TaskGroup::new(self.spawner.clone());
-        let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
-        let (disk, rng) = {
+        let (clock, disk, rng) = {
             let machine = &mut self.machines.lock()[number];
-            if machine.server.is_some() {
+            if machine.handle.is_some() {
                 return Ok(());
             }
             machine.starts += 1;
-            let rng = Arc::new(SeededRng::of(self.seed, id(number) << 32 | machine.starts));
+            let rng = Arc::new(SeededRng::of(self.seed, member_id(number) << 32 | machine.starts));
             let delay = machine.disk_delay.clone();
             let dice = rng.clone();
-            let perform =
-                slow_disk(tasks.clone(), clock.clone(), move || dice.duration(delay.lock().unwrap_or(DISK_DELAY)));
+            let perform = slow_disk(tasks.clone(), Arc::new(self.clock.clone()), move || dice.duration(*delay.lock()));
             let disk = match &machine.disk {
                 Some(before) => before.after_crash(&*rng, perform),
                 None => SimulatedDisk::with_executor(perform),
             };
-            (machine.disk.insert(Arc::new(disk)).clone(), rng)
+            (machine.clock.clone(), machine.disk.insert(Arc::new(disk)).clone(), rng)
         };
-        let spawner: Arc<dyn Spawner> = Arc::new(tasks.clone());
+        self.hooks.trace(format_args!("server {number} starts"));
+        self.hooks.prepare_disk(&disk);
         let settings = Settings {
-            id: id(number),
+            id: member_id(number),
             peer: peer(number),
             disk,
             keys: None,
-            host: Host::new(clock.clone(), spawner.clone(), rng.clone()),
-            peers: Arc::new(Link(self.network.clone(), id(number))),
-            timing: Timing::default(),
+            host: Host::new(clock.clone(), Arc::new(tasks.clone()), rng.clone()),
+            peers: Arc::new(Link { network: self.network.clone(), from: number, tasks: tasks.clone() }),
+            timing: self.hooks.timing(),
         };
         let member = Member::open(settings).await.map_err(|error| {
             tasks.kill();
             ApiError::Unavailable(format!("server {number} does not start: {error}"))
         })?;
-        self.network.attach(number, member.clone(), tasks.clone());
-        let store = Arc::new(member.clone());
+        let core = self.start_core(number, &member, &tasks, clock, rng);
+        let handle = self.start_nodes(number, &core, Arc::new(tasks.clone()));
+        self.machines.lock()[number].handle = Some(handle);
+        self.network.attach(Server { number, member, tasks, api: core.api.clone(), client: core.host_client() });
+        Ok(())
+    }
+
+    /// Starts the API, and the tasks of the leader whenever this server leads.
+    fn start_core(
+        &self,
+        number: usize,
+        member: &Member,
+        tasks: &TaskGroup,
+        clock: Arc<dyn Clock>,
+        rng: Arc<SeededRng>,
+    ) -> Arc<Core> {
+        let leader = Arc::new(LeaderLink { number, member: member.clone(), network: self.network.clone() });
+        let heartbeats = Arc::new(HeartbeatStore::with_observer(self.hooks.store(member.clone()), leader.clone()));
         let ports = CorePorts {
-            store: store.clone(),
-            clock,
+            store: heartbeats.clone(),
+            consensus: self.hooks.consensus(member.clone(), clock.clone()),
+            clock: clock.clone(),
             entropy: rng,
-            consensus: store,
             authority: None,
             has_network: false,
         };
         let cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
         let core = self.options.core(ports, self.options.pod_runtime(), cidr);
-        tasks.spawn("leader", core.run_when_leader(spawner.clone())).detach();
+        tasks.spawn("heartbeats", Box::pin(leader.poll(heartbeats, core.settings.signs.clone(), clock))).detach();
+        let gate = core.gate(Arc::new(tasks.clone()));
+        tasks.spawn("leader", Box::pin(gate.run(self.leader_tasks(core.clone())))).detach();
+        core
+    }
+
+    /// Returns the tasks of [`Core::leader_tasks`], with the hooks around their parts.
+    fn leader_tasks(&self, core: Arc<Core>) -> Leading {
+        let hooks = self.hooks.clone();
+        Box::new(move |term| {
+            let client = |user| hooks.leader_client(core.control_client(user, Some(term)), term);
+            let reconcilers = core.reconcilers().into_iter().map(|reconciler| hooks.reconciler(reconciler)).collect();
+            let mut tasks = vec![
+                ("controllers", core.run_controllers(reconcilers, client(CONTROLLER_USER))),
+                ("housekeeping", core.housekeeping(term)),
+            ];
+            if !core.is_api_server_only {
+                tasks.push(("scheduler", core.run_scheduler(client(SCHEDULER_USER), core.entropy.clone())));
+            }
+            tasks
+        })
+    }
+
+    /// Starts the nodes of a server, and returns the handle that reaches their functions.
+    fn start_nodes(&self, number: usize, core: &Core, spawner: Arc<dyn Spawner>) -> Handle {
         let client = Arc::new(NotingClient(core.host_client(), self.acknowledged.clone()));
-        let registry = self.options.functions.clone();
+        let options = &self.options;
+        let nodes = usize::from(if options.simulated_nodes > 0 { options.simulated_nodes } else { options.nodes });
+        if nodes == 0 {
+            return Handle::new(client, core.clock.clone(), None);
+        }
+        let registry = options.functions.clone();
         let functions =
             Functions::new(registry, client.clone(), core.clock.clone(), core.entropy.clone(), spawner.clone());
-        tasks.spawn("routes", functions.route()).detach();
-        let nodes = usize::from(if self.options.simulated_nodes > 0 {
-            self.options.simulated_nodes
-        } else {
-            self.options.nodes
-        });
+        spawner.spawn("routes", functions.route()).detach();
         for node in 0..nodes {
-            let name = format!("server-{number}-{node}");
-            self.start_node(&name, number * nodes + node, &core, &functions, &spawner);
+            self.start_node(&format!("server-{number}-{node}"), number * nodes + node, core, &functions, &spawner);
         }
-        let handle = Handle::new(client, core.clock.clone(), Some(functions.board.clone()));
-        self.machines.lock()[number].server = Some(Server { member, tasks, core, handle });
-        Ok(())
+        Handle::new(client, core.clock.clone(), Some(functions.board.clone()))
     }
 
     /// Starts a node for simulated pods and functions. `index` selects its addresses.

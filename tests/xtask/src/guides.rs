@@ -1,0 +1,140 @@
+//! Checks each program of the guides with the dependency lines that precede it in its guide.
+//!
+//! A crate of its own for each guide would compile the workspace again. So rustc gets the results of
+//! the step `features` instead: `steersman` with exactly the features of its line, and no crate that has
+//! no line. Other crates have their features in the workspace, which must include those of their lines.
+
+use crate::features::clippy;
+use crate::run::{capture, root, run};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A line of `[dependencies]`.
+#[derive(Clone, Debug, PartialEq)]
+struct Dependency<'a> {
+    name: &'a str,
+    /// Empty for a crate of the workspace.
+    version: &'a str,
+    features: Vec<&'a str>,
+    has_default_features: bool,
+}
+
+#[derive(Debug, PartialEq)]
+struct Program<'a> {
+    /// Number of its first line in the guide.
+    line: usize,
+    source: &'a str,
+    dependencies: Vec<Dependency<'a>>,
+}
+
+/// Checks the programs of all guides.
+///
+/// # Errors
+/// When a program has an error or a warning, or its lines do not fit the crates of the workspace.
+pub(crate) fn check() -> Result<()> {
+    let dir = root()?.join("target/guides");
+    std::fs::create_dir_all(&dir)?;
+    for entry in std::fs::read_dir(root()?.join("docs/guides"))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "md") {
+            for program in programs(&std::fs::read_to_string(&path)?) {
+                compile(&program, &dir).with_context(|| format!("{}:{}", path.display(), program.line))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn compile(program: &Program<'_>, dir: &Path) -> Result<()> {
+    let library = program.dependencies.iter().rfind(|it| it.name == "steersman").context("no line for steersman")?;
+    ensure!(!library.has_default_features, "the line for steersman lacks `default-features = false`");
+    // `steersman` re-exports the domain, which always has this feature here.
+    let needs_testing = ["Mock", "testing::", "::testing"].iter().any(|word| program.source.contains(word));
+    ensure!(!needs_testing || library.features.contains(&"testing"), "the program needs the feature `testing`");
+    let messages = capture(&mut clippy(&library.features, "json-render-diagnostics")?)?;
+    let artifacts: Vec<Value> = messages.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let file = dir.join("program.rs");
+    // Errors then have the line numbers of the guide.
+    std::fs::write(&file, "\n".repeat(program.line - 1) + program.source)?;
+    let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    rustc.current_dir(root()?).args(["--edition=2024", "--emit=metadata", "--deny=warnings", "--out-dir"]).arg(dir);
+    for dependency in &program.dependencies {
+        let compiled = find(dependency, &artifacts)?;
+        rustc.arg(format!("--extern={}={}", dependency.name.replace('-', "_"), compiled.display()));
+        rustc.args(compiled.parent().map(|deps| format!("-Ldependency={}", deps.display())));
+    }
+    run(rustc.arg(file))
+}
+
+/// Returns the metadata of a dependency, or its library if it has macros.
+fn find(dependency: &Dependency<'_>, artifacts: &[Value]) -> Result<PathBuf> {
+    let Dependency { name, version, features, .. } = dependency;
+    let file = |artifact: &Value| {
+        let (_, found) = artifact["package_id"].as_str()?.rsplit_once(['@', '#'])?;
+        let enabled = artifact["features"].as_array()?;
+        let fits = artifact["target"]["name"] == name.replace('-', "_")
+            && (version.is_empty() || format!("{found}.").starts_with(&format!("{version}.")))
+            && features.iter().all(|feature| enabled.iter().any(|enabled| enabled == feature));
+        // The dependencies of macros are compiled in full, and have two files.
+        match artifact["filenames"].as_array()?.as_slice() {
+            [file] if fits => file.as_str().map(PathBuf::from),
+            _ => None,
+        }
+    };
+    artifacts.iter().find_map(file).with_context(|| {
+        format!("{name} {version} with {features:?} is not compiled: correct its line, or add it to `workspace-features` of xtask")
+    })
+}
+
+/// Returns the programs of a guide. The lines of all earlier blocks of dependencies add up.
+fn programs(guide: &str) -> Vec<Program<'_>> {
+    let mut programs = Vec::new();
+    let mut dependencies = Vec::new();
+    let mut line = 1;
+    for (index, part) in guide.split("\n```").enumerate() {
+        match part.split_once('\n').filter(|_| index % 2 == 1) {
+            Some(("toml", block)) if block.contains("dependencies]") || block.contains("# in addition") => {
+                dependencies.extend(block.lines().filter_map(dependency));
+            }
+            Some((language, source)) if language.starts_with("rust") => {
+                programs.push(Program { line: line + 1, source, dependencies: dependencies.clone() });
+            }
+            _ => {}
+        }
+        line += part.matches('\n').count() + 1;
+    }
+    programs
+}
+
+fn dependency(line: &str) -> Option<Dependency<'_>> {
+    let (name, value) = line.split('#').next()?.split_once(" = ")?;
+    let version = value.strip_prefix('"').or_else(|| Some(value.split_once("version = \"")?.1));
+    let features = value.split_once(" features = [").and_then(|(_, rest)| rest.split(']').next());
+    Some(Dependency {
+        name,
+        version: version.and_then(|rest| rest.split('"').next()).unwrap_or_default(),
+        features: features.unwrap_or_default().split('"').skip(1).step_by(2).collect(),
+        has_default_features: !value.contains("default-features = false"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_has_the_dependency_lines_before_it() {
+        let guide = "# Guide\n```toml\n[dependencies]\n\
+            steersman = { path = \"x\", default-features = false, features = [\"a\", \"b\"] }  # or git = \"URL\"\n\
+            ```\n```rust\nfirst\n```\n```toml\nstore = \"memory\"\n```\n\
+            ```toml\ntoml = \"1\"  # in addition\n```\n```rust,no_run\nsecond\n```\n";
+        let library =
+            Dependency { name: "steersman", version: "", features: vec!["a", "b"], has_default_features: false };
+        let toml = Dependency { name: "toml", version: "1", features: Vec::new(), has_default_features: true };
+        let first = Program { line: 7, source: "first", dependencies: vec![library.clone()] };
+        let second = Program { line: 16, source: "second", dependencies: vec![library, toml] };
+        assert_eq!(programs(guide), [first, second]);
+    }
+}
