@@ -8,7 +8,7 @@ pub const HOST_ALIAS_NAME: &str = "host.steersman.internal";
 pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 
 /// The address of a node that has only loopback. Unlike 127.0.0.1, it leads to the host from a container too.
-pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
 
 /// A Service port that the proxy lacks the privilege to bind is served this much higher.
 pub const LOW_PORT_OFFSET: u16 = 10_000;

@@ -1,8 +1,9 @@
 //! The network of this host as its server or agent uses it, whichever process runs the data path.
 
 use super::handover::stop_processes;
-use super::path::{DataPath, PathConfig, PathError, PathPorts};
+use super::path::{DataPath, PathError};
 use super::process::NetworkProcess;
+use super::{PathConfig, PathPorts};
 use crate::live::spawn;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

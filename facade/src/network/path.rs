@@ -8,23 +8,18 @@ use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
 use super::routing::Routing;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, NetworkSettings, links};
+use super::{LocalNodeNames, Network, PathConfig, PathPorts, links};
 use crate::live::spawn;
-use crate::nodes::local::CONTAINERS_DIR;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use steersman_application::client::Client;
 use steersman_domain::container_network::NODE_LOOPBACK;
-use steersman_domain::ports::{Clock, Entropy};
+use steersman_domain::ports::Clock;
 use steersman_domain::{CLUSTER_DOMAIN, Str};
-use steersman_http::tunnel::{Pages, TunnelKeys, serve_port};
+use steersman_http::tunnel::serve_port;
 use steersman_network::AddressRange;
 use steersman_network::dns::{DnsServer, Zone};
 use steersman_network::proxy::{Proxy, ProxyConfig};
@@ -55,50 +50,6 @@ pub enum PathError {
     /// The DNS server for Service names could not start.
     #[error("cannot bind a port on 127.0.0.1 for the DNS server: {0}")]
     Names(io::Error),
-}
-
-/// The configuration of a data path.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PathConfig {
-    /// The nodes of this host, each with its port for monitoring and for traffic from other nodes. 0 picks a free one.
-    pub(crate) nodes: Vec<(Str, u16)>,
-    /// IP address by which other nodes reach them.
-    pub(crate) address: IpAddr,
-    pub(crate) settings: NetworkSettings,
-    /// The address block of the data directory, which names the host's device.
-    pub(crate) block: u16,
-    /// The first of the local addresses that stand in for pods on other hosts, and their number.
-    pub(crate) stand_ins: (Ipv4Addr, u32),
-    pub(crate) data_dir: OsString,
-    pub(crate) shim: Vec<OsString>,
-    /// The certificate of the cluster's CA.
-    pub(crate) authority: String,
-    /// Its fingerprint, which is part of the lock's name.
-    pub(crate) fingerprint: String,
-}
-
-impl PathConfig {
-    pub(super) fn data_dir(&self) -> &Path {
-        Path::new(&self.data_dir)
-    }
-
-    /// Returns for each running pod whether it is routed, or `None` if it has no network of its own.
-    pub(super) fn running_pods<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = Option<bool>>) -> T) -> T {
-        let nodes = self.nodes.iter().map(|(node, _)| self.data_dir().join("nodes").join(node.as_str()));
-        let runtimes: Vec<PathBuf> = nodes.flat_map(|node| [node.join(CONTAINERS_DIR), node]).collect();
-        read(&mut steersman_runtime::running_pods(&runtimes))
-    }
-}
-
-/// The parts of a server or agent that its data path uses.
-#[derive(Clone)]
-pub(crate) struct PathPorts {
-    pub(crate) keys: Arc<TunnelKeys>,
-    /// The pages of each node for monitors.
-    pub(crate) pages: BTreeMap<Str, Pages>,
-    pub(crate) client: Arc<dyn Client>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) entropy: Arc<dyn Entropy>,
 }
 
 /// A running data path. Dropping it ends it at once.

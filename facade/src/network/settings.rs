@@ -1,6 +1,16 @@
-//! The settings of a host's network.
+//! The inputs of a host's network: the user's settings, and what a server or agent adds.
 
+use crate::nodes::local::CONTAINERS_DIR;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use steersman_application::client::Client;
+use steersman_domain::Str;
+use steersman_domain::ports::{Clock, Entropy};
+use steersman_http::tunnel::{Pages, TunnelKeys};
 
 /// The network of a host. It applies to nodes with a data directory.
 ///
@@ -23,4 +33,48 @@ pub struct NetworkSettings {
     /// Runs the network in a process that outlives this one. The program must call [`crate::serve_network`].
     #[doc(hidden)]
     pub has_process: bool,
+}
+
+/// The configuration of a data path.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PathConfig {
+    /// The nodes of this host, each with its port for monitoring and for traffic from other nodes. 0 picks a free one.
+    pub(crate) nodes: Vec<(Str, u16)>,
+    /// IP address by which other nodes reach them.
+    pub(crate) address: IpAddr,
+    pub(crate) settings: NetworkSettings,
+    /// The address block of the data directory, which names the host's device.
+    pub(crate) block: u16,
+    /// The first of the local addresses that stand in for pods on other hosts, and their number.
+    pub(crate) stand_ins: (Ipv4Addr, u32),
+    pub(crate) data_dir: OsString,
+    pub(crate) shim: Vec<OsString>,
+    /// The certificate of the cluster's CA.
+    pub(crate) authority: String,
+    /// Its fingerprint, which is part of the lock's name.
+    pub(crate) fingerprint: String,
+}
+
+impl PathConfig {
+    pub(super) fn data_dir(&self) -> &Path {
+        Path::new(&self.data_dir)
+    }
+
+    /// Returns for each running pod whether it is routed, or `None` if it has no network of its own.
+    pub(super) fn running_pods<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = Option<bool>>) -> T) -> T {
+        let nodes = self.nodes.iter().map(|(node, _)| self.data_dir().join("nodes").join(node.as_str()));
+        let runtimes: Vec<PathBuf> = nodes.flat_map(|node| [node.join(CONTAINERS_DIR), node]).collect();
+        read(&mut steersman_runtime::running_pods(&runtimes))
+    }
+}
+
+/// The parts of a server or agent that its data path uses.
+#[derive(Clone)]
+pub(crate) struct PathPorts {
+    pub(crate) keys: Arc<TunnelKeys>,
+    /// The pages of each node for monitors.
+    pub(crate) pages: BTreeMap<Str, Pages>,
+    pub(crate) client: Arc<dyn Client>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
 }

@@ -69,7 +69,7 @@ fn a_wrong_token_is_refused_with_a_reason() {
 #[test]
 fn a_token_is_made_by_the_cluster_of_the_kubeconfig() {
     let up = SteerUp::start();
-    up.kubectl().wait_for(TIMEOUT, "endpoints/kubernetes", "{.subsets[0].addresses[0].ip}", "127.0.1.1");
+    up.kubectl().wait_for(TIMEOUT, "endpoints/kubernetes", "{.subsets[0].addresses[0].ip}", "127.128.0.1");
     let made = steer(up.kubeconfig(), &["token", "create"]);
     let command = format!("steer agent --server {} --node-name NAME --token {}", up.url(), made.stdout);
     assert!(made.stderr.contains("No other host can join") && made.stderr.ends_with(&command), "{made}");

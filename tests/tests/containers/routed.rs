@@ -313,7 +313,7 @@ fn a_default_node_is_reached_by_its_pods_and_updated_in_place() {
         let balanced = json!({"type": "LoadBalancer", "selector": {"app": "echo"}});
         let ports = json!([{"name": "a", "port": 8007, "targetPort": 7}, {"name": "b", "port": 22, "targetPort": 7}]);
         start(&k, &[with_spec(service("balanced", ports), balanced), pod("client", json!({}), json!({}))]);
-        k.wait_for(TIMEOUT, "service/balanced", "{.status.loadBalancer.ingress[*].ip}", "127.0.1.1");
+        k.wait_for(TIMEOUT, "service/balanced", "{.status.loadBalancer.ingress[*].ip}", "127.128.0.1");
         let read = |object: &str, path: &str| k.ok(&["get", object, "--output", &format!("jsonpath={path}")]);
         let host = read("pod/client", "{.status.hostIP}");
         shell_until(&k, "client", &format!("echo hello | nc {host} 8007"), "hello");
