@@ -91,14 +91,10 @@ impl Disk {
     /// When the disk is in use, or the file system is damaged.
     pub fn restore(&self) {
         // The network process and the router end shortly after their `steer`.
-        let users = || crate::process::using_dir(&self.path());
-        crate::wait::until(
-            std::time::Duration::from_secs(30),
-            "the disk is unused",
-            || users().is_empty(),
-            || format!("{:?}", users()),
-        );
-        run("umount", &[&self.path_of("mounted")]);
+        crate::wait::eventually(std::time::Duration::from_secs(30), "the disk is unmounted", || {
+            let output = Command::new("umount").arg(self.path()).output().expect("umount starts");
+            output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
+        });
         // Other tests may have mount namespaces with a copy of the old mount. When the last one
         // ends, the kernel still writes its dirty data to the old image, so this one is a new file.
         let former = File::open(self.path_of("sectors/disk")).expect("it is there");

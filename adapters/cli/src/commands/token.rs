@@ -5,9 +5,10 @@ use crate::out;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman_domain::container_network::NODE_LOOPBACK;
 
 /// Subcommands of `token`.
 #[derive(Debug, Subcommand)]
@@ -86,6 +87,8 @@ fn servers(endpoints: &Value) -> Vec<SocketAddr> {
         let port = &subset["ports"][0]["port"];
         servers.extend(addresses.filter_map(|at| format!("{}:{port}", at["ip"].as_str()?).parse::<SocketAddr>().ok()));
     }
+    // The address for pods is a second one of the server.
+    servers.iter_mut().filter(|at| at.ip() == NODE_LOOPBACK).for_each(|at| at.set_ip(Ipv4Addr::LOCALHOST.into()));
     servers
 }
 
