@@ -136,7 +136,11 @@ fn node_ports(service: &Service, path: &Path<'_>, errors: &mut Errors) {
         } else if !NODE_PORTS.contains(&port.node_port) {
             let first = NODE_PORTS.start();
             let last = NODE_PORTS.end();
-            errors.invalid(&path, port.node_port, format!("must be between {first} and {last}"));
+            errors.invalid(
+                &path,
+                port.node_port,
+                format!("provided port is not in the valid range: must be between {first} and {last}"),
+            );
         } else if !seen.insert((port.protocol, port.node_port)) {
             errors.duplicate(&path, port.node_port);
         }

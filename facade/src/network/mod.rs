@@ -88,8 +88,8 @@ impl LocalNodeNames {
     }
 }
 
-/// The label of Services that another proxy serves.
-const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+/// The labels of Services that another proxy serves, or none.
+const UNPROXIED: [&str; 2] = ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
 
 /// The objects that determine the proxy's tables.
 #[derive(Default)]
@@ -203,7 +203,8 @@ impl Network {
     fn apply(&mut self, tables: &Tables, key: &ServiceKey) {
         let service = tables.services.get(key).map(Arc::as_ref);
         let slices: Vec<&Arc<EndpointSlice>> = tables.slices.get(key).into_iter().flat_map(BTreeMap::values).collect();
-        let proxied = service.filter(|service| service.metadata.labels.get(PROXY_NAME).is_none());
+        let proxied =
+            service.filter(|service| UNPROXIED.iter().all(|label| service.metadata.labels.get(label).is_none()));
         let spec = proxied.and_then(|service| {
             let mut spec = specs::service_spec(key, service, &slices, &self.local)?;
             self.names.add_dns_endpoint(&mut spec, service);

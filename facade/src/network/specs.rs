@@ -55,7 +55,8 @@ pub(super) fn exposure(
     let port = |port: &EndpointPort| Some((transport(port.protocol)?, port.port?.try_into().ok()?));
     let left_to_pods = on_host.flat_map(|slice| &slice.ports).filter_map(port).collect();
     let serves = |it: &&steersman_domain::Endpoint| {
-        it.conditions.terminating == Some(true) && it.conditions.serving.unwrap_or(true)
+        it.conditions.terminating == Some(true)
+            && (it.conditions.serving != Some(false) || it.conditions.ready == Some(true))
     };
     let terminating = slices.iter().flat_map(|slice| &slice.endpoints).filter(serves);
     let last_resort = terminating.filter_map(|found| Some(endpoint(found, 1, local)?.pod)).collect();

@@ -20,6 +20,7 @@ mod pulls;
 mod recovery;
 mod registry;
 mod resize;
+mod restarts;
 mod rootless;
 mod routed;
 mod router;

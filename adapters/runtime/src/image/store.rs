@@ -80,9 +80,10 @@ impl LocalImages {
         &self.disk.helper
     }
 
-    /// Returns an unused path on the file system of the layers.
-    pub(crate) fn scratch(&self) -> PathBuf {
-        self.disk.scratch()
+    /// Runs work with an unused path on the file system of the layers, which no collection removes meanwhile.
+    pub(crate) fn with_scratch<T>(&self, work: impl FnOnce(PathBuf) -> T) -> T {
+        let _unless_the_store_is_unusable = self.disk.protect();
+        work(self.disk.scratch())
     }
 
     /// Subscribes to the running pull of a request, or starts one.

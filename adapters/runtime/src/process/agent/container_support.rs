@@ -34,8 +34,9 @@ impl Inner {
     pub(super) async fn container_support(&self, images: &LocalImages) -> &Result<(), String> {
         let probe = async || {
             let images = images.clone();
-            let probed =
-                tokio::task::spawn_blocking(move || images.helper().run(&HelperTask::Probe(images.scratch()), None));
+            let probed = tokio::task::spawn_blocking(move || {
+                images.with_scratch(|path| images.helper().run(&HelperTask::Probe(path), None))
+            });
             let is_restricted =
                 !self.privileges.can_mount() && fs::read(APPARMOR_RESTRICTION).is_ok_and(|on| on.starts_with(b"1"));
             let advice = if is_restricted {
