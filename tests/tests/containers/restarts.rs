@@ -74,13 +74,13 @@ fn connections_and_names_survive_a_crash_of_the_agent() {
         until(TIMEOUT, "the old process has ended", || processes().len() == 1, || format!("{:?}", processes()));
 
         assert!(signal(processes()[0], Signal::KILL));
-        shell_until(&k, "echo", "echo hello | nc -w 2 proxied 7", "hello");
+        shell_until(&k, "echo", "echo hello | timeout 3 nc proxied 7", "hello");
 
         // A new router takes the running pods over.
         assert!(signal(named(agent.data(), "steer-router")[0], Signal::KILL));
         let restart = agent.crash();
         let _agent = hosts.on(1, || restart(up));
-        shell_until(&k, "client", "echo hello | nc -w 2 echo 7", "hello");
+        shell_until(&k, "client", "echo hello | timeout 3 nc echo 7", "hello");
     });
 }
 
