@@ -15,8 +15,10 @@ use std::process::Command;
 const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
 
 /// Arguments that select the library, and other crates with their features in the whole workspace.
-const SELECTION: [&str; 6] = [
+const SELECTION: [&str; 7] = [
     "--lib",
+    // Its dependencies are those of the guides.
+    "--bin=xtask",
     "--package=steersman",
     "--package=steersman-raft",
     "--package=xtask",
