@@ -1,4 +1,4 @@
-//! Whether a host is routed, and if so its router.
+//! Opens the router of a host, or reports why it has none.
 
 use super::PathConfig;
 use std::io;

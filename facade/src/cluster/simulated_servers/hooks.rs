@@ -1,4 +1,4 @@
-//! What only the simulator of this project needs: to observe the parts of servers, to plant bugs in
+//! Hooks that only the simulator of this project needs: to observe the parts of servers, to plant bugs in
 //! them, and to change the members of the group. It is no part of the public API.
 
 pub use super::network::Network;
