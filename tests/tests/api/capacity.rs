@@ -71,12 +71,15 @@ async fn a_pod_created_with_a_node_name_is_checked_against_the_ledger() {
         value["spec"]["nodeName"] = json!(node);
         value
     };
-    for (name, node, reason) in [("a", "n1", ""), ("b", "n1", "OutOfcpu"), ("c", "n2", "NodeNotFound")] {
+    env.create(Kind::Node, json!({"metadata": {"name": "joining"}})).await;
+    let cases = [("a", "n1", ""), ("b", "n1", "OutOfcpu"), ("c", "n2", "NodeNotFound"), ("d", "joining", "")];
+    for (name, node, reason) in cases {
         let stored = env.create(Kind::Pod, placed(name, node)).await;
         let p = stored.typed::<Pod>().expect("a pod");
         assert_eq!(p.status.reason, reason, "{name}");
         assert_eq!(p.status.phase == PodPhase::Failed, !reason.is_empty());
     }
+    assert_eq!(allocated(&env, "joining").await, (400, 1));
     assert_eq!(allocated(&env, "n1").await, (400, 1));
 }
 

@@ -14,7 +14,7 @@ use steersman_application::client::{ApiError, Part};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::dynamic::{builtin, definition};
 use steersman_domain::healing::HealingRule;
-use steersman_domain::ledger::{host_port_conflict, host_port_keys};
+use steersman_domain::ledger::{Resources, host_port_conflict, host_port_keys};
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Op, Precondition};
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create};
@@ -180,7 +180,9 @@ impl WriteBatch<'_> {
         };
         let now = self.now.truncated();
         let Some((ledger, allocatable)) = self.ledger_mut(index).and_then(OpenLedger::node) else { return Ok(None) };
-        if let Some(s) = ledger.allocated.shortages(allocatable, &pod.requests()).first() {
+        // A provisioned node exists before its agent has joined and reported any resources. The pod waits for it.
+        let has_reported = *allocatable != Resources::default();
+        if has_reported && let Some(s) = ledger.allocated.shortages(allocatable, &pod.requests()).first() {
             let message = format!(
                 "Pod was rejected: Node didn't have enough resource: {}, requested: {}, free: {}",
                 s.resource, s.requested, s.free
