@@ -113,7 +113,9 @@ impl Netlink {
 
     /// Creates a veth pair. The device `peer` is in another namespace.
     pub(crate) fn add_pair(&self, name: &str, peer: &str, namespace: BorrowedFd<'_>) -> io::Result<()> {
-        let end = |name| link(0, 0).text(LINK_NAME, name).bytes(1, &HARDWARE_ADDRESS);
+        // MTU, no queue, and one channel in each direction. Later changes cost more, as does a channel for each core.
+        let settings = || link(0, NO_ARP).native(4, MTU).native(13, 0).native(31, 1).native(32, 1);
+        let end = |name| settings().text(LINK_NAME, name).bytes(1, &HARDWARE_ADDRESS);
         let peer = Body::default().bytes(1, &end(peer).native(28, namespace.as_raw_fd().cast_unsigned()).0);
         self.change(16, CREATE, &end(name).nested(18, &Body::default().text(1, "veth").nested(2, &peer)))
     }

@@ -5,7 +5,7 @@ use super::backend::{Backend, Lease};
 use super::bind::tune_for_loopback;
 use super::port::Port;
 use super::tunnel::{Target, Upstream};
-use super::{http, relay};
+use super::{http, relay, splice};
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -78,7 +78,7 @@ pub(super) async fn serve_dialed(mut client: TcpStream, from: Ipv4Addr, port: &P
 
 /// Relays between a client and a server that is no endpoint.
 pub(super) async fn relay_to(mut client: TcpStream, mut server: TcpStream) {
-    if relay::copy(&mut client, &mut server, |_, _| {}).await.is_err() {
+    if splice::copy(&mut client, &mut server).await.is_err() {
         reset(&client, &Upstream::Local(server));
     }
 }

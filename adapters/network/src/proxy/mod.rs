@@ -34,6 +34,7 @@ mod routed;
 mod server;
 mod shared;
 mod spec;
+mod splice;
 mod tunnel;
 mod udp;
 

@@ -26,7 +26,7 @@ pub(super) fn with_scratch<T>(f: impl FnOnce(&mut [u8]) -> T) -> T {
 /// the shutdown.
 #[derive(Debug, Default)]
 pub(super) struct Flow {
-    unsent: Vec<u8>,
+    pub(super) unsent: Vec<u8>,
     sent: usize,
     pub(super) ended: bool,
     shut_down: bool,
@@ -94,28 +94,38 @@ impl Flow {
         Poll::Ready(Ok(()))
     }
 
-    /// Copies until both ends are pending. Ready when the stream has ended and the destination is
-    /// shut down.
-    fn poll_copy(
+    /// Passes bytes on until both ends are pending. Ready when the stream has ended and the destination is
+    /// shut down. `pass` handles the next bytes of the source.
+    pub(super) fn poll_relay<W: AsyncWrite + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
-        from: &mut (impl AsyncRead + Unpin),
-        to: &mut (impl AsyncWrite + Unpin),
-        mut on_bytes: impl FnMut(&[u8]),
+        to: &mut W,
+        mut pass: impl FnMut(&mut Self, &mut Context<'_>, &mut W) -> Poll<io::Result<()>>,
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.poll_flush(cx, to))?;
             if self.ended {
                 return self.poll_shutdown(cx, to);
             }
-            ready!(with_scratch(|scratch| {
-                let mut buffer = ReadBuf::new(scratch);
-                ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
-                self.ended = buffer.filled().is_empty();
-                on_bytes(buffer.filled());
-                Poll::Ready(self.send(cx, to, buffer.filled()))
-            }))?;
+            ready!(pass(self, cx, to))?;
         }
+    }
+
+    /// Reads once after a completed flush, and sends the result.
+    pub(super) fn poll_copy(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: &mut (impl AsyncRead + Unpin),
+        to: &mut (impl AsyncWrite + Unpin),
+        on_bytes: impl FnOnce(&[u8]),
+    ) -> Poll<io::Result<()>> {
+        with_scratch(|scratch| {
+            let mut buffer = ReadBuf::new(scratch);
+            ready!(Pin::new(from).poll_read(cx, &mut buffer))?;
+            self.ended = buffer.filled().is_empty();
+            on_bytes(buffer.filled());
+            Poll::Ready(self.send(cx, to, buffer.filled()))
+        })
     }
 }
 
@@ -136,8 +146,12 @@ where
     let mut up = Flow::default();
     let mut down = Flow::default();
     poll_fn(|cx| {
-        let up = up.poll_copy(cx, client, endpoint, |data| on_bytes(Sender::Client, data))?;
-        let down = down.poll_copy(cx, endpoint, client, |data| on_bytes(Sender::Endpoint, data))?;
+        let up = up.poll_relay(cx, endpoint, |flow, cx, to| {
+            flow.poll_copy(cx, client, to, |data| on_bytes(Sender::Client, data))
+        })?;
+        let down = down.poll_relay(cx, client, |flow, cx, to| {
+            flow.poll_copy(cx, endpoint, to, |data| on_bytes(Sender::Endpoint, data))
+        })?;
         if up.is_ready() && down.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await
