@@ -39,7 +39,7 @@ use steersman_domain::{
     Condition, EndpointSlice, Event, EventSource, Key, Kind, MicroTime, Node, Object, ObjectMeta, ObjectReference,
     Service, Stored, Str, names,
 };
-use steersman_network::proxy::{Exposure, PortReport, PortState, Proxy, ServiceKey};
+use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
 use steersman_network::router::Router;
 use tokio::sync::mpsc;
 
@@ -52,6 +52,7 @@ struct Network {
     peers: Arc<Peers>,
     names: DnsNames,
     local: LocalNodeNames,
+    settings: NetworkSettings,
     client: Arc<dyn Client>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -77,14 +78,6 @@ impl LocalNodeNames {
     fn reaches(&self, node: &str, pod: Ipv4Addr) -> bool {
         self.contains(node)
             || self.1.as_ref().and_then(|router| router.node_of(pod)).is_some_and(|owner| *owner == *node)
-    }
-
-    /// Returns the exposure of a Service that has only its virtual IP.
-    fn exposure(&self) -> Exposure {
-        Exposure {
-            listens_on_virtual_ip: !self.1.as_ref().is_some_and(|router| router.serves_host()),
-            ..Exposure::default()
-        }
     }
 }
 
@@ -219,13 +212,17 @@ impl Network {
         for removed in &changes.removed {
             self.proxy.remove(removed);
         }
-        let exposure =
-            service.map(|service| specs::exposure(service, &slices, &tables.nodes, &self.local)).unwrap_or_default();
-        let plain = self.local.exposure();
+        // Without a router, containers need the listeners too.
+        let listens_on_virtual_ip =
+            self.local.1.as_ref().is_none_or(|router| !router.serves_host() && self.settings.is_for_host(key));
+        let plain = Exposure { listens_on_virtual_ip, ..Exposure::default() };
+        let exposure = service.map(|service| specs::exposure(service, &slices, &tables.nodes, &self.local));
+        let exposure = Exposure { listens_on_virtual_ip, ..exposure.unwrap_or_default() };
         let remote = changes.remote.iter().map(|spec| (spec, &plain));
         for (spec, exposure) in spec.iter().map(|spec| (spec, &exposure)).chain(remote) {
-            if let Err(error) = self.proxy.apply_on(spec, exposure) {
-                tracing::warn!(%error, "cannot proxy a Service");
+            match self.proxy.apply_on(spec, exposure) {
+                Ok(()) | Err(ApplyError::ShutDown { .. }) => {}
+                Err(error) => tracing::warn!(%error, "cannot proxy a Service"),
             }
         }
         let health_port =

@@ -12,7 +12,7 @@ use super::{LocalNodeNames, Network, PathConfig, PathPorts, links};
 use crate::live::spawn;
 use parking_lot::Mutex;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,10 +78,10 @@ impl DataPath {
         let threads = ProxyThreads::start().map_err(PathError::Threads)?;
         let resolving = threads.handle().spawn(DnsServer::start(Zone::new(CLUSTER_DOMAIN), Path::new(RESOLV_CONF)));
         let server = resolving.await.map_err(io::Error::other).flatten().map_err(PathError::Names)?;
-        let peers = Arc::new(Peers::new(ports.keys.clone()));
         let context = threads.handle().enter();
-        let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
         let routing = Routing::open(&config);
+        let peers = Arc::new(Peers::new(ports.keys.clone(), routing.as_ref().ok().map(|it| it.mesh.clone())));
+        let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
         drop(context);
         let proxy = Arc::new(proxy);
         proxy.reserve(config.settings.reserved_ports.clone());
@@ -105,7 +105,7 @@ impl DataPath {
         let (listed, services_listed) = oneshot::channel();
         lists.push(services_listed);
         if let Ok(routing) = routing {
-            path.route(routing, &ports, peers.clone());
+            path.route(routing, config.address, &ports, peers.clone());
         }
         let (first, count) = config.stand_ins;
         let network = Network {
@@ -113,6 +113,7 @@ impl DataPath {
             peers,
             names: DnsNames::new(server, StandInAddresses::new(AddressRange { first, count })),
             local: LocalNodeNames(names, router),
+            settings: config.settings.clone(),
             health_ports: Default::default(),
             listed: Some(listed),
             client: ports.client,
@@ -174,8 +175,12 @@ impl DataPath {
     }
 
     /// Carries the router's packets, once this data path has taken over.
-    fn route(&mut self, routing: Routing, ports: &PathPorts, peers: Arc<Peers>) {
+    fn route(&mut self, routing: Routing, address: IpAddr, ports: &PathPorts, peers: Arc<Peers>) {
         let report = |error| tracing::error!(%error, "the router of this host has failed: restart this program");
+        if let IpAddr::V4(ip) = address {
+            let node_ports = self.nodes.iter().map(|(_, port)| SocketAddrV4::new(ip, *port)).collect();
+            routing.router.change_ranges(|ranges| ranges.node_ports = node_ports).unwrap_or_else(report);
+        }
         let threads = self.threads.handle();
         self.loops.push(threads.spawn(links::run(routing.mesh.clone(), ports.keys.clone(), peers)));
         let taken_over = self.pods.taken_over();

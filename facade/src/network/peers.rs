@@ -7,19 +7,21 @@ use steersman_application::network::policy::is_routed;
 use steersman_domain::Node;
 use steersman_http::tunnel::{Call, OpenFailure, TunnelClient, TunnelKeys, TunnelTarget};
 use steersman_network::proxy::{PodStream, PodUid, Protocol, Proxy, Target, Tunnel, TunnelError};
+use steersman_network::router::Mesh;
 
 /// The tunnel endpoints of other nodes, and the connections to them.
 #[derive(Debug)]
 pub(crate) struct Peers {
     client: TunnelClient,
+    mesh: Option<Arc<Mesh>>,
     /// With whether the node is routed.
     addresses: RwLock<BTreeMap<String, (SocketAddr, bool)>>,
     pub(super) changed: tokio::sync::Notify,
 }
 
 impl Peers {
-    pub(crate) fn new(keys: Arc<TunnelKeys>) -> Self {
-        Peers { client: TunnelClient::new(keys), addresses: RwLock::default(), changed: Default::default() }
+    pub(crate) fn new(keys: Arc<TunnelKeys>, mesh: Option<Arc<Mesh>>) -> Self {
+        Peers { client: TunnelClient::new(keys), mesh, addresses: RwLock::default(), changed: Default::default() }
     }
 
     /// Adds or updates a node.
@@ -67,7 +69,8 @@ impl Tunnel for Peers {
             address: target.address,
             datagrams: target.protocol == Protocol::Udp,
         };
-        match self.client.open(node, address, &request).await {
+        let detour = || self.mesh.as_ref()?.way_to(node).map(|(socket, ip)| (socket, (ip, address.port()).into()));
+        match self.client.open_with(node, address, &request, &detour).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(OpenFailure::Unreachable(reason)) => Err(unreachable(reason)),
             Err(OpenFailure::Refused(reason)) => Err(TunnelError::Refused { node: node.to_owned(), reason }),

@@ -8,9 +8,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_application::client::Client;
-use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Entropy};
+use steersman_domain::{DNS_SERVICE, Str};
 use steersman_http::tunnel::{Pages, TunnelKeys};
+use steersman_network::proxy::ServiceKey;
 
 /// The network of a host. It applies to nodes with a data directory.
 ///
@@ -30,9 +31,21 @@ pub struct NetworkSettings {
     pub is_routed: bool,
     /// Ports of the host on which no Service and no `hostPort` listens.
     pub reserved_ports: Vec<u16>,
+    /// The Services whose ClusterIPs a routed host without root listens on, as `NAMESPACE` or `NAMESPACE/NAME`, besides
+    /// those of the API and of DNS. `None`: all.
+    pub host_services: Option<Vec<String>>,
     /// Runs the network in a process that outlives this one. The program must call [`crate::serve_network`].
     #[doc(hidden)]
     pub has_process: bool,
+}
+
+impl NetworkSettings {
+    /// Returns whether clients on the host use a Service.
+    pub(super) fn is_for_host(&self, service: &ServiceKey) -> bool {
+        let is_named = |name: &String| *name == *service.namespace || *name == service.to_string();
+        [DNS_SERVICE, ("default", "kubernetes")].contains(&(&service.namespace, &service.name))
+            || self.host_services.as_ref().is_none_or(|names| names.iter().any(is_named))
+    }
 }
 
 /// The configuration of a data path.

@@ -68,7 +68,7 @@ pub(super) fn exposure(
         last_resort,
         clients: service.admitted_clients(),
         outside: differs.then(|| port_specs(service, slices, local, service.is_local_externally())),
-        ..local.exposure()
+        ..Exposure::default()
     }
 }
 

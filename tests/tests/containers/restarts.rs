@@ -97,8 +97,6 @@ fn resolve(server: &str, name: &[u8]) -> Vec<u8> {
 #[test]
 #[ignore = "needs root"]
 fn a_default_node_is_reached_by_its_pods_and_updated_in_place() {
-    let archive = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
     Hosts::new("routed-update").on(0, || {
         let data = std::sync::Arc::new(tempfile::tempdir().unwrap());
         let start_as = |reason: &str, network: &str| {
@@ -119,7 +117,7 @@ fn a_default_node_is_reached_by_its_pods_and_updated_in_place() {
             )
         };
         let mut up = start_as("NotRouted", "shim");
-        load(archive.path(), data.path());
+        load(binary(), &catalog::busybox().docker_archive(&["busybox:1"]), data.path());
         start(&up.kubectl(), &echo_pod(json!({})));
         shell_until(&up.kubectl(), "echo", "echo hello | nc proxied 7", "hello");
         let mut stream = connect((Ipv4Addr::LOCALHOST, 30007).into());

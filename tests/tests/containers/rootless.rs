@@ -2,14 +2,14 @@
 //! `/dev/net/tun` is open to all, as on common distributions.
 
 use crate::catalog::{packaged, publish_applications};
-use crate::{applications, apply, fields, has, isolation, network, options, pod, pods, waiting_message};
+use crate::{applications, apply, fields, has, isolation, network, options, pod, pods, routed, waiting_message};
 use serde_json::json;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::process::write_script;
 use steersman_tests::steer::{SteerUp, binary};
 
-/// Starts a cluster after a shell command in its mount namespace.
-fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
+/// Returns a directory with a program `steer` that drops root, after a shell command in its mount namespace.
+fn wrapper(setup: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().display();
     let steer = binary().display();
@@ -19,8 +19,8 @@ fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
         r#"#!/bin/sh
 set -e
 [ -n "$INSIDE" ] || INSIDE=1 exec unshare --mount "$0" "$@"
-mkdir -p {root}/etc {root}/work
-mount -t overlay overlay -o lowerdir=/etc,upperdir={root}/etc,workdir={root}/work /etc
+mkdir -p {root}/$$/etc {root}/$$/work
+mount -t overlay overlay -o lowerdir=/etc,upperdir={root}/$$/etc,workdir={root}/$$/work /etc
 echo ada:x:4242:4242::/:/bin/sh >> /etc/passwd
 mount -t tmpfs -o mode=755 none /dev/net && mknod -m 666 /dev/net/tun c 10 200
 mount -t tmpfs -o mode=755 none /usr/local/bin && install -m 4755 {programs} /usr/local/bin
@@ -31,9 +31,13 @@ cd /
 exec setpriv --reuid 4242 --regid 4242 --clear-groups /usr/local/bin/steer "$@"
 "#
     );
-    let wrapper = dir.path().join("steer");
-    write_script(&wrapper, &script);
-    let up = SteerUp::start_binary(&wrapper, options(&[]));
+    write_script(&dir.path().join("steer"), &script);
+    dir
+}
+
+fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
+    let dir = wrapper(setup);
+    let up = SteerUp::start_binary(&dir.path().join("steer"), options(&[]));
     let kubectl = up.kubectl();
     (up, kubectl, dir)
 }
@@ -83,11 +87,28 @@ fn with_subordinate_ids_applications_are_served() {
 #[test]
 #[ignore = "needs root"]
 fn a_routed_network_needs_no_root() {
-    let (_up, k, _dir) = cluster(RANGES);
+    let (_up, k, _dir) =
+        cluster(&format!(r#"{RANGES}; set -- "$@" --host-services default/one,default/sticky,default/late"#));
     has(&condition(&k, "PodNetwork"), r#""status":"True""#);
     network::check_cluster_network(&k, 1001);
     network::check_egress(&k);
-    crate::routed::check_policies(&k);
+    routed::check_policies(&k);
+    // The proxy applies Services in order, and only the second may listen.
+    let ports = json!([{"port": 8084, "targetPort": 80}]);
+    let of_one = |name| routed::with_spec(network::service(name, ports.clone()), json!({"selector": {"app": "one"}}));
+    apply(&k, &[of_one("early"), of_one("late")]);
+    crate::get_until(k.service_address("late", 8084), "one");
+    crate::shell_until(&k, "client", "wget -qO- early:8084", "one");
+    std::net::TcpListener::bind(k.service_address("early", 8084)).expect("the host keeps its port");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn two_hosts_need_no_root() {
+    let dir = wrapper(RANGES);
+    routed::on_two_hosts_with(&dir.path().join("steer"), "rootless", |hosts, up, _agent| {
+        routed::check_two_hosts(hosts, &up.kubectl());
+    });
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use steersman_tests::agent::Agent;
+use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, nft};
 use steersman_tests::process::{Signal, using_dir, write_script};
@@ -18,10 +18,13 @@ use steersman_tests::wait::{eventually, until};
 /// Runs a test on host `a`, with an agent on host `b`. Their firewalls forward nothing, and `b` accepts no
 /// connection, as behind NAT.
 pub(crate) fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
+    on_two_hosts_with(binary(), tag, test);
+}
+
+/// Like [`on_two_hosts`], with another program in the place of `steer`.
+pub(crate) fn on_two_hosts_with(steer: &Path, tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
     let hosts = Hosts::new(tag);
-    let dir = tempfile::tempdir().unwrap();
-    let archive = dir.path().join("image");
-    std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
+    let image = catalog::busybox().docker_archive(&["busybox:1"]);
     for side in [0, 1] {
         hosts.on(side, || {
             nft(&["table ip wall { chain forward { type filter hook forward priority 0; policy drop; }; }"])
@@ -32,11 +35,11 @@ pub(crate) fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent)
     });
     hosts.on(0, || {
         let listen = Some(SocketAddr::new(hosts.address(0), 0).to_string());
-        let mut up =
-            SteerUp::start_with(Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) });
-        let agent = hosts.on(1, || Agent::join(&up, "b"));
+        let options = Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) };
+        let mut up = SteerUp::start_binary(steer, options);
+        let agent = hosts.on(1, || Agent::start_binary(steer, up.url(), &token(&up), "b"));
         for data in [up.data().path(), agent.data()] {
-            load(&archive, data);
+            load(steer, &image, data);
         }
         test(&hosts, &up, agent);
         up.stop(Signal::TERM);
@@ -46,9 +49,12 @@ pub(crate) fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent)
     });
 }
 
-pub(crate) fn load(archive: &Path, data: &Path) {
+pub(crate) fn load(steer: &Path, image: &[u8], data: &Path) {
+    let archive = data.join("image.tar");
+    std::fs::write(&archive, image).unwrap();
+    let mut command = Command::new(steer);
     let loaded =
-        Command::new(binary()).args(["image", "load"]).arg(archive).arg("--data-dir").arg(data).output().unwrap();
+        command.args(["image", "load"]).arg(archive).arg("--data-dir").arg(data).env("HOME", data).output().unwrap();
     assert!(loaded.status.success(), "{loaded:?}");
 }
 
@@ -139,48 +145,60 @@ fn on_one_host_pods_are_served_and_isolated_and_the_host_keeps_its_ports() {
 fn pods_of_two_hosts_reach_each_other_with_their_own_addresses() {
     on_two_hosts("routed-two", |hosts, up, _agent| {
         let k = up.kubectl();
-        let mut near = on("a", server("near", 0));
-        near["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 18080}]);
-        let ports = json!([{"port": 8080, "targetPort": 80}]);
-        let http = json!([{"port": 8080, "targetPort": 80, "appProtocol": "http"}]);
-        let far_too =
-            |name, ports, more| with_spec(with_spec(service(name, ports), json!({"selector": {"app": "far"}})), more);
-        let local = far_too("local", ports.clone(), json!({"internalTrafficPolicy": "Local"}));
-        start(&k, &[near, on("b", server("far", 0)), service("far", ports), far_too("http", http, json!({})), local]);
-        let [near, far] = ["near", "far"].map(|name| pod_ip(&k, name));
-        for way in [&far.to_string(), "far:8080", "http:8080"] {
-            shell_until(&k, "near", &format!("wget -qO- {way}/cgi-bin/client"), &format!("{near}]"));
-        }
-        shell_until(&k, "far", &format!("wget -qO- {near}/cgi-bin/client"), &format!("{far}]"));
-        shell_until(&k, "near", &format!("ping -c1 -s 60000 {far}"), "1 packets received");
-        get_until((far, 80).into(), "far");
-        let unused = Ipv4Addr::from(far.to_bits() + 100);
-        shell_until(&k, "near", &format!("timeout 5 wget -qO- {unused} 2>&1"), "No route to host");
-        shell_until(&k, "far", "wget -qO- local:8080", "far");
-        has(&try_shell(&k, "near", "wget -qO- local:8080").stderr, "Connection refused");
-
-        let outside = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30500});
-        apply(&k, &[with_spec(service("near", json!([{"port": 8443, "targetPort": 80}])), outside)]);
-        let client = |port| hosts.on(1, || request((hosts.address(0), port).into(), "/cgi-bin/client"));
-        for port in [18080, 8443] {
-            eventually(TIMEOUT, "the client's address", || {
-                Some(client(port)).filter(|text| text.contains("10.214.7.2]")).ok_or(String::new())
-            });
-        }
-        get_until((hosts.address(0), 30500).into(), r#""localEndpoints":1"#);
-        hosts.on(1, || get_until((hosts.address(1), 30500).into(), "503 Service Unavailable"));
-        k.ok(&["patch", "service", "near", "-p", r#"{"spec": {"loadBalancerSourceRanges": ["10.214.7.1/32"]}}"#]);
-        eventually(TIMEOUT, "a refusal", || Some(()).filter(|()| client(8443).is_empty()).ok_or(String::new()));
-        get_until((hosts.address(0), 8443).into(), "near");
-
-        apply(&k, &[policy("closed", json!({"podSelector": {"matchLabels": {"app": "far"}}}))]);
-        ["far:8080", "http:8080"].into_iter().for_each(|way| becomes_dropped(&k, "near", way));
-        k.ok(&["delete", "networkpolicy", "closed"]);
-        hosts.cable(false);
-        hosts.cable(true);
-        hosts.on(0, || nft(&["flush ruleset"]));
-        shell_until(&k, "near", "wget -qO- far:8080", "far");
+        check_two_hosts(hosts, &k);
+        get_until((pod_ip(&k, "far"), 80).into(), "far");
     });
+}
+
+/// Checks addresses, Services and policies between the pods `near` on `a` and `far` on `b`.
+pub(crate) fn check_two_hosts(hosts: &Hosts, k: &Kubectl) {
+    let mut near = on("a", server("near", 0));
+    near["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 18080}]);
+    let ports = json!([{"port": 8080, "targetPort": 80}]);
+    let http = json!([{"port": 8080, "targetPort": 80, "appProtocol": "http"}]);
+    let far_too =
+        |name, ports, more| with_spec(with_spec(service(name, ports), json!({"selector": {"app": "far"}})), more);
+    let local = far_too("local", ports.clone(), json!({"internalTrafficPolicy": "Local"}));
+    start(k, &[near, on("b", server("far", 0)), service("far", ports), far_too("http", http, json!({})), local]);
+    let [near, far] = ["near", "far"].map(|name| pod_ip(k, name));
+    for way in [&far.to_string(), "far:8080", "http:8080"] {
+        shell_until(k, "near", &format!("wget -qO- {way}/cgi-bin/client"), &format!("{near}]"));
+    }
+    shell_until(k, "far", &format!("wget -qO- {near}/cgi-bin/client"), &format!("{far}]"));
+    shell_until(k, "near", &format!("ping -c1 -s 60000 {far}"), "1 packets received");
+    let unused = Ipv4Addr::from(far.to_bits() + 100);
+    shell_until(k, "near", &format!("timeout 5 wget -qO- {unused} 2>&1"), "No route to host");
+    shell_until(k, "far", "wget -qO- local:8080", "far");
+    has(&try_shell(k, "near", "wget -qO- local:8080").stderr, "Connection refused");
+
+    // A pod on the network of `b` has no routed address, and `b` takes no connection for a tunnel.
+    let command = json!({"command": ["sh", "-c", "hostname > /tmp/index.html; exec httpd -f -p 8090 -h /tmp"]});
+    let on_host = pod("host", json!({"nodeName": "b", "hostNetwork": true}), command);
+    start(k, &[on_host, service("host", json!([{"port": 8091, "targetPort": 8090}]))]);
+    shell_until(k, "near", "wget -SO- host:8091 2>&1", "200 OK");
+    get_until(k.service_address("host", 8091), "200 OK");
+
+    let outside = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30500});
+    apply(k, &[with_spec(service("near", json!([{"port": 8443, "targetPort": 80}])), outside)]);
+    let client = |port| hosts.on(1, || request((hosts.address(0), port).into(), "/cgi-bin/client"));
+    for port in [18080, 8443] {
+        eventually(TIMEOUT, "the client's address", || {
+            Some(client(port)).filter(|text| text.contains("10.214.7.2]")).ok_or(String::new())
+        });
+    }
+    get_until((hosts.address(0), 30500).into(), r#""localEndpoints":1"#);
+    hosts.on(1, || get_until((hosts.address(1), 30500).into(), "503 Service Unavailable"));
+    k.ok(&["patch", "service", "near", "-p", r#"{"spec": {"loadBalancerSourceRanges": ["10.214.7.1/32"]}}"#]);
+    eventually(TIMEOUT, "a refusal", || Some(()).filter(|()| client(8443).is_empty()).ok_or(String::new()));
+    get_until((hosts.address(0), 8443).into(), "near");
+
+    apply(k, &[policy("closed", json!({"podSelector": {"matchLabels": {"app": "far"}}}))]);
+    ["far:8080", "http:8080"].into_iter().for_each(|way| becomes_dropped(k, "near", way));
+    k.ok(&["delete", "networkpolicy", "closed"]);
+    hosts.cable(false);
+    hosts.cable(true);
+    hosts.on(0, || nft(&["flush ruleset"]));
+    shell_until(k, "near", "wget -qO- far:8080", "far");
 }
 
 /// Returns the response to a request, or nothing after an error.
@@ -243,9 +261,7 @@ fn datagrams_pass_and_leave_an_endpoint_that_is_removed() {
 }
 
 fn check_datagrams(up: &SteerUp) {
-    let archive = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&archive, catalog::python().docker_archive(&["python:3"])).unwrap();
-    load(archive.path(), up.data().path());
+    load(binary(), &catalog::python().docker_archive(&["python:3"]), up.data().path());
     let k = up.kubectl();
     let script = "import socket
 s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 7))

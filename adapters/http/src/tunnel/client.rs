@@ -2,7 +2,7 @@
 //! failure.
 
 use super::keys::{TunnelKeys, server_name};
-use super::link::{Link, PROTOCOL};
+use super::link::{Link, PROTOCOL, buffered};
 use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
 use bytes::Bytes;
@@ -16,11 +16,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting to another node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// That timeout for the socket alone, if there is a detour.
+const DIRECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time without an acknowledgement of sent data after which a connection counts as broken.
 #[cfg(target_os = "linux")]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +30,9 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum bytes that are read of an error message.
 const MAX_ERROR_BYTES: usize = 1024;
+
+/// Returns a socket and its destination, if there is a second way to a node.
+type Detour<'a> = &'a (dyn Fn() -> Option<(TcpSocket, SocketAddr)> + Sync);
 
 /// Errors of opening a stream. No data was sent on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,8 +80,20 @@ impl TunnelClient {
         address: SocketAddr,
         target: &TunnelTarget,
     ) -> Result<TunnelStream, OpenFailure> {
+        self.open_with(node, address, target, &|| None).await
+    }
+
+    /// Like [`TunnelClient::open`], with a detour for a node that `address` does not reach.
+    #[doc(hidden)]
+    pub async fn open_with(
+        &self,
+        node: &str,
+        address: SocketAddr,
+        target: &TunnelTarget,
+        detour: Detour<'_>,
+    ) -> Result<TunnelStream, OpenFailure> {
         let failed = |e: h2::Error| OpenFailure::Unreachable(format!("connection lost: {e}"));
-        let mut sender = self.sender(node, address).await?;
+        let mut sender = self.sender(node, address, detour).await?;
         let mut request = Request::new(());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = target.address.to_string().parse().expect("address and port form a valid authority");
@@ -99,7 +116,12 @@ impl TunnelClient {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, _| exists(node));
     }
 
-    async fn sender(&self, node: &str, address: SocketAddr) -> Result<SendRequest<Bytes>, OpenFailure> {
+    async fn sender(
+        &self,
+        node: &str,
+        address: SocketAddr,
+        detour: Detour<'_>,
+    ) -> Result<SendRequest<Bytes>, OpenFailure> {
         let peer = {
             let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
             nodes.entry(node.to_owned()).or_default().clone()
@@ -111,7 +133,16 @@ impl TunnelClient {
             return Ok(sender);
         }
         *open = None;
-        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, connect(&self.keys, node, address)).await;
+        let connecting = async {
+            let direct = TcpStream::connect(address);
+            let Some((socket, other)) = detour() else { return connect(&self.keys, node, address, direct.await).await };
+            let direct = tokio::time::timeout(DIRECT_TIMEOUT, direct).await.map_err(io::Error::from).flatten();
+            match connect(&self.keys, node, address, direct).await {
+                Ok(sender) => Ok(sender),
+                Err(_) => connect(&self.keys, node, other, socket.connect(other).await).await,
+            }
+        };
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         let timed_out =
             || OpenFailure::Unreachable(format!("{address} did not respond within {} s", CONNECT_TIMEOUT.as_secs()));
         let sender = connecting.unwrap_or_else(|_| Err(timed_out()))?;
@@ -133,19 +164,24 @@ impl TunnelKeys {
         let connecting = async {
             let stream = TcpStream::connect(address).await?;
             keep_alive(&stream)?;
-            TlsConnector::from(Arc::new(config)).connect(name, stream).await
+            TlsConnector::from(Arc::new(config)).connect(name, buffered(stream)).await
         };
         Ok(self.link(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??.into()))
     }
 }
 
-async fn connect(keys: &TunnelKeys, node: &str, address: SocketAddr) -> Result<SendRequest<Bytes>, OpenFailure> {
+async fn connect(
+    keys: &TunnelKeys,
+    node: &str,
+    address: SocketAddr,
+    stream: io::Result<TcpStream>,
+) -> Result<SendRequest<Bytes>, OpenFailure> {
     let fail = |e: &dyn std::fmt::Display| OpenFailure::Unreachable(format!("{address}: {e}"));
     let name = server_name(node).map_err(OpenFailure::Unreachable)?;
-    let stream = TcpStream::connect(address).await.map_err(|e| fail(&e))?;
+    let stream = stream.map_err(|e| fail(&e))?;
     keep_alive(&stream).map_err(|e| fail(&e))?;
     let connector = TlsConnector::from(keys.configs().client);
-    let stream = connector.connect(name, stream).await.map_err(|e| fail(&e))?;
+    let stream = connector.connect(name, buffered(stream)).await.map_err(|e| fail(&e))?;
     let mut revoked = Box::pin(keys.revocations.of_peer(stream.get_ref().1));
     if let Some(reason) = revoked.as_mut().now_or_never() {
         return Err(fail(&reason));

@@ -4,6 +4,7 @@
 use super::keys::TunnelKeys;
 use crate::auth::pki;
 use std::pin::Pin;
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsStream;
@@ -11,13 +12,20 @@ use x509_parser::extensions::GeneralName;
 
 pub(super) const PROTOCOL: &[u8] = b"steersman-packets/1";
 
+/// A socket below TLS, which by itself reads only 4 KiB at a time.
+pub(super) type Buffered = BufReader<TcpStream>;
+
+pub(super) fn buffered(socket: TcpStream) -> Buffered {
+    BufReader::with_capacity(64 * 1024, socket)
+}
+
 /// A connection to another host, whichever side has opened it.
 #[non_exhaustive]
 pub struct Link {
     /// The nodes that the certificate of that host names.
     pub nodes: Vec<String>,
     /// The connection.
-    pub stream: TlsStream<TcpStream>,
+    pub stream: TlsStream<Buffered>,
     /// Resolves with the reason once that certificate is revoked.
     pub revoked: Pin<Box<dyn Future<Output = String> + Send>>,
 }
@@ -39,11 +47,11 @@ fn nodes_of(certificate: &[u8]) -> Option<Vec<String>> {
 }
 
 impl TunnelKeys {
-    pub(super) fn link(&self, stream: TlsStream<TcpStream>) -> Link {
+    pub(super) fn link(&self, stream: TlsStream<Buffered>) -> Link {
         let (socket, tls) = stream.get_ref();
         // A loss delays every connection of the link, and BBR recovers from it best. The host may not allow it.
         #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(socket).set_tcp_congestion(b"bbr");
+        let _ = socket2::SockRef::from(socket.get_ref()).set_tcp_congestion(b"bbr");
         #[cfg(not(target_os = "linux"))]
         let _ = socket;
         let nodes = tls.peer_certificates().and_then(|chain| nodes_of(chain.first()?)).unwrap_or_default();

@@ -2,6 +2,7 @@
 //! handler.
 
 use super::keys::TunnelKeys;
+use super::link::{Buffered, PROTOCOL, buffered};
 use super::monitoring::Monitoring;
 use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, MAX_STREAMS, STREAM_WINDOW, TunnelTarget};
@@ -161,8 +162,8 @@ where
 {
     super::client::keep_alive(&stream)?;
     let acceptor = TlsAcceptor::from(keys.configs().server);
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
-    if stream.get_ref().1.alpn_protocol() == Some(super::link::PROTOCOL) {
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(buffered(stream))).await??;
+    if stream.get_ref().1.alpn_protocol() == Some(PROTOCOL) {
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| pki::peer(chain.first()?));
         require_node(&certificate.ok_or("the client has no certificate with a name")?)?;
         let links = keys.links.get().ok_or("this node is not routed")?;
@@ -176,7 +177,7 @@ where
 }
 
 async fn serve_peer<F, A>(
-    stream: TlsStream<TcpStream>,
+    stream: TlsStream<Buffered>,
     handler: F,
     pages: Option<Pages>,
     retired: watch::Receiver<bool>,

@@ -72,6 +72,8 @@ impl Proxy {
     /// Relays the traffic of the proxy's router until its future is dropped, which ends all of it.
     pub async fn relay_routed(self: Arc<Self>) -> io::Result<()> {
         let Some(router) = self.shared.router.get() else { return Ok(()) };
+        // Accepted connections inherit it.
+        keep_alive(&SockRef::from(&router.listener));
         let mut buffer = vec![0; 1 << 16];
         let mut handshakes: HashMap<Flow, oneshot::Sender<TcpStream>> = HashMap::new();
         let mut flows = Flows::new();
@@ -136,8 +138,11 @@ impl Proxy {
             Some(_) => Destination::Denied,
             // On the host, another program might listen there.
             None if is_proxied_address(*to.ip()) => Destination::Refused(Unreachable::PortUnreachable),
-            // Unlike the kernel's error, this one has no rate limit, and a source that other hosts accept.
-            None if is_container_address(*to.ip()) => Destination::Refused(Unreachable::HostUnreachable),
+            None if is_container_address(*to.ip()) => match router.node_port(*from.ip(), to) {
+                Some(own) if protocol == Protocol::Tcp => Destination::Outside(own),
+                // Unlike the kernel's error, this one has no rate limit, and a source that other hosts accept.
+                _ => Destination::Refused(Unreachable::HostUnreachable),
+            },
             None if is_metadata_service(to) || to.ip().is_multicast() || to.ip().is_broadcast() => {
                 Destination::Refused(Unreachable::CommProhibited)
             }
@@ -161,9 +166,7 @@ impl Proxy {
                 return None;
             }
             router.out.send(&first);
-            let client = timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()?;
-            keep_alive(&client);
-            Some(client)
+            timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()
         };
         // Without descriptors, the client's retransmission tries again.
         let Some(_permit) = self.shared.budget.try_take(2) else { return flow };
@@ -190,7 +193,7 @@ impl Proxy {
             },
             Destination::Outside(to) => match TcpStream::connect(to).await.map_err(|error| error.kind()) {
                 Ok(server) => {
-                    keep_alive(&server);
+                    keep_alive(&SockRef::from(&server));
                     if let Some(client) = accept().await {
                         relay_to(client, server).await;
                     }
@@ -236,10 +239,10 @@ impl Proxy {
     }
 }
 
-fn keep_alive(stream: &TcpStream) {
+fn keep_alive(socket: &SockRef<'_>) {
     // The connection works without either.
-    let _ = stream.set_nodelay(true);
-    let _ = SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL));
+    let _ = socket.set_tcp_nodelay(true);
+    let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL));
 }
 
 /// Relays datagrams in both directions, until the flow is idle or its endpoint is no longer usable.

@@ -8,8 +8,10 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::Protocol;
 use steersman_domain::container_network::range_of;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpSocket;
 use tokio::sync::{mpsc, oneshot};
 
 /// An IPv4 packet after its offload header.
@@ -59,6 +61,14 @@ impl Mesh {
     /// Returns whether a link to a node is open.
     pub fn is_linked(&self, node: &str) -> bool {
         self.links.lock().contains_key(node)
+    }
+
+    /// Returns a socket, and the address at which it reaches the port of a linked node. That needs no connection
+    /// to the node's host, which may be behind NAT.
+    pub fn way_to(&self, node: &str) -> Option<(TcpSocket, Ipv4Addr)> {
+        let address = *self.router.ranges.read().others.iter().find(|(_, name)| ***name == *node)?.0;
+        let socket = self.is_linked(node).then(|| self.router.socket(Protocol::Tcp, Ipv4Addr::LOCALHOST, address))?;
+        Some((TcpSocket::from_std_stream(socket.ok()?.into()), address))
     }
 
     /// Sends the router's packets to their hosts, until its future is dropped.
@@ -111,18 +121,20 @@ impl Mesh {
         };
         tokio::select! {
             result = sending => result,
-            result = self.receive(&link, BufReader::new(reader)) => result,
+            result = self.receive(&link, reader) => result,
         }
     }
 
-    async fn receive(&self, link: &Link, mut reader: BufReader<impl AsyncRead + Unpin>) -> io::Result<()> {
+    async fn receive(&self, link: &Link, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
         // A host speaks only for the addresses of its own nodes.
         let is_theirs =
             |ip: &Ipv4Addr| self.router.node_of(*ip).is_some_and(|node| link.nodes.iter().any(|own| **own == *node));
         let mut content = Vec::new();
-        while !reader.fill_buf().await?.is_empty() {
-            let length = reader.read_u32().await? as usize;
-            let kind = reader.read_u8().await?;
+        loop {
+            let mut header = [0; 5];
+            reader.read_exact(&mut header).await?;
+            let [length @ .., kind] = header;
+            let length = u32::from_be_bytes(length) as usize;
             if length > MAX_FRAME_BYTES {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame has {length} bytes")));
             }
@@ -151,7 +163,6 @@ impl Mesh {
                 _ => {}
             }
         }
-        Ok(())
     }
 }
 

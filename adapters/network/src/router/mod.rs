@@ -53,6 +53,8 @@ pub struct Ranges {
     pub own: BTreeSet<Ipv4Addr>,
     /// The /24 of each routed node of another host, with its name.
     pub others: BTreeMap<Ipv4Addr, Arc<str>>,
+    /// The ports of this host's nodes. Other nodes reach them at the first address of an own range too.
+    pub node_ports: Vec<SocketAddrV4>,
 }
 
 /// The router of this host.
@@ -278,6 +280,13 @@ impl Router {
         let source = source.ok_or_else(|| io::Error::other("this node has no range for pods yet"))?;
         let socket = Socket::from(self.holder.get(if protocol == Protocol::Tcp { Held::Tcp } else { Held::Udp })?);
         socket.bind(&SocketAddrV4::new(source, 0).into()).map(|()| socket)
+    }
+
+    /// Returns the address on the host that another node means, if it connects to a node of this one.
+    pub(crate) fn node_port(&self, from: Ipv4Addr, to: SocketAddrV4) -> Option<SocketAddrV4> {
+        let ranges = self.ranges.read();
+        let is_between_nodes = ranges.others.contains_key(&from) && ranges.own.contains(to.ip());
+        ranges.node_ports.iter().copied().find(|own| is_between_nodes && own.port() == to.port())
     }
 
     /// Returns whether a /24 is that of a node of this host.

@@ -64,7 +64,8 @@ pub(super) fn base(relay: u16) -> BTreeSet<Item> {
         state(INVALID).then(Drop),
         responses.clone(),
         from("host").constant(&mark(HOST)).set_flow_mark(),
-        range(Rule::default()).is(&containers).then(Accept),
+        // The first address of a range is no container, but its node.
+        range(Rule::default()).is(&containers).load(Destination).mask(&[0, 0, 0, 255]).differs(&[0; 4]).then(Accept),
         // The first packet goes to the device `out`, and comes back once the relay has connected.
         deliver(tcp_flags(Rule::default(), SYN | ACK).differs(&[SYN])),
     ];

@@ -5,6 +5,7 @@ use clap::Args;
 use std::ffi::OsString;
 use std::fs::File;
 use steersman::NetworkSettings;
+use steersman_domain::names;
 
 /// The flags.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
@@ -15,6 +16,15 @@ pub(crate) struct NetworkFlags {
     /// Ports of the host on which no Service and no hostPort listens, separated by commas; 0 for none
     #[arg(long, value_name = "PORTS", value_delimiter = ',', default_value = "22")]
     reserved_ports: Vec<u16>,
+    /// Without root: the only Services whose ClusterIPs take ports of the host, for its own clients, as NAMESPACE or
+    /// NAMESPACE/NAME, separated by commas. Default: all
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = service_name)]
+    host_services: Vec<String>,
+}
+
+fn service_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.trim().splitn(2, '/').all(|part| names::label(part).is_ok());
+    is_valid.then(|| text.trim().to_owned()).ok_or("use NAMESPACE or NAMESPACE/NAME")
 }
 
 impl NetworkFlags {
@@ -24,13 +34,15 @@ impl NetworkFlags {
         settings.has_process = cfg!(target_os = "linux");
         settings.is_routed = settings.has_process && self.pod_network == "routed";
         settings.reserved_ports.clone_from(&self.reserved_ports);
+        settings.host_services = Some(self.host_services.clone()).filter(|names| !names.is_empty());
         settings
     }
 
     /// Returns the same flags for another process.
     pub(crate) fn to_flags(&self) -> impl Iterator<Item = OsString> {
         let ports = self.reserved_ports.iter().map(|port| format!("--reserved-ports={port}"));
-        ports.chain([format!("--pod-network={}", self.pod_network)]).map(OsString::from)
+        let services = self.host_services.iter().map(|name| format!("--host-services={name}"));
+        ports.chain(services).chain([format!("--pod-network={}", self.pod_network)]).map(OsString::from)
     }
 }
 
