@@ -17,6 +17,7 @@ REGISTRY = "127.0.0.1:5055"
 ADDRESSES = ("192.0.2.1", "192.0.2.2")
 # Seconds for a start or a stop: far more than a debug build needs on a busy machine.
 TIMEOUT = 180
+NOBODY = 65534
 
 Word = str | Path
 
@@ -51,6 +52,13 @@ class Host:
     def run(self, *words: Word) -> str:
         """Runs a command, and returns its output."""
         return subprocess.check_output(self.command(*words), env=self.environment, text=True)
+
+    def drop_root(self) -> list[Word]:
+        """Prepares this host for a program without root, and returns the words before its command."""
+        self.run("mount", "--types=tmpfs", "--options=mode=755", "tmpfs", "/dev/net")
+        self.run("mknod", "--mode=666", "/dev/net/tun", "c", "10", "200")
+        os.chown(self.directory, NOBODY, NOBODY)
+        return ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--pdeathsig=keep"]
 
     def start(self, name: str, *words: Word) -> subprocess.Popen[bytes]:
         """Starts a program, with its output in `name.log`."""
@@ -99,7 +107,7 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 class Cluster:
     """`steer up` with two nodes, or with one and an agent on a second host."""
 
-    def __init__(self, stack: ExitStack, directory: Path, options: Namespace, images: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, options: Namespace, images: Path, *, root: bool = True) -> None:
         hosts, steer, tools = options.hosts, options.steer, options.tools
         network = f"--pod-network={options.pod_network}"
         self.directory = directory
@@ -124,6 +132,7 @@ class Cluster:
         self.first.start_until(
             "ready: ",
             "steer",
+            *(() if root else self.first.drop_root()),
             *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
             *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network),
         )
@@ -132,6 +141,7 @@ class Cluster:
             second.start_until(
                 "joined as",
                 "steer",
+                *(() if root else second.drop_root()),
                 *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
                 *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network),
             )

@@ -172,9 +172,9 @@ class Pod:
 class Site:
     """A cluster of two hosts, with a client for its API."""
 
-    def __init__(self, stack: ExitStack, directory: Path, tools: Path, network: str) -> None:
-        options = argparse.Namespace(hosts=2, steer=directory.parent / "steer", tools=tools, pod_network=network)
-        self.host = Cluster(stack, directory, options, directory.parent / "registry").first
+    def __init__(self, stack: ExitStack, directory: Path, given: argparse.Namespace, network: str) -> None:
+        options = argparse.Namespace(hosts=2, steer=directory.parent / "steer", tools=given.tools, pod_network=network)
+        self.host = Cluster(stack, directory, options, directory.parent / "registry", root=not given.without_root).first
         self.socket = str(directory / "api")
         self.host.start_until("Starting to serve", "proxy", "kubectl", "proxy", f"--unix-socket={self.socket}")
         self.numbers = count()
@@ -294,7 +294,8 @@ class Benchmark:
             host = Host(stack, self.directory / f"idle-{network}", "first")
             others = descendants()
             flags = ("--config=/dev/null", f"--data-dir={host.directory / 'data'}", f"--pod-network={network}")
-            host.start_until("ready: ", "steer", self.directory / "steer", "up", *flags)
+            user = host.drop_root() if self.options.without_root else []
+            host.start_until("ready: ", "steer", *user, self.directory / "steer", "up", *flags)
             time.sleep(3)
             summaries = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in descendants() - others)
             return sum(int(summary.split("\nPss:")[1].split()[0]) for summary in summaries) / 1024
@@ -345,7 +346,7 @@ class Benchmark:
     def run(self) -> None:
         # First, while no other process maps the binary.
         memory = [partial(float, self.memory(network)) for network in ("routed", "shim")]
-        site = Site(self.stack, self.directory / "routed", self.options.tools, "routed")
+        site = Site(self.stack, self.directory / "routed", self.options, "routed")
         client = site.pod("client")
         server = self.serve(site.pod("server"))
         self.traffic(site, client, server)
@@ -353,7 +354,7 @@ class Benchmark:
         heading("Measurement", "Routed", "Shim", "Ratio or difference")
         compare("idle `steer up` with its helpers (PSS)", "MiB", "", *memory, rounds=1)
         with ExitStack() as stack:
-            shim = Site(stack, self.directory / "shim", self.options.tools, "shim")
+            shim = Site(stack, self.directory / "shim", self.options, "shim")
             shim.run("pull")
             compare("a pod is created → its program runs", "ms", "+1", site.start_time, shim.start_time, rounds=STARTS)
 
@@ -361,7 +362,7 @@ class Benchmark:
 
     def large_cluster(self, site: Site, client: Pod, server: Pod) -> None:
         """Adds policies and then Services to a cluster, and compares it with one that has neither."""
-        empty = Site(self.stack, self.directory / "empty", self.options.tools, "routed")
+        empty = Site(self.stack, self.directory / "empty", self.options, "routed")
         other_client = empty.pod("client")
         other_server = self.serve(empty.pod("server"))
         heading("Measurement", "With them", "Without", "Ratio or difference")
@@ -396,6 +397,7 @@ def main() -> None:
     tools = Path(__file__).resolve().parents[2] / "target/tools/conformance"
     parser.add_argument("--tools", type=Path, default=tools, help="the tools that `cargo xtask conformance` prepares")
     parser.add_argument("--scale", type=float, default=1, help="factor for the traffic and the number of Services")
+    parser.add_argument("--without-root", action="store_true", help="run steer as the user nobody")
     options = parser.parse_args()
     options.tools = options.tools.resolve()
     if os.geteuid() != 0:
@@ -405,6 +407,7 @@ def main() -> None:
     LIBC.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     # Stays after a failure, for its logs.
     directory = Path(tempfile.mkdtemp(prefix="network-costs-"))
+    directory.chmod(0o755)
     with ExitStack() as stack:
         stack.callback(clean_up, directory, node_cgroups())
         Benchmark(stack, directory, options).run()

@@ -178,6 +178,11 @@ pub(crate) fn check_two_hosts(hosts: &Hosts, k: &Kubectl) {
     shell_until(k, "near", "wget -SO- host:8091 2>&1", "200 OK");
     get_until(k.service_address("host", 8091), "200 OK");
 
+    let external = json!({"externalIPs": [hosts.address(0), "203.0.113.9"]});
+    apply(k, &[far_too("external", json!([{"port": 8444, "targetPort": 80}]), external)]);
+    shell_until(k, "near", "wget -qO- 203.0.113.9:8444", "far");
+    hosts.on(1, || get_until((hosts.address(0), 8444).into(), "far"));
+
     let outside = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30500});
     apply(k, &[with_spec(service("near", json!([{"port": 8443, "targetPort": 80}])), outside)]);
     let client = |port| hosts.on(1, || request((hosts.address(0), port).into(), "/cgi-bin/client"));
