@@ -107,7 +107,9 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 class Cluster:
     """`steer up` with two nodes, or with one and an agent on a second host."""
 
-    def __init__(self, stack: ExitStack, directory: Path, options: Namespace, images: Path, *, root: bool = True) -> None:
+    def __init__(
+        self, stack: ExitStack, directory: Path, options: Namespace, images: Path, *, root: bool = True
+    ) -> None:
         hosts, steer, tools = options.hosts, options.steer, options.tools
         network = f"--pod-network={options.pod_network}"
         self.directory = directory
