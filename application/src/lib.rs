@@ -9,6 +9,7 @@
 //! | [`healing`] | what happens to failing pods and lost nodes |
 //! | [`network`] | which connections of pods are allowed |
 //! | [`pod`] | what a node agent does next for one of its pods |
+//! | [`pod_security`] | which pods a namespace admits |
 //! | [`eviction`] | when a node is short of resources, and which pod it ends |
 //! | [`service_account`] | what a token claims |
 //! | [`storage`] | which volume a claim gets |
@@ -30,6 +31,8 @@ mod lookup;
 pub mod network;
 #[doc(hidden)]
 pub mod pod;
+#[doc(hidden)]
+pub mod pod_security;
 pub mod scheduling;
 pub mod service_account;
 pub mod snapshot;

@@ -137,6 +137,7 @@ pub fn validate_create(object: &Object) -> Vec<FieldError> {
     if object.meta().controller().is_none() {
         violations.append(&mut errors.ratcheting);
     }
+    violations.truncate(path::MAX_ERRORS);
     violations
 }
 
@@ -203,6 +204,7 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
         let before = tolerated(old);
         violations.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
     }
+    violations.truncate(path::MAX_ERRORS);
     violations
 }
 

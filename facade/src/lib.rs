@@ -138,6 +138,8 @@ pub use settings::{Settings, SettingsError};
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
 pub use steersman_application::healing::RecoveryRules;
+#[doc(inline)]
+pub use steersman_application::pod_security::PodSecurity;
 pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;
 pub use steersman_runtime::{ImageSettings, LocalImages, RegistryMirror};

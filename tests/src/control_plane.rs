@@ -65,6 +65,7 @@ impl ControlPlane {
                 ("service-account-signing-key-file", "sa.key"),
                 ("token-auth-file", "tokens.csv"),
                 ("authorization-mode", "RBAC"),
+                ("allow-privileged", "true"),
                 ("service-cluster-ip-range", "10.96.0.0/16"),
                 // Service accounts and their tokens need controllers, which do not run here.
                 ("disable-admission-plugins", "ServiceAccount"),

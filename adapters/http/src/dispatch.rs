@@ -29,8 +29,9 @@ use steersman_apiserver::access::user::User;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 
-/// Maximum length of a warning. Clients reject headers above 16 to 64 kB.
-const MAX_WARNING_CHARS: usize = 256;
+/// Maximum length of all warnings, above which each is cut, as in Kubernetes. Clients reject headers above 16 to 64 kB.
+const MAX_WARNINGS_BYTES: usize = 4096;
+const CUT_WARNING_CHARS: usize = 256;
 
 impl ApiService {
     /// Handles a request. The user comes from a [`User`] in the request's extensions, which only
@@ -80,8 +81,9 @@ impl ApiService {
         drop(in_flight);
         requests.record_response(metric_labels, response.status(), clock.monotonic().saturating_sub(started));
         let mut seen = BTreeSet::new();
+        let is_long = warnings.iter().map(String::len).sum::<usize>() > MAX_WARNINGS_BYTES;
         for warning in warnings.iter().filter(|w| seen.insert(w.as_str())).take(MAX_WARNINGS) {
-            if let Some(value) = warning_header(warning) {
+            if let Some(value) = warning_header(warning, if is_long { CUT_WARNING_CHARS } else { usize::MAX }) {
                 response.headers_mut().append(header::WARNING, value);
             }
         }
@@ -232,10 +234,10 @@ pub(crate) fn labels(route: Option<&Route>, method: &Method, watch: bool) -> Req
 }
 
 /// Returns `299 - "text"` without characters that are invalid in a header.
-fn warning_header(text: &str) -> Option<HeaderValue> {
+fn warning_header(text: &str, max_chars: usize) -> Option<HeaderValue> {
     let mut quoted = String::with_capacity(text.len() + 8);
     quoted.push_str("299 - \"");
-    for c in text.chars().take(MAX_WARNING_CHARS) {
+    for c in text.chars().take(max_chars) {
         match c {
             '"' | '\\' => quoted.extend(['\\', c]),
             c if c.is_control() => {}

@@ -235,7 +235,10 @@ fn check_one(base: Base, value: &Value, path: &mut Path, problems: &mut Vec<Fiel
 
 fn push_wrong_type(path: &Path, expected: &str, found: &Value, problems: &mut Vec<FieldProblem>) {
     let subject = if path.is_root() { "the body".to_owned() } else { path.to_string() };
-    let message = format!("{subject}: expected {expected}, found {}", value::describe(found));
+    // The data of Secrets must not reach logs.
+    let is_secret = expected == "base64" || subject.starts_with("stringData");
+    let found = if is_secret { String::new() } else { format!(", found {}", value::describe(found)) };
+    let message = format!("{subject}: expected {expected}{found}");
     push(problems, path, ProblemKind::WrongType, message);
 }
 

@@ -54,6 +54,9 @@ impl fmt::Display for Path<'_> {
     }
 }
 
+/// Errors that are reported for one object. Those of a large one would take far more memory than it does.
+pub(super) const MAX_ERRORS: usize = 100;
+
 /// Validation errors found so far.
 #[derive(Default)]
 pub(super) struct Errors {
@@ -74,7 +77,12 @@ impl Errors {
     }
 
     fn add(&mut self, error: FieldError) {
-        if self.is_ratcheting { &mut self.ratcheting } else { &mut self.strict }.push(error);
+        let (list, limit) = match self.is_ratcheting {
+            // An update compares these with those of the stored object, so it needs all that one can have.
+            true => (&mut self.ratcheting, 100 * MAX_ERRORS),
+            false => (&mut self.strict, MAX_ERRORS),
+        };
+        list.extend((list.len() < limit).then_some(error));
     }
 
     pub(super) fn push(&mut self, kind: FieldErrorKind, path: &Path<'_>, detail: impl Into<String>) {

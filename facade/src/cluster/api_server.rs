@@ -3,6 +3,7 @@
 
 use super::{Cluster, ClusterBuilder};
 use std::time::Duration;
+use steersman_application::pod_security::PodSecurity;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::Service;
 use steersman_driver::api::{ApiBuilder, ServiceCidr};
@@ -22,13 +23,14 @@ pub(super) struct ApiServerSettings {
     ignores_service_accounts: bool,
     adds_token_volumes: bool,
     is_strict: bool,
+    pod_security: PodSecurity,
 }
 
 impl ApiServerSettings {
     /// Turns admission steps on or off.
     pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
         let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
-        api.token_volumes(self.adds_token_volumes).strict(self.is_strict)
+        api.token_volumes(self.adds_token_volumes).strict(self.is_strict).pod_security(self.pod_security.clone())
     }
 }
 
@@ -63,6 +65,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn strict_api(mut self) -> Self {
         self.api_server.is_strict = true;
+        self
+    }
+
+    /// Sets the levels of namespaces without Pod Security labels, and the exemptions. By default such namespaces
+    /// admit every pod. All servers of a cluster need the same.
+    #[must_use]
+    pub fn pod_security(mut self, settings: PodSecurity) -> Self {
+        self.api_server.pod_security = settings;
         self
     }
 

@@ -151,3 +151,25 @@ async fn secrets_may_be_wrapped() {
     let wrapped = json!({"metadata": {"name": "a"}, "data": {"k": "aGVs\nbG8=\n"}});
     assert_eq!(env.post(secrets, &wrapped).await.expect(201)["data"], json!({"k": "aGVsbG8="}));
 }
+
+#[tokio::test]
+async fn errors_do_not_quote_the_data_of_a_secret() {
+    let env = TestEnv::new().await;
+    let secrets = "/api/v1/namespaces/default/secrets";
+    let secret = |field: &str, value| json!({"metadata": {"name": "a"}, field: {"password": value}});
+    for wrong in [secret("data", json!("4711!")), secret("stringData", json!(4711))] {
+        let message = env.post(secrets, &wrong).await.failure(400, "BadRequest");
+        assert!(message.contains("password") && !message.contains("4711"), "{message}");
+    }
+    env.post(secrets, &secret("data", json!("4711"))).await.expect(201);
+    let test = json!([{"op": "test", "path": "/data/password", "value": ""}]);
+    let message = env.patch(&format!("{secrets}/a"), "json", &test).await.failure(422, "Invalid");
+    assert!(!message.contains("4711"), "{message}");
+}
+
+#[tokio::test]
+async fn validation_stops_after_a_hundred_errors() {
+    let pod = json!({"metadata": {"name": "a"}, "spec": {"containers": vec![json!({}); 1000]}});
+    let status = TestEnv::new().await.post(crate::fixture::PODS, &pod).await.expect(422);
+    assert_eq!(status["details"]["causes"].as_array().map(Vec::len), Some(100));
+}

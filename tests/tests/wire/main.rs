@@ -17,6 +17,7 @@ mod kinds;
 mod lists;
 mod objects;
 mod patches;
+mod pod_security;
 mod pods;
 mod resize;
 mod responses;

@@ -47,13 +47,22 @@ impl Call<'_> {
         Ok(self.json(StatusCode::CREATED, &value))
     }
 
-    /// Rejects a node's request unless the token ends with one of its pods.
+    /// Rejects a node's request unless the token ends with one of its pods, whose volumes name its audiences.
     async fn guard_node_token(&self, address: &Address, request: &TokenRequest) -> Result<(), Failure> {
         let Some(node) = self.user.node() else { return Ok(()) };
         if let Some((key, uid)) = request.bound.as_ref().filter(|(key, _)| key.kind == Kind::Pod) {
             let stored = self.api().get(key).await?;
-            if stored.typed::<Pod>().is_some_and(|pod| pod.spec.node_name == node && pod.metadata.uid == *uid) {
-                return Ok(());
+            if let Some(pod) =
+                stored.typed::<Pod>().filter(|pod| pod.spec.node_name == node && pod.metadata.uid == *uid)
+            {
+                let volumes = json!(pod.spec.volumes);
+                let sources =
+                    volumes.as_array().into_iter().flatten().filter_map(|it| it["projected"]["sources"].as_array());
+                let named: Vec<&Value> = sources.flatten().map(|it| &it["serviceAccountToken"]["audience"]).collect();
+                let is_named = |audience: &str| audience == ISSUER || named.iter().any(|it| **it == audience);
+                let Some(other) = request.audiences.iter().find(|audience| !is_named(audience)) else { return Ok(()) };
+                let reason = format!("audience {:?} not found in pod spec volume", other.as_str());
+                return Err(self.user.forbidden(&attributes("create", address, &self.query), &reason));
             }
         }
         let reason = format!("node {node} may request only tokens that are bound to one of its pods, with its UID");

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
 use steersman_domain::{Key, Object, Revision, Stored};
-use steersman_driver::api::FieldTracker;
+use steersman_driver::api::{Api, FieldTracker};
 use steersman_kubernetes::admission::Operation;
 
 /// Maximum reviews of a write whose object others change meanwhile. Each calls all webhooks again.
@@ -20,6 +20,8 @@ const MAX_REVIEWS: usize = 20;
 
 /// An object as admission has changed it, or the error of the write, which a retry may avoid.
 pub(crate) type Reviewed = Result<Result<Object, ApiError>, Failure>;
+
+type Written = Result<Arc<Stored>, ApiError>;
 
 /// The place of a reviewed write.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +79,18 @@ impl WriteRequest<'_> {
                 Err(error) => return Ok(Err(error)),
             };
         }
-        self.create_admitted(object, self.options).await
+        let created = self.create_admitted(object, self.options).await?;
+        Ok(self.with_security_warnings(created, None).await)
+    }
+
+    async fn with_security_warnings(&mut self, written: Written, old: Option<Arc<Stored>>) -> Written {
+        if let Some(new) = written.as_ref().ok().filter(|new| Api::has_pod_security(&new.key)) {
+            let old = old.as_ref().map(|old| &old.object);
+            let warnings = Box::pin(self.api().pod_security_warnings(&new.object, old, &self.options.user)).await;
+            // The write has happened, so it cannot fail any more.
+            self.warnings.extend(warnings.unwrap_or_else(|error| vec![format!("cannot check Pod Security: {error}")]));
+        }
+        written
     }
 
     pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: Place) -> Reviewed {
@@ -105,6 +118,16 @@ impl WriteRequest<'_> {
 
     /// Admits an update, and replaces the part of the object that the address names.
     pub async fn update(&mut self, object: Object, tracker: &dyn FieldTracker) -> Committed {
+        let key = object.key();
+        if !Api::has_pod_security(&key) || !matches!(self.address.subresource.as_str(), "" | "ephemeralcontainers") {
+            return self.update_reviewed(object, tracker).await;
+        }
+        let old = self.api().get_local(&key).await.ok();
+        let updated = Box::pin(self.update_reviewed(object, tracker)).await?;
+        Ok(self.with_security_warnings(updated, old).await)
+    }
+
+    async fn update_reviewed(&mut self, object: Object, tracker: &dyn FieldTracker) -> Committed {
         let Some(review) = self.start_review(self.request(Operation::Update)).await? else {
             return self.update_admitted(object, self.options, tracker).await;
         };

@@ -4,6 +4,7 @@ use super::{Api, ApiConfig, ApiPorts, Explainer};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
+use steersman_application::pod_security::PodSecurity;
 
 /// An [`Api`] before its first request.
 #[derive(Debug)]
@@ -56,6 +57,12 @@ impl ApiBuilder {
     /// Has the Kubernetes API follow kube-apiserver where earlier releases were lenient.
     pub fn strict(self, is_on: bool) -> Self {
         self.0.switches.strict.store(is_on, Relaxed);
+        self
+    }
+
+    /// Sets the default levels and the exemptions of Pod Security admission.
+    pub fn pod_security(mut self, settings: PodSecurity) -> Self {
+        self.0.pod_security = settings;
         self
     }
 

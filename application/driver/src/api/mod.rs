@@ -42,6 +42,7 @@ use std::time::Duration;
 use steersman_application::autoscaling::MetricBoard;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Selection, Write, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::NODE_GRACE;
+use steersman_application::pod_security::PodSecurity;
 use steersman_application::service_account::{Token, TokenRequest, TokenSigner};
 use steersman_domain::ports::{Clock, Entropy, Head, ListPage, Store, StoreError, WatchStream};
 use steersman_domain::{Key, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration};
@@ -103,6 +104,7 @@ pub struct Api {
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
     pub(crate) not_ready_toleration: OnceLock<Shared<Toleration>>,
     pub(crate) switches: admission::switches::AdmissionSwitches,
+    pub(crate) pod_security: PodSecurity,
 }
 
 impl std::fmt::Debug for Api {
@@ -151,6 +153,7 @@ impl Api {
             imageless_runtime: OnceLock::new(),
             not_ready_toleration: OnceLock::new(),
             switches: admission::switches::AdmissionSwitches::default(),
+            pod_security: PodSecurity::default(),
         }
     }
 

@@ -90,20 +90,11 @@ impl<'a> Operation<'a> {
             }
             "test" => {
                 let found = if path.is_empty() { &*document } else { get(document, path)? };
-                if found == self.value { Ok(()) } else { Err(format!("the value is {}", truncate(found))) }
+                // The value may be that of a Secret, and errors end up in logs.
+                if found == self.value { Ok(()) } else { Err("the value differs".into()) }
             }
             other => Err(format!("unknown operation {other:?}")),
         }
-    }
-}
-
-/// Returns a shortened value for messages.
-fn truncate(value: &Value) -> String {
-    const MAX_CHARS: usize = 80;
-    let text = value.to_string();
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
     }
 }
 
@@ -240,7 +231,7 @@ mod tests {
         let original = json!({"a": 1});
         let failed = json_patch(&original, &json!([{"op": "test", "path": "/a", "value": 2}]));
         let message = failed.expect_err("the test does not hold").to_string();
-        assert!(message.contains("operation 0 (test /a): the value is 1"), "{message}");
+        assert!(message.ends_with("operation 0 (test /a): the value differs"), "{message}");
         for (patch, is_readable) in [
             (json!([{"op": "remove", "path": "/b"}]), true),
             (json!([{"op": "jump", "path": "/b"}]), true),

@@ -38,7 +38,7 @@ impl Attempt<'_> {
         if let Some(at) = nominated.filter(|at| self.has_live_victims(nodes, *at)) {
             let node = nodes.infos[at as usize].name.clone();
             self.reserve(nodes, at);
-            let reason = format!("waiting for the preempted pods on {node} to terminate");
+            let reason = format!("waits for the preempted pods on {node} to terminate");
             return Some(Preemption { node, victims: Vec::new(), why: reason, unschedulable: summary.to_owned() });
         }
         if !self.pod.preempts() || nodes.lowest_priority().is_none_or(|lowest| lowest >= self.demand.load.priority) {
@@ -245,11 +245,15 @@ impl Attempt<'_> {
         let reason = match victims.len() {
             0 => format!("uses the room of terminating pods on {node}"),
             count => {
-                let named: Vec<String> =
-                    victims.iter().take(MAX_NAMED_VICTIMS).map(|k| format!("{}/{}", k.namespace, k.name)).collect();
-                let more = if count > MAX_NAMED_VICTIMS { ", …" } else { "" };
+                // Those who read this pod's Events may have no access to other namespaces.
+                let own = || victims.iter().filter(|key| key.namespace == self.pod.metadata.namespace);
+                let mut named: Vec<String> =
+                    own().take(MAX_NAMED_VICTIMS).map(|key| format!("{}/{}", key.namespace, key.name)).collect();
+                named.extend(own().nth(MAX_NAMED_VICTIMS).map(|_| "…".to_owned()));
+                let others = count - own().count();
+                named.extend((others > 0).then(|| format!("{others} in other namespaces")));
                 let pods = if count == 1 { "1 pod" } else { &format!("{count} pods") };
-                format!("preempts {pods} of lower priority on {node}: {}{more}", named.join(", "))
+                format!("preempts {pods} of lower priority on {node}: {}", named.join(", "))
             }
         };
         Preemption { node, victims, why: reason, unschedulable: summary.to_owned() }

@@ -45,6 +45,17 @@ fn names(keys: &[Key]) -> Vec<&str> {
 }
 
 #[test]
+fn victims_of_other_namespaces_are_counted_and_not_named() {
+    let mut nodes = cluster(&[1000]);
+    let mut hog = Pod::clone(&ranked("hog", 500, 0));
+    hog.metadata.namespace = "other".into();
+    nodes.put_pod(&on(&hog, "n1", 0));
+    nodes.put_pod(&on(&ranked("own", 500, 0), "n1", 0));
+    let why = preempts(&mut nodes, &ranked("new", 1000, 10)).why;
+    assert_eq!(why, "preempts 2 pods of lower priority on n1: default/own, 1 in other namespaces");
+}
+
+#[test]
 fn preempts_the_fewest_pods_of_the_lowest_priority() {
     let mut nodes = cluster(&[1000, 1000]);
     for (name, cpu, priority, node) in

@@ -131,6 +131,18 @@ async fn a_node_gets_tokens_only_for_its_own_pods() {
         let user = User::new(&format!("system:node:{node}"), &["system:nodes"]);
         env.send_as(user, Method::POST, ROBOT_TOKEN, &json!({"spec": {"boundObjectRef": bound}})).await.expect(code);
     }
+    let mut pod = crate::fixture::pod("vault");
+    let source = json!({"serviceAccountToken": {"audience": "vault", "path": "token"}});
+    pod["spec"]["volumes"] = json!([{"name": "token", "projected": {"sources": [source]}}]);
+    pod["spec"]["nodeName"] = json!("n1");
+    pod["spec"]["serviceAccountName"] = json!("robot");
+    let uid = env.post(crate::fixture::PODS, &pod).await.expect(201)["metadata"]["uid"].take();
+    let with_volume = json!({"apiVersion": "v1", "kind": "Pod", "name": "vault", "uid": uid});
+    for (bound, audience, code) in [(&with_volume, "vault", 201), (&with_volume, "bank", 403), (&own, "vault", 403)] {
+        let request = json!({"spec": {"boundObjectRef": bound, "audiences": [audience]}});
+        let node = User::new("system:node:n1", &["system:nodes"]);
+        env.send_as(node, Method::POST, ROBOT_TOKEN, &request).await.expect(code);
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod defaults;
 pub(crate) mod pod;
+mod pod_security;
 mod pull_secrets;
 pub(crate) mod runtime;
 pub(crate) mod storage;

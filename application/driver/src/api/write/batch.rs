@@ -73,6 +73,8 @@ pub(crate) struct WriteBatch<'a> {
     pub(crate) now: Time,
     /// Author of the writes.
     pub(super) author: Str,
+    /// Empty for the cluster's own process.
+    pub(crate) user: Str,
     pub(crate) field_manager: Str,
     pub(crate) field_tracker: Option<&'a dyn FieldTracker>,
     /// True if create operations first check if the name exists. Set only after the store reported
@@ -100,6 +102,7 @@ impl<'a> WriteBatch<'a> {
             api,
             now: api.now(),
             author: Str::default(),
+            user: Str::default(),
             field_manager: Str::default(),
             field_tracker: api.field_tracker.get().map(|tracker| &**tracker),
             check_exists,
@@ -117,7 +120,12 @@ impl<'a> WriteBatch<'a> {
 
     /// Sets the author from the write options.
     pub(crate) fn with_options(self, options: &WriteOptions) -> Self {
-        WriteBatch { author: options.author(), field_manager: options.field_manager.clone(), ..self }
+        WriteBatch {
+            author: options.author(),
+            user: options.user.clone(),
+            field_manager: options.field_manager.clone(),
+            ..self
+        }
     }
 
     /// Replaces the default field tracker, if there is another one.

@@ -89,6 +89,7 @@ impl WriteBatch<'_> {
             return Err(ApiError::Invalid { key: key_of(&object), errors });
         }
         self.check_limits(None, &object).await?;
+        self.check_pod_security(&object, None).await?;
         let before = old.map(|old| &old.object);
         let quota = self.open_quota_ledger(before, Some(&object), &mut preconditions).await?;
         self.admit_to_quotas(quota, before, &object)?;

@@ -13,7 +13,7 @@ use steersman_application::client::{ApiError, Part};
 use steersman_domain::validate::{
     FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize, validate_update,
 };
-use steersman_domain::{Job, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
+use steersman_domain::{Job, Kind, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
 
 /// The fields of a pod's spec that an update may change. Other kinds have only the usual ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,6 +73,9 @@ impl WriteBatch<'_> {
         }
         if let (Object::PersistentVolumeClaim(new), Object::PersistentVolumeClaim(old)) = (&new, &old.object) {
             self.admit_expansion(new, old).await?;
+        }
+        if part == Part::Main || key.kind == Kind::Namespace {
+            self.check_pod_security(&new, Some(&old.object)).await?;
         }
         if is_removable(&new) {
             return self.plan_removal(old).await;

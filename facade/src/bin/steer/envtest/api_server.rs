@@ -4,7 +4,7 @@ use super::assets::KUBERNETES_VERSION;
 use super::flags::Flags;
 use crate::server::parent::Parent;
 use crate::server::test_cluster::like_kubernetes;
-use crate::server::{stop, token_file};
+use crate::server::{admission_file, stop, token_file};
 use anyhow::{Context as _, bail};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ Steersman in place of kube-apiserver, for envtest. Objects are kept in memory.
 With STEERSMAN_CONTROLLERS=1 it also runs controllers, a scheduler and a simulated node.
 
 Flags:
+  --admission-control-config-file FILE         Only for PodSecurity
   --advertise-address IP                       Address in the Service kubernetes
   --allow-privileged                           Always true
   --audit-log-path FILE                        Audit log, or - for standard output
@@ -61,7 +62,7 @@ const UNOBSERVABLE: [&str; 11] = [
 ];
 
 /// Admission plugins whose rules always apply, unless `ServiceAccount` is disabled.
-const ENABLED_PLUGINS: [&str; 14] = [
+const ENABLED_PLUGINS: [&str; 15] = [
     "DefaultStorageClass",
     "DefaultTolerationSeconds",
     "LimitRanger",
@@ -69,6 +70,7 @@ const ENABLED_PLUGINS: [&str; 14] = [
     "NamespaceLifecycle",
     "NodeRestriction",
     "PersistentVolumeClaimResize",
+    "PodSecurity",
     "Priority",
     "ResourceQuota",
     "RuntimeClass",
@@ -178,6 +180,11 @@ fn admission(mut builder: ClusterBuilder, flags: &mut Flags) -> anyhow::Result<C
         if !ENABLED_PLUGINS.contains(&plugin.as_str()) {
             warn(&format!("enable-admission-plugins={plugin}"), "Steersman has no such plugin");
         }
+    }
+    // Earlier releases ignored this file, so one for other plugins must not stop the start.
+    match admission_file::read(flags.take("admission-control-config-file").as_ref().map(AsRef::as_ref)) {
+        Ok(settings) => builder = builder.pod_security(settings),
+        Err(error) => warn("admission-control-config-file", &format!("{error:#}")),
     }
     if flags.take("allow-privileged").is_some_and(|allowed| allowed != "true") {
         warn("allow-privileged", "privileged containers are always accepted");

@@ -1,7 +1,7 @@
 //! The flags that `up`, `server` and `agent` share, and the cluster builder that they configure.
 
 use crate::config::{DashboardAddress, REBALANCE_AFTER};
-use crate::server::token_file;
+use crate::server::{admission_file, token_file};
 use clap::Args;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -65,6 +65,9 @@ pub(crate) struct Serve {
     /// File with static bearer tokens: lines of TOKEN,USER,UID,"GROUP,GROUP", as for kube-apiserver
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
+    /// File with the default levels and the exemptions of Pod Security admission, as for kube-apiserver
+    #[arg(long, value_name = "FILE")]
+    admission_control_config_file: Option<PathBuf>,
     /// File of the audit log, or `-` for standard output. Default: no audit log
     #[arg(long, value_name = "FILE")]
     audit_log_path: Option<PathBuf>,
@@ -182,6 +185,8 @@ pub(crate) struct ServeOptions {
     pub(crate) autoscaling: (Duration, Duration),
     /// File with static bearer tokens; see [`crate::server::token_file::read`].
     pub(crate) tokens: Option<PathBuf>,
+    /// File with the settings of Pod Security admission.
+    admission: Option<PathBuf>,
     /// The audit log; `None` disables it.
     pub(crate) audit: Option<AuditOptions>,
     /// Maximum requests that run at once.
@@ -221,7 +226,7 @@ impl ServeOptions {
     /// Returns a builder for a cluster with these options and one node.
     ///
     /// # Errors
-    /// When the token file, the audit log or its policy cannot be opened.
+    /// When a file that the options name cannot be used.
     pub(crate) fn builder(&self) -> anyhow::Result<ClusterBuilder> {
         let functions = Registry::new();
         workers::register(&functions).expect("all names are free in an empty registry");
@@ -232,6 +237,7 @@ impl ServeOptions {
             .healing(self.healing())
             .retention(self.retention)
             .functions(functions)
+            .pod_security(admission_file::read(self.admission.as_deref())?)
             .max_requests(self.max_requests.into())
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
         let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
@@ -296,6 +302,7 @@ impl Serve {
             rebalance,
             rebalance_after,
             token_auth_file: tokens,
+            admission_control_config_file: admission,
             history_revisions: revisions,
             ..
         } = self;
@@ -323,6 +330,7 @@ impl Serve {
             default_runtime,
             autoscaling,
             tokens,
+            admission,
             audit,
             max_requests: self.max_requests_inflight,
             rebalance,
