@@ -91,7 +91,8 @@ impl Failures {
                 exit_code,
                 restart,
             }));
-            fresh += 1;
+            // The first restart is immediate, so one status can bring two. More mean a gap without a leader.
+            fresh += if new == 2 { 2 } else { 1 };
         }
         let surplus = record.failures.len().saturating_sub(MAX_FAILURES);
         record.failures.drain(..surplus);

@@ -283,6 +283,15 @@ fn cluster_without_events(from: &Cluster) -> Cluster {
 }
 
 #[test]
+fn two_failures_in_one_status_have_an_event_each() {
+    let mut cluster = cluster(&["n1"]);
+    cluster.put(pod("a", ""));
+    crash(&mut cluster, "a", 2, 0);
+    let outcome = controller().reconcile(&cluster.snapshot, &key("a"), cluster.now);
+    assert_eq!(kinds(&[outcome]), [HealingKind::PodRestart; 2]);
+}
+
+#[test]
 fn changes_without_a_termination_trigger_nothing() {
     let mut cluster = cluster(&["n1"]);
     let healing = controller();
