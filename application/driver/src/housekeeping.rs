@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::cluster::housekeeping::{Retention, compaction};
-use steersman_domain::ports::{Change, Clock, Scope, Store, StoreError};
+use steersman_domain::ports::{Change, Clock, Scope, Store, StoreError, WatchStream};
 use steersman_domain::{Revision, Time};
 
 /// Compaction interval. With it, a store with ten thousand writes per second holds at most twice
@@ -17,28 +17,39 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// memory it takes about three times as much.
 const MAX_HISTORY_BYTES: u64 = 128 << 20;
 
-/// Up to this number of changes per interval each is measured; above it, a sample.
-const MAX_MEASURED_CHANGES: usize = 1000;
+/// Size to which a history is cut when it exceeds its limit, so that the next write does not exceed it again.
+const TRIMMED_HISTORY_BYTES: u64 = 112 << 20;
+
+/// Pause between two measurements while objects change.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Up to this number of changes per measurement each is measured; above it, a sample.
+const MAX_MEASURED_CHANGES: usize = 20;
 
 /// Size of the history since this server became leader.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct HistorySize {
-    /// Last measured revision; `None`: nothing is measured yet.
-    measured: Option<Revision>,
+    /// The changes that are not measured yet.
+    changes: Option<Box<dyn WatchStream>>,
     /// Size in bytes by revision, oldest first.
     sizes: VecDeque<(Revision, u64)>,
     total: u64,
 }
 
 impl HistorySize {
-    /// Measures the changes since the last call.
-    async fn measure(&mut self, store: &dyn Store) -> Result<(), StoreError> {
-        let newest = store.head().await?.revision;
-        let Some(after) = self.measured.replace(newest).filter(|after| *after < newest) else { return Ok(()) };
-        let mut changes = store.watch(Scope::default(), after).await?;
+    /// Measures the changes as they come, until the history is too large. Cancel-safe.
+    async fn until_full(&mut self, store: &dyn Store, clock: &dyn Clock) -> Result<(), StoreError> {
         let mut text = Vec::new();
-        while changes.progress() < newest {
-            let batch = changes.next().await?;
+        loop {
+            let Some(changes) = &mut self.changes else {
+                self.changes = Some(store.watch(Scope::default(), store.head().await?.revision).await?);
+                continue;
+            };
+            let measured = changes.progress();
+            let mut batch = changes.next().await?;
+            let progress = changes.progress();
+            // Renewals of leases have no revision of their own.
+            batch.retain(|change| change.revision() > measured);
             let step = batch.len().div_ceil(MAX_MEASURED_CHANGES);
             for change in batch.iter().step_by(step.max(1)) {
                 if let Change::Put { after, .. } = change {
@@ -47,8 +58,13 @@ impl HistorySize {
                     self.record(after.revision, (text.len() * step) as u64);
                 }
             }
+            if self.total > MAX_HISTORY_BYTES {
+                return Ok(());
+            }
+            if !batch.is_empty() && progress >= store.head().await?.revision {
+                clock.sleep(MEASURE_INTERVAL).await;
+            }
         }
-        Ok(())
     }
 
     fn record(&mut self, revision: Revision, bytes: u64) {
@@ -60,7 +76,8 @@ impl HistorySize {
     /// one.
     fn trim_to_limit(&mut self) -> Option<Revision> {
         let mut last = None;
-        while self.total > MAX_HISTORY_BYTES
+        let limit = if self.total > MAX_HISTORY_BYTES { TRIMMED_HISTORY_BYTES } else { MAX_HISTORY_BYTES };
+        while self.total > limit
             && let Some((revision, bytes)) = self.sizes.pop_front()
         {
             self.total -= bytes;
@@ -80,7 +97,7 @@ impl HistorySize {
     }
 }
 
-/// Compacts the store periodically for the leader of a term, until the future is dropped or the
+/// Compacts the store periodically and when its history is full, for the leader of a term, until the future is dropped or the
 /// term ends. Retries if the store does not respond.
 pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64) {
     let mut size = HistorySize::default();
@@ -90,7 +107,18 @@ pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Re
             Ok(false) => return,
             Err(error) => tracing::warn!(%error, "compacting the store failed"),
         }
-        clock.sleep(INTERVAL).await;
+        let full = async {
+            // After an error the other limits still apply, and the next interval measures from there.
+            if size.until_full(&*store, &*clock).await.is_err() {
+                size.changes = None;
+                std::future::pending().await
+            }
+        };
+        tokio::select! {
+            biased;
+            () = clock.sleep(INTERVAL) => {}
+            () = full => {}
+        }
     }
 }
 
@@ -110,11 +138,6 @@ async fn compact_once(
         Err(StoreError::Compacted { .. }) => None,
         Err(error) => return Err(error),
     };
-    // If the size cannot be measured, the age limit still applies, and the next call measures from
-    // here.
-    if size.measure(store).await.is_err() {
-        *size = HistorySize::default();
-    }
     if let Some(before) = compaction(store.head().await?, aged.max(size.trim_to_limit()), retention) {
         // Checked after the decision: what a leader may compact during its term stays valid to
         // compact later.
@@ -133,7 +156,7 @@ mod tests {
     use super::*;
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
-    use steersman_domain::ports::{Committed, Head, ListPage, ListQuery, Rejected, Txn, WatchStream};
+    use steersman_domain::ports::{Committed, Head, ListPage, ListQuery, Rejected, Txn};
     use steersman_domain::testing::ManualClock;
     use steersman_domain::{Key, Stored};
 
@@ -234,7 +257,7 @@ mod tests {
     fn history_of_large_objects_is_compacted_sooner() {
         let mut size = HistorySize::default();
         (1..=300).for_each(|revision| size.record(Revision(revision), 1 << 20));
-        assert_eq!(size.trim_to_limit(), Some(Revision(300 - 128)));
+        assert_eq!(size.trim_to_limit(), Some(Revision(300 - 112)));
         assert_eq!(size.trim_to_limit(), None);
         size.drop_compacted(Revision(299));
         assert_eq!(size.total, 1 << 20);
