@@ -6,6 +6,7 @@ pub mod consensus;
 pub mod decisions;
 mod differential;
 pub mod directories;
+mod fuzz;
 pub mod health;
 pub mod images;
 pub mod messenger;
@@ -22,6 +23,8 @@ mod time;
 
 use crate::ports::Clock;
 pub use differential::differential;
+#[doc(hidden)]
+pub use fuzz::fuzz;
 pub use objects::{node, pod};
 #[doc(hidden)]
 pub use randomness as chance;

@@ -1,5 +1,5 @@
 //! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
-//! layers | conformance | applications | vm | released | semver | schema | dist`.
+//! fuzz | layers | conformance | applications | vm | released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
@@ -7,6 +7,7 @@
 //! - `clients` runs the example operators in Go and Java.
 //! - `simulate` runs clusters of several servers with any number of seeds.
 //! - `compare` compares with a real Kubernetes.
+//! - `fuzz` gives changed inputs to the parsers.
 //! - `layers` compares unpacked images with those of containerd.
 //! - `conformance` runs Kubernetes' conformance tests.
 //! - `applications` runs real applications on two hosts.
@@ -30,6 +31,7 @@ mod conda;
 mod conformance;
 mod dist;
 mod features;
+mod fuzz;
 mod guides;
 mod kubectl;
 mod layers;
@@ -62,6 +64,8 @@ usage: cargo xtask TASK
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
+  fuzz [--seconds N]
+                    give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
                     as root, compare the files that containers see with those of containerd, for generated layers
   conformance [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]... [--processes N]
@@ -89,6 +93,7 @@ fn main() -> ExitCode {
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
+        ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),

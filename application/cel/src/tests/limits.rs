@@ -40,16 +40,15 @@ fn values_cannot_grow_without_limit() {
     assert!(outcome(&format!("[1]{}.size() > 0", ".map(x, [[x, x]])".repeat(40))).contains("nested deeper"));
 }
 
+#[test]
+fn fuzz_cel() {
+    steersman_domain::testing::fuzz(&Vec::from_iter(include_str!("true.cel").lines()), |rule| {
+        assert!(!outcome(&String::from_utf8_lossy(rule)).contains("internal error"));
+    });
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn mutated_expressions_never_panic(line in 0_usize..37, at in 0_usize..150, insert in "[-0-9é'.,()\\[\\]?a]{0,2}") {
-        let mut rule: Vec<char> = include_str!("true.cel").lines().nth(line).unwrap().chars().collect();
-        let at = at % rule.len();
-        rule.splice(at..=at, insert.chars());
-        prop_assert!(!outcome(&rule.into_iter().collect::<String>()).contains("internal error"));
-    }
 
     #[test]
     fn decoders_never_panic(input in "[-+0-9.:TZhmsµé_\\\\QEpd{}\\[\\]^]{0,24}") {

@@ -103,3 +103,24 @@ proptest! {
         prop_assert!(patched.as_ref().map_or(true, Value::is_object), "{:?}", patched);
     }
 }
+
+#[test]
+fn fuzz_patches() {
+    let pod = serde_json::json!({"metadata": {"finalizers": ["a", "b"], "labels": {"a/b": "c"}},
+        "spec": {"containers": [{"name": "a", "ports": [{"containerPort": 1}]}, {"name": "b"}], "volumes": [{"name": "v"}]}});
+    let corpus = [
+        r#"[{"op":"move","from":"/spec/containers/0","path":"/spec/containers/-"},{"op":"remove","path":"/metadata/labels/a~1b"}]"#,
+        r#"[{"op":"copy","from":"/spec","path":"/spec/volumes/1"},{"op":"test","path":"/metadata/finalizers/1","value":"b"}]"#,
+        r#"{"spec":{"$setElementOrder/containers":[{"name":"b"},{"name":"a"}],"containers":[{"name":"a","$patch":"delete"}]}}"#,
+        r#"{"metadata":{"$deleteFromPrimitiveList/finalizers":["a"]},"spec":{"volumes":[{"name":"v","$retainKeys":["name"]}]}}"#,
+        r#"{"spec":{"containers":[{"name":"a","ports":[{"$patch":"replace"},{"containerPort":2}]}],"volumes":null}}"#,
+    ];
+    steersman_domain::testing::fuzz(&corpus, |bytes| {
+        let Ok(patch) = serde_json::from_slice(bytes) else { return };
+        let _results = [
+            crate::json_patch(&pod, &patch),
+            crate::merge_patch(&pod, &patch),
+            crate::strategic_merge(crate::Gvk::new("", "v1", "Pod"), &pod, &patch),
+        ];
+    });
+}

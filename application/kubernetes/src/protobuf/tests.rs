@@ -247,3 +247,19 @@ proptest::proptest! {
         let _ = decode(&bytes);
     }
 }
+
+#[test]
+fn fuzz_protobuf() {
+    let corpus: [&[u8]; 4] = [
+        include_bytes!("testdata/deployment-two.pb"),
+        include_bytes!("testdata/nodeport.pb"),
+        include_bytes!("testdata/secret.pb"),
+        include_bytes!("testdata/configmap.pb"),
+    ];
+    steersman_domain::testing::fuzz(&corpus, |bytes| {
+        if let Ok(object) = decode(bytes) {
+            let _problems = check_fields(Gvk::of(&object), &object);
+            apply_defaults(Gvk::of(&object), &mut object.clone());
+        }
+    });
+}

@@ -103,16 +103,11 @@ fn sessions_are_decoded_at_any_split() {
 }
 
 #[test]
-fn damaged_sessions_end_without_a_panic_and_whatever_the_split() {
-    for seed in 0..400 {
-        let random = SeededEntropy::new(seed);
-        let (mut bytes, _) = session(&random);
-        for _ in 0..bytes.len().min(1 + below(&random, 4)) {
-            let at = below(&random, bytes.len());
-            bytes[at] ^= 1 << below(&random, 8);
-        }
-        assert_eq!(decode(&bytes, &random), decode(&bytes, &random), "seed {seed}");
-    }
+fn fuzz_spdy() {
+    let random = SeededEntropy::new(1);
+    steersman_domain::testing::fuzz(&[(); 20].map(|()| session(&random).0), |bytes| {
+        assert_eq!(decode(bytes, &random), decode(bytes, &random), "whatever the split");
+    });
 }
 
 #[test]

@@ -220,3 +220,35 @@ fn read_header(source: &mut dyn BufRead) -> io::Result<Option<Header>> {
     let header = Header::from_byte_slice(&block);
     fields::has_checksum(header).then(|| Some(header.clone())).ok_or_else(|| invalid("a header has a wrong checksum"))
 }
+
+#[test]
+fn fuzz_layers() {
+    let archive = |records: &[(&str, &str)], name: &str, content: &[u8]| {
+        let mut builder = tar::Builder::new(Vec::new());
+        builder.append_pax_extensions(records.iter().map(|(key, value)| (*key, value.as_bytes()))).expect("in memory");
+        let mut header = Header::new_gnu();
+        header.set_size(content.len() as u64);
+        builder.append_data(&mut header, name, content).expect("in memory");
+        builder.get_ref().clone()
+    };
+    let sparse = [("GNU.sparse.major", "1"), ("GNU.sparse.minor", "0"), ("GNU.sparse.realsize", "9")];
+    let corpus = [
+        archive(
+            &[("mtime", "-1.5"), ("uid", "7"), ("size", "2"), ("SCHILY.xattr.user.a", "b\n")],
+            &"a/".repeat(60),
+            b"ab",
+        ),
+        archive(&sparse, "a", &[&b"1\n4\n2\n"[..], &[0; 506], b"ab"].concat()),
+        archive(&[("GNU.sparse.size", "9"), ("GNU.sparse.numblocks", "1"), ("GNU.sparse.map", "4,2")], "a", b"ab"),
+    ];
+    steersman_domain::testing::fuzz(&corpus, |bytes| {
+        let mut bytes = bytes.to_vec();
+        // Changed headers would otherwise fail at their checksum.
+        for block in bytes.chunks_exact_mut(BLOCK_BYTES).filter(|block| block[257..].starts_with(b"ustar")) {
+            let mut header = Header::from_byte_slice(block).clone();
+            header.set_cksum();
+            block.copy_from_slice(header.as_bytes());
+        }
+        let _result = for_each_entry(&mut bytes.as_slice(), |entry| entry.copy_to(&mut io::sink(), |_, _| Ok(())));
+    });
+}
