@@ -6,7 +6,6 @@ use crate::check::{Scope, check};
 use crate::eval::Evaluator;
 use crate::library::authorization;
 use crate::parse::{Parsed, on_large_stack};
-use crate::pattern::Patterns;
 use crate::shape::PLAIN;
 use crate::tree::Node;
 use crate::types::Type;
@@ -65,6 +64,30 @@ impl Expression {
         &self.source
     }
 
+    /// Compiles an expression that reads one input with this name, such as `claims`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason that it does not compile.
+    pub fn of_input(name: &str, source: &str, expected: ResultType) -> Result<Self, String> {
+        let expression = Compiler::run(false, |compiler| {
+            compiler.scope.globals = vec![(name.to_owned(), Type::Dyn)];
+            compiler.expression(source, expected)
+        })?;
+        expression.error().map(str::to_owned).map_or(Ok(expression), Err)
+    }
+
+    /// Returns the value of an expression from [`Expression::of_input`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Evaluation::value`].
+    pub fn value_for(&self, object: &Value) -> Result<Value, String> {
+        let none = &Value::Null;
+        let inputs = Inputs { object, old_object: none, request: none, params: none, namespace: none };
+        Evaluation::new(inputs, &[], &mut Access::default()).value(self)
+    }
+
     /// Returns the reason that the expression did not compile.
     pub fn error(&self) -> Option<&str> {
         self.compiled.as_ref().err().map(String::as_str)
@@ -74,7 +97,6 @@ impl Expression {
 /// Compiles the expressions of one policy or webhook.
 pub struct Compiler {
     scope: Scope<'static>,
-    patterns: Patterns,
 }
 
 impl std::fmt::Debug for Compiler {
@@ -107,7 +129,7 @@ impl Compiler {
                 globals[PARAMS].0.clear();
             }
             let scope = Scope { globals: globals.into(), constructs_objects: false };
-            work(&mut Compiler { scope, patterns: Patterns::default() })
+            work(&mut Compiler { scope })
         })
     }
 
@@ -133,7 +155,7 @@ impl Compiler {
 
     fn compile(&mut self, source: &str, constructs_objects: bool) -> (Expression, Type<'static>) {
         self.scope.constructs_objects = constructs_objects;
-        let checked = Parsed::new(source).and_then(|parsed| check(&parsed, &self.scope, &mut self.patterns));
+        let checked = Parsed::new(source).and_then(|parsed| check(&parsed, &self.scope));
         let (compiled, reads, found) = match checked {
             Ok(checked) => (Ok(checked.node), checked.reads, checked.result),
             Err(message) => (Err(format!("compilation failed: {message}")), Vec::new(), Type::Dyn),

@@ -8,7 +8,6 @@ mod loops;
 
 use crate::library::Function;
 use crate::parse::Parsed;
-use crate::pattern::Patterns;
 use crate::text;
 use crate::tree::{Access, Element, Node, Select};
 use crate::types::Type;
@@ -50,8 +49,8 @@ pub(crate) struct Checked<'s> {
 }
 
 /// Checks an expression. Returns the first error, with its position.
-pub(crate) fn check<'s>(parsed: &Parsed, scope: &Scope<'s>, patterns: &mut Patterns) -> Result<Checked<'s>, String> {
-    let mut checker = Checker { scope, patterns, locals: Vec::new(), reads: Vec::new(), depth: 0, mixes_types: false };
+pub(crate) fn check<'s>(parsed: &Parsed, scope: &Scope<'s>) -> Result<Checked<'s>, String> {
+    let mut checker = Checker { scope, locals: Vec::new(), reads: Vec::new(), depth: 0, mixes_types: false };
     match checker.expression(&parsed.root) {
         Ok((node, result)) => Ok(Checked { node, result, reads: checker.reads }),
         Err(error) => Err(parsed.error(error.id, &error.message)),
@@ -79,7 +78,6 @@ fn mismatch<T>(id: u64, expected: &Type<'_>, found: &Type<'_>) -> Result<T, Type
 
 struct Checker<'c, 's> {
     scope: &'c Scope<'s>,
-    patterns: &'c mut Patterns,
     locals: Vec<(String, Type<'s>)>,
     reads: Vec<usize>,
     depth: usize,

@@ -4,11 +4,9 @@ use crate::access;
 use crate::budget::{Budget, Fault, STEP, fail};
 use crate::library::{check, sort_by_keys};
 use crate::operators::Operator;
-use crate::pattern::Patterns;
+use crate::pattern::{Patterns, shared_pattern};
 use crate::tree::{Access, Element, Loop, LoopKind, Node, Search, Select};
 use crate::value::{Entries, Outcome, Text, Val};
-use regex::Regex;
-use std::sync::Arc;
 
 /// The state of the evaluations for one object. They share a budget.
 #[derive(Default)]
@@ -49,8 +47,8 @@ impl<'a> Evaluator<'a> {
             Node::Call(function, arguments) => {
                 self.values(arguments).and_then(|arguments| function.call(&arguments, &mut self.budget))
             }
-            Node::Search(search, regex, arguments) => {
-                self.values(arguments).and_then(|arguments| self.search(*search, regex.as_ref(), &arguments))
+            Node::Search(search, is_literal, arguments) => {
+                self.values(arguments).and_then(|arguments| self.search(*search, *is_literal, &arguments))
             }
             Node::Authorize(arguments) => {
                 self.values(arguments).and_then(|values| check(&values, self.access.as_deref_mut(), &mut self.budget))
@@ -162,16 +160,16 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    fn search(&mut self, search: Search, literal: Option<&Arc<Regex>>, arguments: &[Val<'a>]) -> Outcome<'a> {
+    fn search(&mut self, search: Search, is_literal: bool, arguments: &[Val<'a>]) -> Outcome<'a> {
         let (text, pattern, limit) = match arguments {
             [Val::Str(text), Val::Str(pattern)] => (text, pattern, usize::MAX),
             [Val::Str(text), Val::Str(pattern), Val::Int(n)] => (text, pattern, (*n).try_into().unwrap_or(usize::MAX)),
             _ => return Err(Fault::NoOverload),
         };
         self.budget.charge((text.len() + 1).saturating_mul(pattern.len().div_ceil(4).max(1)))?;
-        let regex = match literal {
-            Some(regex) => regex.clone(),
-            None => self.patterns.compile_within(pattern, &mut self.budget)?,
+        let regex = match is_literal {
+            true => shared_pattern(pattern).or_else(|error| fail(error.to_string()))?,
+            false => self.patterns.compile_within(pattern, &mut self.budget)?,
         };
         match search {
             Search::Matches => Ok(Val::Bool(regex.is_match(text))),

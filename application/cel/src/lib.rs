@@ -40,5 +40,5 @@ mod value;
 
 pub use access::Access;
 pub use admission::{Compiler, Evaluation, Expression, Inputs, ResultType};
-pub use pattern::{InvalidPattern, compile_pattern};
+pub use pattern::{InvalidPattern, compile_pattern, shared_pattern};
 pub use rules::SchemaRules;

@@ -3,14 +3,17 @@
 use crate::budget::{Budget, Fault, fail};
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// Limit for a compiled pattern. It allows Go's largest repetition, 1,000, of a Unicode class.
-const MAX_COMPILED_BYTES: usize = 64 << 20;
+/// Size limits that are tried in turn: `regex` does not tell the size of a pattern. The last allows Go's largest
+/// repetition, 1,000, of a Unicode class.
+const SIZE_CLASSES: [usize; 7] = [16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20, 16 << 20, 64 << 20];
+/// Limit for the size classes of all written patterns that stay compiled.
+const MAX_SHARED_BYTES: usize = 128 << 20;
 /// Limit for a pattern that comes from the data, and is compiled for each request.
 const MAX_RUN_TIME_BYTES: usize = 4 << 20;
 
-/// Patterns that one evaluation or compilation keeps. Rules rarely have more than a few.
+/// Patterns that one evaluation keeps. Rules rarely have more than a few.
 const MAX_CACHED_PATTERNS: usize = 32;
 
 /// Steps charged for compiling a pattern at run time.
@@ -28,7 +31,70 @@ pub struct InvalidPattern(String);
 ///
 /// Returns an error if the pattern is invalid or compiles to more than 64 MiB.
 pub fn compile_pattern(pattern: &str) -> Result<Regex, InvalidPattern> {
-    compile_limited(pattern, MAX_COMPILED_BYTES)
+    shared_pattern(pattern).map(|regex| Regex::clone(&regex))
+}
+
+/// The written patterns of all schemas and rules. It only saves time, so clusters in one process can share it.
+static SHARED: Mutex<Shared> = Mutex::new(Shared { by_text: BTreeMap::new(), bytes: 0, uses: 0 });
+
+struct Shared {
+    by_text: BTreeMap<Box<str>, Entry>,
+    bytes: usize,
+    uses: u64,
+}
+
+struct Entry {
+    compiled: Result<Arc<Regex>, InvalidPattern>,
+    bytes: usize,
+    last_use: u64,
+}
+
+impl Shared {
+    fn get(&mut self, pattern: &str) -> Option<Result<Arc<Regex>, InvalidPattern>> {
+        let entry = self.by_text.get_mut(pattern)?;
+        self.uses += 1;
+        entry.last_use = self.uses;
+        Some(entry.compiled.clone())
+    }
+
+    /// Adds a pattern, and drops those that were used longest ago.
+    fn add(&mut self, pattern: &str, compiled: Result<Arc<Regex>, InvalidPattern>, bytes: usize) {
+        self.uses += 1;
+        self.bytes += bytes;
+        let replaced = self.by_text.insert(pattern.into(), Entry { compiled, bytes, last_use: self.uses });
+        self.bytes -= replaced.map_or(0, |entry| entry.bytes);
+        while self.bytes > MAX_SHARED_BYTES
+            && let Some(oldest) =
+                self.by_text.iter().min_by_key(|(_, entry)| entry.last_use).map(|(text, _)| text.clone())
+        {
+            self.bytes -= self.by_text.remove(&oldest).map_or(0, |entry| entry.bytes);
+        }
+    }
+}
+
+/// Like [`compile_pattern`], but compiles equal patterns once while they are in use. Do not keep the result: the
+/// memory of all patterns has a limit.
+///
+/// # Errors
+///
+/// As [`compile_pattern`].
+pub fn shared_pattern(pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
+    let shared = || SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = shared().get(pattern) {
+        return known;
+    }
+    let [smallest, larger @ ..] = SIZE_CLASSES;
+    let mut bytes = smallest;
+    let mut compiled = compile_limited(pattern, smallest);
+    for class in larger {
+        if compiled.is_err() {
+            compiled = compile_limited(pattern, class);
+            bytes = if compiled.is_ok() { class } else { smallest };
+        }
+    }
+    let compiled = compiled.map(Arc::new);
+    shared().add(pattern, compiled.clone(), bytes + pattern.len());
+    compiled
 }
 
 fn compile_limited(pattern: &str, max_bytes: usize) -> Result<Regex, InvalidPattern> {
@@ -129,37 +195,40 @@ fn class(rest: &mut &str, out: &mut String) {
     }
 }
 
-/// Recently compiled patterns.
+/// The patterns that one evaluation has compiled from its data.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns(BTreeMap<String, Arc<Regex>>);
 
 impl Patterns {
-    pub(crate) fn compile(&mut self, pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
-        self.get_or_compile(pattern, MAX_COMPILED_BYTES)
-    }
-
-    fn get_or_compile(&mut self, pattern: &str, max_bytes: usize) -> Result<Arc<Regex>, InvalidPattern> {
+    pub(crate) fn compile_within(&mut self, pattern: &str, budget: &mut Budget) -> Result<Arc<Regex>, Fault> {
         if let Some(regex) = self.0.get(pattern) {
-            return Ok(regex.clone());
+            return budget.steps(1).map(|()| regex.clone());
         }
+        budget.steps(COMPILE_STEPS + 10 * pattern.len())?;
         if self.0.len() >= MAX_CACHED_PATTERNS {
             self.0.clear();
         }
-        let regex = Arc::new(compile_limited(pattern, max_bytes)?);
+        let regex = Arc::new(compile_limited(pattern, MAX_RUN_TIME_BYTES).or_else(|error| fail(error.to_string()))?);
         self.0.insert(pattern.to_owned(), regex.clone());
         Ok(regex)
-    }
-
-    /// Compiles a pattern that is only known at run time.
-    pub(crate) fn compile_within(&mut self, pattern: &str, budget: &mut Budget) -> Result<Arc<Regex>, Fault> {
-        budget.steps(if self.0.contains_key(pattern) { 1 } else { COMPILE_STEPS + 10 * pattern.len() })?;
-        self.get_or_compile(pattern, MAX_RUN_TIME_BYTES).or_else(|error| fail(error.to_string()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn patterns_share_a_budget_and_the_least_recently_used_goes_first() {
+        let mut shared = Shared { by_text: BTreeMap::new(), bytes: 0, uses: 0 };
+        for pattern in ["a", "b", "a", "c"] {
+            if shared.get(pattern).is_none() {
+                shared.add(pattern, shared_pattern(pattern), MAX_SHARED_BYTES / 2);
+            }
+        }
+        assert_eq!(["a", "b", "c"].map(|pattern| shared.get(pattern).is_some()), [true, false, true]);
+        assert_eq!(shared.bytes, MAX_SHARED_BYTES);
+    }
 
     #[test]
     fn only_written_patterns_may_repeat_a_unicode_class_often() {

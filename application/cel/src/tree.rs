@@ -2,8 +2,6 @@
 
 use crate::library::Function;
 use crate::operators::Operator;
-use regex::Regex;
-use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) enum Node {
@@ -29,8 +27,8 @@ pub(crate) enum Node {
     /// `or` if the result stays optional, else `orValue`. The alternative is evaluated on demand.
     Fallback(bool, Box<[Node; 2]>),
     Call(Function, Vec<Node>),
-    /// A call with a regular expression, which is compiled already if it is a literal.
-    Search(Search, Option<Arc<Regex>>, Vec<Node>),
+    /// A call with a regular expression, and whether that is a literal.
+    Search(Search, bool, Vec<Node>),
     /// A check of the authorizer, and its verb.
     Authorize(Vec<Node>),
     Loop(Box<Loop>),

@@ -31,7 +31,6 @@ mod definition;
 mod definition_rules;
 mod formats;
 mod json_path;
-mod pattern;
 mod schema_rules;
 mod structural;
 #[cfg(test)]

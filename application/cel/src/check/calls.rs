@@ -3,6 +3,7 @@
 use super::{Checker, TypeError, Typed, reject, undeclared};
 use crate::library::Function;
 use crate::operators::Operator;
+use crate::pattern::shared_pattern;
 use crate::text;
 use crate::tree::{Access, Node, Search};
 use crate::types::{Type, resolve};
@@ -107,13 +108,12 @@ impl<'s> Checker<'_, 's> {
 
     fn search(&mut self, call: Call<'_, 's>, search: Search, signatures: &'static str) -> Typed<'s> {
         let result = call.result([signatures])?;
-        let regex = match call.nodes.get(1) {
-            Some(Node::Str(pattern)) => match self.patterns.compile(pattern) {
-                Ok(regex) => Some(regex),
-                Err(_) => return reject(call.sources[1].id, format!("invalid {} argument", call.name)),
-            },
-            _ => None,
+        let is_literal = match call.nodes.get(1) {
+            Some(Node::Str(pattern)) if shared_pattern(pattern).is_err() => {
+                return reject(call.sources[1].id, format!("invalid {} argument", call.name));
+            }
+            other => matches!(other, Some(Node::Str(_))),
         };
-        Ok((Node::Search(search, regex, call.nodes), result))
+        Ok((Node::Search(search, is_literal, call.nodes), result))
     }
 }

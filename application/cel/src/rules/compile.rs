@@ -3,7 +3,6 @@
 use super::model::{Path, Rule, RuleTree};
 use crate::check::{Checked, Scope, check};
 use crate::parse::Parsed;
-use crate::pattern::Patterns;
 use crate::shape::{Order, Shape};
 use crate::types::Type;
 use serde_json::Value;
@@ -48,7 +47,6 @@ struct Place<'p> {
 #[derive(Default)]
 struct Compiler<'s> {
     errors: Vec<FieldError>,
-    patterns: Patterns,
     /// Generated schemas repeat the rules of a type wherever it is used.
     parsed: BTreeMap<&'s str, Result<Parsed, String>>,
 }
@@ -127,7 +125,7 @@ impl<'s> Compiler<'s> {
 
     fn expression(&mut self, source: &'s str, scope: &Scope<'s>) -> Result<Checked<'s>, String> {
         let parsed = self.parsed.entry(source).or_insert_with(|| Parsed::new(source));
-        check(parsed.as_ref().map_err(String::clone)?, scope, &mut self.patterns)
+        check(parsed.as_ref().map_err(String::clone)?, scope)
     }
 
     fn rule(&mut self, source: &'s Value, schema: &Value, own: &Type<'s>, at: Place<'_>) -> Result<Rule, FieldError> {

@@ -5,6 +5,7 @@ use super::formats;
 use super::structural::{Bound, Checks, ListType, Path, Structural, Type, list};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_cel::shared_pattern;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 
 /// Maximum errors to collect, so that a body cannot cause an even larger response.
@@ -19,9 +20,9 @@ pub fn is_type_error(error: &FieldError) -> bool {
     error.kind == FieldErrorKind::Invalid && error.detail.contains(WRONG_TYPE)
 }
 
-/// The errors found so far.
+/// The errors found so far, and the number of values without any.
 #[derive(Default)]
-pub(super) struct Errors(pub(super) Vec<FieldError>);
+pub(super) struct Errors(pub(super) Vec<FieldError>, usize);
 
 impl Errors {
     pub(super) fn push(&mut self, kind: FieldErrorKind, path: &Path<'_>, value: Option<&Value>, detail: &str) {
@@ -102,9 +103,11 @@ impl Structural {
         if !(expected.is_empty() || expected.contains(&found) || self.ty == Type::Number && value.is_number()) {
             return errors.wrong_type(path, &expected.join(","), found);
         }
+        let earlier = errors.0.len();
         if let Some(checks) = &self.checks {
             checks.check(value, path, errors);
         }
+        errors.1 += usize::from(errors.0.len() == earlier);
         match value {
             Value::Object(members) => self.check_members(members, old, path, errors),
             Value::Array(items) => self.check_items(items, old, path, errors),
@@ -161,10 +164,10 @@ impl Structural {
         }
     }
 
-    fn errors_of(&self, value: &Value, path: &Path<'_>) -> Vec<FieldError> {
+    fn errors_of(&self, value: &Value, path: &Path<'_>) -> Errors {
         let mut errors = Errors::default();
         self.check(value, None, path, &mut errors);
-        errors.0
+        errors
     }
 }
 
@@ -201,8 +204,8 @@ impl Checks {
             ([Some(min), _], _) if length() < min => {
                 errors.should(path, value, format_args!("be at least {min} chars long"));
             }
-            (_, Some(pattern)) if !pattern.regex().is_ok_and(|regex| regex.is_match(text)) => {
-                errors.should(path, value, format_args!("match '{}'", pattern.text));
+            (_, Some(pattern)) if !shared_pattern(pattern).is_ok_and(|regex| regex.is_match(text)) => {
+                errors.should(path, value, format_args!("match '{pattern}'"));
             }
             _ => {}
         }
@@ -228,15 +231,17 @@ impl Checks {
     }
 
     fn check_alternatives(&self, value: &Value, path: &Path<'_>, errors: &mut Errors) {
-        let results = |schemas: &[Structural]| -> Vec<Vec<FieldError>> {
+        let results = |schemas: &[Structural]| -> Vec<Errors> {
             schemas.iter().map(|schema| schema.errors_of(value, path)).collect()
         };
-        let valid = |results: &[Vec<FieldError>]| results.iter().filter(|errors| errors.is_empty()).count();
+        let valid = |results: &[Errors]| results.iter().filter(|errors| errors.0.is_empty()).count();
         let mut report = |rule: &str, causes: Vec<FieldError>| {
             errors.invalid(&Path::Root(NO_FIELD), &"".into(), &format!("{:?} must {rule}", path.to_string()));
             errors.0.extend(causes);
         };
-        let nearest = |results: Vec<Vec<FieldError>>| results.into_iter().min_by_key(Vec::len).unwrap_or_default();
+        // The alternative that has passed the most checks, or the first of equals.
+        let nearest =
+            |results: Vec<Errors>| results.into_iter().rev().max_by_key(|errors| errors.1).unwrap_or_default().0;
         let any = results(&self.any_of);
         let one = results(&self.one_of);
         let all = results(&self.all_of);
@@ -250,9 +255,12 @@ impl Checks {
         }
         if valid(&all) < all.len() {
             let none = if valid(&all) == 0 { ". None validated" } else { "" };
-            report(&format!("validate all the schemas (allOf){none}"), all.concat());
+            report(
+                &format!("validate all the schemas (allOf){none}"),
+                all.into_iter().flat_map(|errors| errors.0).collect(),
+            );
         }
-        if self.not.as_ref().is_some_and(|not| not.errors_of(value, path).is_empty()) {
+        if self.not.as_ref().is_some_and(|not| not.errors_of(value, path).0.is_empty()) {
             report("not validate the schema (not)", Vec::new());
         }
     }

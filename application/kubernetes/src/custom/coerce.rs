@@ -65,7 +65,10 @@ impl Structural {
                         schema.coerce(member);
                         schema.nullable || !member.is_null()
                     }
-                    None => in_preserving_list || self.keeps_unknown(),
+                    None => {
+                        shorten_whole_numbers(member);
+                        in_preserving_list || self.keeps_unknown()
+                    }
                 });
                 let metadata = members.get_mut("metadata").filter(|_| self.is_resource);
                 if let Some((metadata, id)) = metadata.and_then(|found| Some((found, schema().named(OBJECT_META)?))) {
@@ -73,19 +76,28 @@ impl Structural {
                 }
             }
             Value::Array(items) => {
-                if let Some(schema) = &self.items {
-                    let preserves = in_preserving_list || self.preserves_unknown;
-                    items.iter_mut().for_each(|item| schema.coerce_within(item, preserves));
+                let preserves = in_preserving_list || self.preserves_unknown;
+                match &self.items {
+                    Some(schema) => items.iter_mut().for_each(|item| schema.coerce_within(item, preserves)),
+                    None => shorten_whole_numbers(value),
                 }
             }
-            // Go writes `2.0` as `2`, and clients with integer fields depend on that.
-            Value::Number(number) if number.is_f64() => {
-                if let Some(whole) = number.as_f64().filter(|n| n.fract() == 0.0 && n.abs() < 9e15) {
-                    *value = (whole as i64).into();
-                }
-            }
-            _ => {}
+            _ => shorten_whole_numbers(value),
         }
+    }
+}
+
+/// Go writes `2.0` as `2`. Clients with integer fields depend on that, and so does the generation.
+fn shorten_whole_numbers(value: &mut Value) {
+    match value {
+        Value::Object(members) => members.values_mut().for_each(shorten_whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(shorten_whole_numbers),
+        Value::Number(number) if number.is_f64() => {
+            if let Some(whole) = number.as_f64().filter(|n| n.fract() == 0.0 && n.abs() < 9e15) {
+                *value = (whole as i64).into();
+            }
+        }
+        _ => {}
     }
 }
 

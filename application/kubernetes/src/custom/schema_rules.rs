@@ -2,12 +2,12 @@
 //! logical keywords only restrict values. Pruning, defaults and ownership depend on that.
 
 use super::checks::Errors;
-use super::pattern::Pattern;
 use super::structural::{EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN};
 use super::structural::{Path, Structural, list};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_cel::SchemaRules;
+use steersman_cel::shared_pattern;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
 /// Keywords of JSON Schema that Kubernetes refuses.
@@ -103,7 +103,7 @@ impl<'a> SchemaChecker<'a> {
                     errors.unsupported(&path, value, &TYPES)
                 }
                 ("pattern", Some(text)) if self.patterns.insert(text) => {
-                    if let Err(reason) = Pattern::new(text).regex() {
+                    if let Err(reason) = shared_pattern(text) {
                         errors.invalid(
                             &path,
                             value,

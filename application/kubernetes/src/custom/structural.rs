@@ -1,6 +1,5 @@
 //! A structural schema, compiled from OpenAPI v3 without its descriptions.
 
-use super::pattern::Pattern;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -83,7 +82,7 @@ pub(super) struct Checks {
     pub(super) required: Vec<String>,
     pub(super) allowed: Vec<Value>,
     pub(super) format: String,
-    pub(super) pattern: Option<Pattern>,
+    pub(super) pattern: Option<Box<str>>,
     pub(super) minimum: Option<Bound>,
     pub(super) maximum: Option<Bound>,
     pub(super) multiple_of: Option<f64>,
@@ -181,7 +180,7 @@ impl Checks {
             required: texts(&schema["required"]),
             allowed: list(&schema["enum"]).to_vec(),
             format: schema["format"].as_str().unwrap_or_default().to_owned(),
-            pattern: schema["pattern"].as_str().map(Pattern::new),
+            pattern: schema["pattern"].as_str().map(Box::from),
             minimum: bound("minimum", "exclusiveMinimum"),
             maximum: bound("maximum", "exclusiveMaximum"),
             multiple_of: schema["multipleOf"].as_f64(),

@@ -1,11 +1,11 @@
 //! Properties of arbitrary schemas and objects. The responses of Kubernetes to examples are in
 //! `tests/compare/exchanges`.
 
-use super::pattern::Pattern;
 use super::{Definition, JsonPath, validate_definition, version_priority};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use serde_json::{Value, json};
+use steersman_cel::shared_pattern;
 
 const WORDS: &[&str] = &[
     "a",
@@ -66,7 +66,7 @@ proptest! {
     #[test]
     fn patterns_and_paths_of_any_text_do_not_panic(text in r#"[\]\[\\{}:^ä1dQEpx.?()@=*'-]{0,12}"#, object in value()) {
         let is_literal = !text.contains(|c: char| c.is_ascii_punctuation());
-        let matches = Pattern::new(&text).regex().is_ok_and(|regex| regex.is_match(&text));
+        let matches = shared_pattern(&text).is_ok_and(|regex| regex.is_match(&text));
         prop_assert!(matches || !is_literal);
         let _found = JsonPath::parse(&text).map(|path| path.first(&object));
     }
