@@ -10,7 +10,8 @@
 //! body: {metadata: {labels: {tier: web}}}
 //! ```
 //!
-//! It also records the responses of Kubernetes to the scripts of [`steersman_tests::exchanges`].
+//! It also records the responses of Kubernetes to the scripts of [`steersman_tests::exchanges`], and to the
+//! [`steersman_tests::variations`].
 
 // The report is the output of this program.
 #![allow(clippy::print_stdout)]
@@ -37,6 +38,11 @@ fn main() -> ExitCode {
     let (scripts, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| has_extension(file, "txt"));
     for script in &scripts {
         ControlPlane::start(&programs).record(script);
+    }
+    let is_varied = |file: &PathBuf| file.parent().is_some_and(|dir| dir.ends_with("fields"));
+    let (varied, files): (Vec<_>, Vec<_>) = files.into_iter().partition(is_varied);
+    for manifests in &varied {
+        ControlPlane::start(&programs).record_variations(manifests);
     }
     if files.is_empty() {
         return ExitCode::SUCCESS;
@@ -66,8 +72,8 @@ fn has_extension(file: &Path, extension: &str) -> bool {
 /// Returns the default manifests and scripts.
 fn default_files() -> Vec<PathBuf> {
     let root = tree::root();
-    let folders =
-        [root.join("docs/examples"), root.join("tests/compare/manifests"), root.join("tests/compare/exchanges")];
+    let folders = ["docs/examples", "tests/compare/manifests", "tests/compare/exchanges", "tests/compare/fields"]
+        .map(|dir| root.join(dir));
     let entries = folders.iter().flat_map(|dir| std::fs::read_dir(dir).expect("a folder of manifests"));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.retain(|file| has_extension(file, "yaml") || has_extension(file, "txt"));

@@ -115,6 +115,17 @@ impl ControlPlane {
         std::fs::write(script.with_extension("jsonl"), lines).expect("the recording is writable");
     }
 
+    /// Records which [variations](crate::variations) of the objects in a file it accepts.
+    ///
+    /// # Panics
+    /// When a file cannot be read or written.
+    pub fn record_variations(&self, manifests: &Path) {
+        let requests = crate::variations::requests(&std::fs::read_to_string(manifests).expect("the file is readable"));
+        let accepted = requests.iter().filter(|(_, request)| self.send(request).0 == 201);
+        let lines: String = accepted.map(|(description, _)| format!("{description}\n")).collect();
+        std::fs::write(manifests.with_extension("accepted"), lines).expect("the recording is writable");
+    }
+
     fn send(&self, request: &Request) -> (u16, Value) {
         let mut curl = Command::new(&self.curl);
         curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
@@ -123,7 +134,8 @@ impl ControlPlane {
         let output = curl.arg(format!("https://127.0.0.1:{}{}", self.port, request.uri)).output().expect("curl starts");
         let output = String::from_utf8_lossy(&output.stdout);
         let (body, code) = output.rsplit_once('\n').expect("a body and a status");
-        (code.parse().expect("a status"), serde_json::from_str(body).expect("the response is JSON"))
+        // Without a response, as after a panic of the server, the status is 0.
+        (code.parse().expect("a status"), serde_json::from_str(body).unwrap_or_default())
     }
 }
 

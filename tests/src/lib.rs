@@ -43,6 +43,7 @@ pub mod style;
 pub mod support_page;
 pub mod tree;
 pub mod unpacked;
+pub mod variations;
 pub mod wait;
 
 /// The guides, whose programs run as tests.

@@ -1,12 +1,15 @@
 //! Rules of Kubernetes that only test clusters apply. Other clusters accept these objects: their
 //! pods may run without an image and on loopback addresses, and earlier releases stored them.
 
+mod fields;
+mod pods;
+
 use super::{MAX_PROBLEMS, Path, VisitScope, visit};
 use crate::schema::{Gvk, schema};
 use serde_json::{Map, Value};
 use std::net::IpAddr;
 use steersman_domain::validate::FieldError;
-use steersman_domain::validate::FieldErrorKind::{self, Invalid, NotSupported, Required};
+use steersman_domain::validate::FieldErrorKind::{self, Invalid, Required};
 
 /// The part of an object that a request writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +36,9 @@ pub fn strict_errors(gvk: Gvk<'_>, object: &Value, written: Written) -> Vec<Fiel
     match (written, schema().of_kind(gvk)) {
         (Written::Status, _) => found = check_status(gvk, &object["status"]),
         (_, Some(id)) => visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
-            for (kind, field, detail) in check_type(schema().get(id).name, map) {
+            for (kind, field, detail) in
+                check_type(schema().get(id).name, map).into_iter().take(MAX_PROBLEMS - found.len())
+            {
                 let path = if field.is_empty() { path.to_string() } else { format!("{path}.{field}") };
                 found.push((kind, path, detail));
             }
@@ -49,43 +54,27 @@ pub fn strict_errors(gvk: Gvk<'_>, object: &Value, written: Written) -> Vec<Fiel
 }
 
 fn is_empty(value: &Value) -> bool {
-    value.is_null() || value == ""
+    value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 fn check_type(name: &str, map: &Map<String, Value>) -> Vec<Violation> {
     let field = |name: &str| map.get(name).unwrap_or(&Value::Null);
-    let text = |name: &str| field(name).as_str().unwrap_or_default();
-    let found = match name {
-        "core.v1.Container" | "core.v1.EphemeralContainer" if text("image").is_empty() => {
-            violation(Required, "image", "")
+    let mut found = fields::check(name, map);
+    found.extend(match name {
+        "core.v1.EndpointAddress" => field("ip")
+            .as_str()
+            .and_then(|ip| ip.parse().ok())
+            .filter(IpAddr::is_loopback)
+            .map(|_| violation(Invalid, "ip", "may not be in the loopback range (127.0.0.0/8, ::1/128)")),
+        "core.v1.ServiceSpec" if field("ipFamilies")[0] == "IPv6" => {
+            Some(violation(Invalid, "ipFamilies[0]", "not configured on this cluster"))
         }
-        "core.v1.SecurityContext" if field("privileged") == true && field("allowPrivilegeEscalation") == false => {
-            violation(Invalid, "", "cannot set `allowPrivilegeEscalation` to false and `privileged` to true")
-        }
-        "core.v1.SeccompProfile" if text("type") == "Localhost" && field("localhostProfile").is_null() => {
-            violation(Required, "localhostProfile", "must be set when seccomp type is Localhost")
-        }
-        "core.v1.NFSVolumeSource" if !text("path").starts_with('/') => {
-            violation(Invalid, "path", "must be an absolute path")
-        }
-        "core.v1.EndpointAddress" if text("ip").parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) => {
-            violation(Invalid, "ip", "may not be in the loopback range (127.0.0.0/8, ::1/128)")
-        }
-        "core.v1.ServiceSpec" => return check_service(text("trafficDistribution"), field("ipFamilies")),
-        _ => return Vec::new(),
-    };
-    vec![found]
-}
-
-fn check_service(distribution: &str, families: &Value) -> Vec<Violation> {
-    let mut found = Vec::new();
-    if !["", "PreferClose", "PreferSameZone", "PreferSameNode"].contains(&distribution) {
-        let supported = r#"supported values: "PreferClose", "PreferSameZone", "PreferSameNode""#;
-        found.push(violation(NotSupported, "trafficDistribution", supported));
-    }
-    if families[0] == "IPv6" {
-        found.push(violation(Invalid, "ipFamilies[0]", "not configured on this cluster"));
-    }
+        _ => pods::check(name, map),
+    });
     found
 }
 

@@ -1,0 +1,70 @@
+//! The rules of `rules.tsv`, each for single fields of a type.
+
+use super::{Violation, is_empty, items, violation};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use steersman_domain::names;
+use steersman_domain::validate::FieldErrorKind::{Duplicate, Invalid, NotSupported, Required};
+
+/// The words of each rule, and its fields, by type.
+static RULES: LazyLock<BTreeMap<&str, Vec<[Vec<&str>; 2]>>> = LazyLock::new(|| {
+    let mut rules = BTreeMap::<_, Vec<_>>::new();
+    for line in include_str!("rules.tsv").lines().filter(|line| !line.starts_with('#')) {
+        let [rule, type_name, fields] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("three columns: {line}")
+        };
+        rules.entry(type_name).or_default().push([rule, fields].map(|words| words.split(' ').collect()));
+    }
+    rules
+});
+
+pub(super) fn check(type_name: &str, map: &Map<String, Value>) -> Vec<Violation> {
+    let value = |field: &str| map.get(field).unwrap_or(&Value::Null);
+    let mut found = Vec::new();
+    for [rule, fields] in RULES.get(type_name).into_iter().flatten() {
+        if rule[0] != "either" {
+            found.extend(fields.iter().filter_map(|field| check_field(rule, field, value(field))));
+        } else if fields.iter().filter(|field| !is_empty(value(field))).count() != 1 {
+            found.push(violation(Invalid, "", &format!("must specify exactly one of: {}", fields.join(", "))));
+        }
+    }
+    found
+}
+
+fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
+    let text = value.as_str().unwrap_or_default();
+    let invalid = |detail: &str| Some(violation(Invalid, field, detail));
+    match rule {
+        ["required"] => is_empty(value).then(|| violation(Required, field, "")),
+        _ if is_empty(value) => None,
+        ["label"] => invalid(&names::label(text).err()?),
+        ["subdomain"] => invalid(&names::subdomain(text).err()?),
+        ["qualified"] => invalid(&names::qualified_name(text).err()?),
+        ["segment"] => invalid(&names::path_segment(text).err()?),
+        ["relative"] if text.starts_with('/') => invalid("must be a relative path"),
+        ["relative" | "descending"] if text.split('/').any(|part| part == "..") => invalid("must not contain '..'"),
+        ["range", min, max] if !(min.parse().ok()?..=max.parse().ok()?).contains(&value.as_i64()?) => {
+            invalid(&format!("must be between {min} and {max}, inclusive"))
+        }
+        ["among", supported @ ..] if !supported.contains(&text) => {
+            Some(violation(NotSupported, field, &format!("supported values: \"{}\"", supported.join("\", \""))))
+        }
+        ["unique", keys @ ..] => {
+            let mut seen = BTreeSet::new();
+            let index = items(value)
+                .position(|item| !seen.insert(Vec::from_iter(keys.iter().map(|key| item[key].as_str()))))?;
+            Some(violation(Duplicate, &format!("{field}[{index}].{}", keys[0]), ""))
+        }
+        _ => None,
+    }
+}
+
+#[test]
+fn the_table_names_fields_that_exist() {
+    let schema = crate::schema::schema();
+    for (name, rules) in &*RULES {
+        let known = schema.get(schema.named(name).expect(name));
+        assert!(rules.iter().flat_map(|[_, fields]| fields).all(|field| known.field(field).is_some()), "{name}");
+    }
+}
