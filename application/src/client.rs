@@ -86,11 +86,7 @@ pub enum ApiError {
 /// Returns the kind of an object. Dynamic kinds are unique only with their group.
 fn kind_name(key: &Key) -> String {
     let names = key.kind_names();
-    if key.is_dynamic() && !names.group.is_empty() {
-        format!("{}.{}", names.kind, names.group)
-    } else {
-        names.kind.into()
-    }
+    if !names.group.is_empty() { format!("{}.{}", names.kind, names.group) } else { names.kind.into() }
 }
 
 fn join(errors: &[FieldError]) -> String {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_domain::{Key, Kind, ObjectMeta, Pod, Resource as _, Str, Time, Uid};
 
-/// Issuer of all tokens, and the audience of those that the API accepts.
+/// Default issuer of tokens, and the audience of those that the API accepts.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 /// Start of the user name of a service account, before `NAMESPACE:NAME`.
 pub const USER_PREFIX: &str = "system:serviceaccount:";
@@ -18,7 +18,7 @@ const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Signs tokens with a key that all servers of the cluster have.
 pub trait TokenSigner: std::fmt::Debug + Send + Sync {
-    /// Returns the signed token. Equal claims give equal tokens.
+    /// Returns the signed token.
     fn sign(&self, claims: &Claims) -> Str;
 
     /// Returns the CA certificate of the servers as PEM; empty if there is none.

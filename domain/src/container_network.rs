@@ -10,6 +10,10 @@ pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The address of a node that has only loopback. Unlike 127.0.0.1, it leads to the host from a container too.
 pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
 
+/// The annotation of a pod whose containers do not reach the listeners on the loopback of their host. It stays for
+/// the life of the pod.
+pub const NO_HOST_LOOPBACK: &str = "steersman.io/no-host-loopback";
+
 /// A Service port that the proxy lacks the privilege to bind is served this much higher.
 pub const LOW_PORT_OFFSET: u16 = 10_000;
 
@@ -24,6 +28,11 @@ pub fn is_container_address(ip: Ipv4Addr) -> bool {
 /// Returns whether the proxy serves an address: that of a Service, or of a pod on another host.
 pub fn is_proxied_address(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [127, 64..=71 | 96..=127, ..])
+}
+
+/// Returns whether an address is on the loopback of a host, and belongs to no process pod, node or Service.
+pub fn is_private_to_host(ip: Ipv4Addr) -> bool {
+    ip.is_loopback() && !matches!(ip.octets(), [127, 64..=127, ..]) && ip != NODE_LOOPBACK
 }
 
 /// Returns whether an address is that of a cloud's metadata service, which has the credentials of the

@@ -136,6 +136,7 @@ class Cluster:
             "steer",
             *(() if root else self.first.drop_root()),
             *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
+            "--runtimes=container,process,task,test-handler=container",
             *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network),
         )
         if hosts == 2:
@@ -145,6 +146,7 @@ class Cluster:
                 "steer",
                 *(() if root else second.drop_root()),
                 *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
+                "--node-runtimes=container,process,test-handler=container",
                 *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network),
             )
         wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")

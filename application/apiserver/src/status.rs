@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
 use steersman_domain::validate::FieldError;
-use steersman_driver::api::{EVICTION_REFUSED, NAMESPACE_TERMINATING};
+use steersman_driver::api::{EVICTION_REFUSED, NAMESPACE_TERMINATING, SEVERAL_BUDGETS};
 use steersman_kubernetes::PatchError;
 use steersman_kubernetes::custom::is_type_error;
 
@@ -112,6 +112,9 @@ impl Failure {
         }
         let mut status = json!({"kind": "Status", "apiVersion": "v1", "metadata": metadata, "status": "Failure",
             "message": self.message, "reason": self.reason, "code": self.code.as_u16()});
+        if let Some(fields) = status.as_object_mut().filter(|_| self.reason.is_empty()) {
+            fields.remove("reason");
+        }
         if !self.details.is_null() {
             status["details"] = self.details.clone();
         }
@@ -191,9 +194,11 @@ impl From<ApiError> for Failure {
                 if retry_after_secs > 0 {
                     details["retryAfterSeconds"] = json!(retry_after_secs);
                 }
-                if let Some(cause) = message.strip_prefix(EVICTION_REFUSED) {
+                let cause = message.strip_prefix(EVICTION_REFUSED);
+                if let Some(cause) = cause {
                     details["causes"] = json!([{"reason": "DisruptionBudget", "message": cause.trim_start()}]);
                 }
+                let message = if cause.is_some() { EVICTION_REFUSED.to_owned() } else { message };
                 with(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message, details)
             }
             ApiError::Unavailable(_) => {
@@ -202,6 +207,9 @@ impl From<ApiError> for Failure {
             }
             // No `retryAfterSeconds`: clients would repeat a write that may have taken effect.
             ApiError::Late(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message),
+            ApiError::NotSupported(_) if message == SEVERAL_BUDGETS => {
+                Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
+            }
             ApiError::NotSupported(_) => Failure::not_supported(message),
             ApiError::Unauthorized(_) => Failure { message, ..Failure::unauthorized() },
         };

@@ -33,9 +33,14 @@ impl Attachment {
     pub(crate) fn of(pod: &Pod, snapshot: &Snapshot) -> Self {
         let name = &pod.spec.runtime_class_name;
         let handler = snapshot.get::<RuntimeClass>("", name).map(|class| &class.handler);
-        let is_stand_in = snapshot.get::<Node>("", &pod.spec.node_name).is_some_and(|node| is_simulated(node));
+        let node = snapshot.get::<Node>("", &pod.spec.node_name);
         let handler = handler.filter(|handler| !handler.is_empty()).unwrap_or(name);
-        match if is_stand_in { SIMULATED } else { handler.as_str() } {
+        let handler = match node {
+            Some(node) if is_simulated(node) => SIMULATED,
+            Some(node) if node.metadata.labels.contains_key(&Node::container_handler_label(handler)) => CONTAINER,
+            _ => handler.as_str(),
+        };
+        match handler {
             CONTAINER | SIMULATED if pod.spec.host_network() => Attachment::HostNetwork,
             CONTAINER => Attachment::Container,
             SIMULATED => Attachment::Simulated,

@@ -83,6 +83,11 @@ impl Node {
         meta::condition(&self.status.conditions, "Ready").is_some_and(Condition::is_true)
     }
 
+    /// Returns the label of a node whose container runtime also takes the pods of a handler.
+    pub fn container_handler_label(handler: &str) -> String {
+        format!("container-handler.steersman.io/{handler}")
+    }
+
     /// Returns whether the node supports a runtime handler.
     pub fn offers_runtime(&self, handler: &str) -> bool {
         self.status.runtime_handlers.iter().any(|h| h.name == handler)

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::policy::Policies;
-use steersman_domain::container_network::{is_container_address, range_of};
+use steersman_domain::container_network::{NO_HOST_LOOPBACK, is_container_address, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
 use steersman_domain::ports::{Change, Clock, Scope};
@@ -176,6 +176,7 @@ impl LocalPods {
             state.pods.remove(&before);
             router.isolate(before, Isolation::default())?;
         }
+        router.confine(address, pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK));
         router.isolate(address, state.policies.isolation(pod))
     }
 

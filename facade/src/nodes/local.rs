@@ -290,6 +290,9 @@ impl NodePorts {
         };
         agent.addresses = vec![node_address("InternalIP", share.address.clone()), hostname];
         agent.host_ips = vec![share.address];
+        for handler in self.runtimes.iter().flatten().filter_map(|name| name.strip_suffix("=container")) {
+            agent.labels.insert(steersman_domain::Node::container_handler_label(handler), "true".into());
+        }
         agent.traffic_port = self.proxy.as_ref().and_then(|(_, ports)| ports.get(&share.name).copied()).unwrap_or(0);
         agent.node_info = machine::system_info(env!("CARGO_PKG_VERSION"));
         agent

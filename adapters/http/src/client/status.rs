@@ -5,6 +5,7 @@ use serde_json::Value;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+use steersman_driver::api::SEVERAL_BUDGETS;
 
 const KINDS: &[FieldErrorKind] = &[
     FieldErrorKind::Required,
@@ -38,8 +39,12 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
         ("Expired" | "Gone", _) | (_, 410) => ApiError::Expired(message),
         ("TooManyRequests", _) | (_, 429) => {
             let secs = status["details"]["retryAfterSeconds"].as_u64().and_then(|s| u32::try_from(s).ok());
+            // A refused eviction has its reason in the cause.
+            let cause = status["details"]["causes"][0]["message"].as_str().filter(|cause| !message.ends_with(cause));
+            let message = cause.map_or_else(|| message.clone(), |cause| format!("{message} {cause}"));
             ApiError::TooManyRequests { message, retry_after_secs: secs.unwrap_or(0) }
         }
+        (_, 500) if message == SEVERAL_BUDGETS => ApiError::NotSupported(message),
         (_, 501) => ApiError::NotSupported(message),
         (_, 504) => ApiError::Late(message),
         (_, 400..=499) => ApiError::BadRequest(message),

@@ -137,6 +137,14 @@ impl Call<'_> {
         let before = managed_fields::read(&stored.object).unwrap_or_default();
         let mut after = before.clone();
         let manager = &apply.options.field_manager;
+        if let Some((kind, _)) = address.wire.custom().filter(|_| self.api().is_strict()) {
+            let is_defined =
+                |name: &String| kind.spec.versions.iter().any(|it| name.rsplit('/').next() == Some(&it.name));
+            let versions = before.other_versions(&managed_fields::writer(address, manager, self.api().now()));
+            if let Some(removed) = versions.iter().find(|name| !is_defined(name)) {
+                return Err(Failure::internal(format!("request to convert CR to an invalid group/version: {removed}")));
+            }
+        }
         let is_converted = address.wire.converted_kind().is_some();
         if is_converted {
             Box::pin(self.server().translate_last_apply(address, manager, [&live, &apply.config], &mut after)).await?;

@@ -147,9 +147,10 @@ impl Call<'_> {
         }
         let uid = Uid::from(binding["metadata"]["uid"].as_str().unwrap_or_default());
         let write = Write::Bind { pod: key, uid, node: node.into() };
-        for result in self.api().write(vec![write], options).await {
-            result?;
-        }
+        let annotations = binding["metadata"]["annotations"].as_object().into_iter().flatten();
+        let annotations =
+            annotations.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?.into()))).collect();
+        self.api().bind_annotated(write, &annotations, options).await?;
         Ok(json_response(StatusCode::CREATED, &success(None)))
     }
 

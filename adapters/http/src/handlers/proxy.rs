@@ -3,6 +3,7 @@
 
 use crate::service::Call;
 use crate::streams::dialer::Dialer;
+use crate::streams::links::{rewrite_page, through_proxy};
 use crate::streams::proxy;
 use crate::wire::body::Body;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
@@ -115,11 +116,12 @@ impl Call<'_> {
             proxy::send(stream, target.is_https.then_some(ip), request, self.extensions, self.service.stopping());
         let mut response = Box::pin(sent).await.map_err(|error| unreachable(&error))?;
         if let Some(location) = response.headers_mut().get_mut(header::LOCATION)
-            && let Some(rewritten) = through_proxy(location, &host, prefix)
+            && let Some(rewritten) = location.to_str().ok().and_then(|link| through_proxy(link, &host, prefix))
+            && let Ok(rewritten) = HeaderValue::try_from(rewritten)
         {
             *location = rewritten;
         }
-        Ok(response)
+        rewrite_page(response, &host, prefix).await.map_err(|error| unreachable(&error))
     }
 
     /// Returns a ready pod of a service, with the target of a service port's number or name.
@@ -158,15 +160,4 @@ impl Call<'_> {
         }
         Ok(None)
     }
-}
-
-/// Returns a redirect to the pod's own pages as one through the proxy.
-fn through_proxy(location: &HeaderValue, host: &str, prefix: &str) -> Option<HeaderValue> {
-    let text = location.to_str().ok()?;
-    let path = match text.parse::<Uri>().ok()?.authority() {
-        Some(authority) if authority == host => text.split_once(host)?.1,
-        None if text.starts_with('/') && !text.starts_with("//") && !text.starts_with(prefix) => text,
-        Some(_) | None => return None,
-    };
-    HeaderValue::try_from(format!("{prefix}{path}")).ok()
 }

@@ -86,6 +86,10 @@ impl Call<'_> {
             "" => None,
             token => Some(Continuation::decode(address.kind, token)?),
         };
+        let now = self.api().now().secs();
+        if let Some(from) = from.as_ref().filter(|from| from.is_expired(now)) {
+            return Err(expired(from));
+        }
         let (at, cached) = self.list_revision(limit, from.as_ref()).await?;
         let after = from.as_ref().map(|c| c.after.clone());
         let mut page = match self.api().list_page(&selection, &PageQuery { after, limit, at, cached }).await {
@@ -100,7 +104,8 @@ impl Call<'_> {
             page.items.retain(|stored| is_selected(converted, stored));
             page.remaining = None;
         }
-        let next = page.next.map(|after| Continuation { at: Some(page.revision), after });
+        let since = from.and_then(|from| from.since).or(Some(now));
+        let next = page.next.map(|after| Continuation { at: Some(page.revision), after, since });
         Ok(self.renderer(address).list(page.items, page.revision, next.as_ref(), page.remaining))
     }
 

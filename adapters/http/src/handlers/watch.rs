@@ -34,9 +34,11 @@ const MIN_WATCH_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const CHUNK_BYTES: usize = 14 * 1024;
 /// Initial capacity of a chunk with several objects.
 const CHUNK_CAPACITY: usize = 16 * 1024;
-/// Batching window. A change is sent immediately if nothing was sent for this long. Otherwise it is
-/// batched with the changes that follow, since sending costs more than encoding.
+/// Batching window of a busy watch, since sending costs more than encoding. Other watches send at once: operators
+/// rely on the order of events across watches, although Kubernetes does not promise it.
 const BATCH_WINDOW: Duration = Duration::from_millis(3);
+/// Changes in a row, each within a window after the last one, that make a watch busy.
+const BUSY_STREAK: usize = 32;
 /// The window after a batch of at least [`BUSY_CHANGES`]: the server is under load then.
 const BUSY_BATCH_WINDOW: Duration = Duration::from_millis(10);
 const BUSY_CHANGES: usize = 8;
@@ -129,6 +131,7 @@ impl Call<'_> {
             skip_until,
             sent: start.from,
             batch_until: None,
+            streak: 0,
             finished: false,
         };
         let mut response = Response::new(Body::stream(stream::unfold(watcher, Watcher::next_chunk)));
@@ -218,6 +221,8 @@ struct Watcher {
     /// End of the batching window. Real time, like other connection timeouts, not the cluster's
     /// clock.
     batch_until: Option<Instant>,
+    /// Changes since the last pause.
+    streak: usize,
     finished: bool,
 }
 
@@ -241,7 +246,8 @@ impl Watcher {
         }
         let mut stopping = self.service.stopping();
         let clock = self.service.api().clock().clone();
-        if let Some(end) = self.batch_until.filter(|end| Instant::now() < *end) {
+        let is_busy = self.streak >= BUSY_STREAK && !self.service.api().is_strict();
+        if let Some(end) = self.batch_until.filter(|end| is_busy && Instant::now() < *end) {
             tokio::time::sleep_until(end).await;
         }
         loop {
@@ -328,6 +334,8 @@ impl Watcher {
             return None;
         }
         let window = if before >= BUSY_CHANGES { BUSY_BATCH_WINDOW } else { BATCH_WINDOW };
+        let has_paused = self.batch_until.is_none_or(|end| Instant::now() > end + BATCH_WINDOW);
+        self.streak = if has_paused { before } else { self.streak + before };
         (self.renderer.now, self.batch_until) = (self.service.api().now().secs(), Some(Instant::now() + window));
         let mut chunk = BytesMut::with_capacity(CHUNK_CAPACITY.min(before * 1024));
         while chunk.len() < CHUNK_BYTES {

@@ -12,7 +12,7 @@ use steersman_apiserver::write::managed_fields::{self, UpdateTracker};
 use steersman_apiserver::write::scale::scale_of;
 use steersman_application::client::{ApiError, IdempotencyKey, Part, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
-use steersman_domain::{Object, Revision, Stored};
+use steersman_domain::{Kind, Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
 
 /// Annotation of an object that a dry run created: its pods as a JSON list, each with `pod`, `node`
@@ -126,8 +126,13 @@ impl Call<'_> {
     pub(crate) async fn update(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let options = self.write_options()?;
         let part = address.part();
-        let value = self.object_body(address, body).await?;
+        let mut value = self.object_body(address, body).await?;
         self.warn_of_carried(address, &value).await;
+        // Test helpers write a status without a phase, which no pod can have here. Unlike `Pending`, this counts for budgets.
+        if address.kind == Kind::Pod && part == Part::Status && self.api().is_strict() {
+            let status = value["status"].as_object_mut().into_iter();
+            status.for_each(|status| _ = status.entry("phase").or_insert("Unknown".into()));
+        }
         let cached = self.get_cached(address).await;
         let mut object = self.decode_object(address, value, cached.as_deref())?;
         self.warn_of_mistakes(address, &object, cached.as_deref());

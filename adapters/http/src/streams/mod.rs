@@ -14,6 +14,7 @@
 pub(crate) mod channels;
 pub(crate) mod command;
 pub(crate) mod dialer;
+pub(crate) mod links;
 pub(crate) mod ports;
 pub(crate) mod proxy;
 pub(crate) mod socket;

@@ -14,7 +14,13 @@ struct Token {
     rv: u64,
     ns: String,
     name: String,
+    /// Missing in the tokens of earlier releases.
+    #[serde(default)]
+    since: Option<i64>,
 }
+
+/// Seconds for which a list can be continued, as in Kubernetes, however long the history is.
+const LIFETIME_SECS: i64 = 300;
 
 const VERSION: &str = "steersman/v1";
 
@@ -24,13 +30,19 @@ pub(crate) struct Continuation {
     /// `None`: the current state, which is not consistent with the previous pages.
     pub(crate) at: Option<Revision>,
     pub(crate) after: Key,
+    /// Unix time of the first page.
+    pub(crate) since: Option<i64>,
 }
 
 impl Continuation {
+    pub(crate) fn is_expired(&self, now: i64) -> bool {
+        self.since.is_some_and(|since| now.saturating_sub(since) > LIFETIME_SECS)
+    }
+
     pub(crate) fn encode(&self) -> String {
         let ns = self.after.namespace.to_string();
         let name = self.after.name.to_string();
-        let token = Token { v: VERSION.into(), rv: self.at.map_or(0, |r| r.0), ns, name };
+        let token = Token { v: VERSION.into(), rv: self.at.map_or(0, |r| r.0), ns, name, since: self.since };
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token).unwrap_or_default())
     }
 
@@ -42,7 +54,7 @@ impl Continuation {
             return Err(bad());
         }
         let at = (token.rv > 0).then_some(Revision(token.rv));
-        Ok(Continuation { at, after: Key::new(kind, &token.ns, &token.name) })
+        Ok(Continuation { at, after: Key::new(kind, &token.ns, &token.name), since: token.since })
     }
 }
 
@@ -57,7 +69,7 @@ pub(crate) fn expired(from: &Continuation) -> Failure {
          Continuing with the provided token results in an inconsistent list - objects that were created, modified, or \
          deleted between the time the first chunk was returned and now may show up in the list.",
     );
-    failure.continuation = Some(Continuation { at: None, after: from.after.clone() }.encode());
+    failure.continuation = Some(Continuation { at: None, after: from.after.clone(), since: None }.encode());
     failure
 }
 
@@ -67,7 +79,7 @@ mod tests {
 
     #[test]
     fn tokens_round_trip_and_invalid_ones_are_rejected() {
-        let token = Continuation { at: Some(Revision(7)), after: Key::new(Kind::Pod, "d", "a") };
+        let token = Continuation { at: Some(Revision(7)), after: Key::new(Kind::Pod, "d", "a"), since: Some(9) };
         assert_eq!(Continuation::decode(Kind::Pod, &token.encode()), Ok(token));
         for text in ["x", "e30", "%%%"] {
             assert!(Continuation::decode(Kind::Pod, text).is_err(), "{text}");

@@ -21,7 +21,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::container_network::{
-    is_container_address, is_metadata_service, is_proxied_address, seen_from_host,
+    is_container_address, is_metadata_service, is_private_to_host, is_proxied_address, seen_from_host,
 };
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
@@ -144,6 +144,13 @@ impl Proxy {
                 _ => Destination::Refused(Unreachable::HostUnreachable),
             },
             None if is_metadata_service(to) || to.ip().is_multicast() || to.ip().is_broadcast() => {
+                Destination::Refused(Unreachable::CommProhibited)
+            }
+            // The resolver of the host may be there.
+            None if is_private_to_host(*on_host.ip())
+                && to.port() != 53
+                && router.confined.read().contains(from.ip()) =>
+            {
                 Destination::Refused(Unreachable::CommProhibited)
             }
             None if router.allows(*from.ip(), to, protocol.into()) => Destination::Outside(on_host),

@@ -68,6 +68,8 @@ pub struct Router {
     pub(crate) listener: TcpListener,
     ranges: RwLock<Ranges>,
     isolation: RwLock<BTreeMap<Ipv4Addr, Isolation>>,
+    /// The pods that do not reach the loopback of the host.
+    pub(crate) confined: RwLock<BTreeSet<Ipv4Addr>>,
     state: Mutex<State>,
 }
 
@@ -171,6 +173,7 @@ impl Router {
             listener,
             ranges: RwLock::default(),
             isolation: RwLock::default(),
+            confined: RwLock::default(),
             state: Mutex::new(state),
         })
     }
@@ -251,6 +254,12 @@ impl Router {
             false => self.isolation.write().insert(pod, isolation),
         };
         state.table.replace(&pod.to_string(), items)
+    }
+
+    /// Sets whether the listeners on the loopback of the host are closed to a pod.
+    pub fn confine(&self, pod: Ipv4Addr, is_confined: bool) {
+        let mut confined = self.confined.write();
+        let _changed = if is_confined { confined.insert(pod) } else { confined.remove(&pod) };
     }
 
     /// Returns whether the policies of this host's pods allow a connection. They apply to containers only.

@@ -85,7 +85,8 @@ impl Check<'_> {
         }
         let Some(role) = self.policy.role_of(binding, self.key.object_namespace()) else {
             let message = format!("{plural}.{GROUP} \"{name}\" not found");
-            return Err(Failure::new(http::StatusCode::NOT_FOUND, "NotFound", message));
+            let details = serde_json::json!({"name": name, "group": GROUP, "kind": self.key.kind_names().plural});
+            return Err(Failure { details, ..Failure::new(http::StatusCode::NOT_FOUND, "NotFound", message) });
         };
         self.holds(&role.rules)
     }

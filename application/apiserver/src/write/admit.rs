@@ -8,10 +8,10 @@ use crate::address::Address;
 use crate::admission::review::{Request, Review, without_empty};
 use crate::admission::versions::encode;
 use crate::status::Failure;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
-use steersman_domain::{Key, Object, Revision, Stored};
+use steersman_domain::{Key, Object, Revision, Stored, Taint};
 use steersman_driver::api::{Api, FieldTracker};
 use steersman_kubernetes::admission::Operation;
 
@@ -43,6 +43,29 @@ fn outcome(written: &Object, trial: &Stored) -> Object {
     if is_removed && !trial.object.meta().finalizers.is_empty() { written.clone() } else { trial.object.clone() }
 }
 
+/// Adds the taint that a node has in Kubernetes until a controller finds it ready.
+fn taint_new_node(object: &mut Object) {
+    let taint = Taint { key: "node.kubernetes.io/not-ready".into(), effect: "NoSchedule".into(), ..Taint::default() };
+    if let Object::Node(node) = object
+        && !node.spec.taints.iter().any(|own| own.key == taint.key && own.effect == taint.effect)
+    {
+        Arc::make_mut(node).spec.taints.push(taint);
+    }
+}
+
+/// Removes what followed from the classes of a pod, if a mutation has chosen other classes and left it.
+fn forget_replaced_classes(object: &mut Object, before: &Object) {
+    let (Object::Pod(pod), Object::Pod(before)) = (object, before) else { return };
+    let spec = &mut Arc::make_mut(pod).spec;
+    if spec.priority_class_name != before.spec.priority_class_name && spec.priority == before.spec.priority {
+        spec.priority = None;
+        spec.preemption_policy.take_if(|policy| Some(&*policy) == before.spec.preemption_policy.as_ref());
+    }
+    if spec.runtime_class_name != before.spec.runtime_class_name && spec.overhead == before.spec.overhead {
+        spec.overhead = Default::default();
+    }
+}
+
 /// Returns the object for the validating stage.
 fn completed(written: &Object, trial: Committed, place: Place) -> Reviewed {
     match trial {
@@ -70,6 +93,9 @@ impl WriteRequest<'_> {
 
     /// Admits and creates an object that has its managed fields.
     pub async fn create(&mut self, mut object: Object) -> Committed {
+        if self.api().is_strict() && !self.options.user.is_empty() {
+            taint_new_node(&mut object);
+        }
         let request = Request { name: &object.meta().name, ..self.request(Operation::Create) };
         if let Some(mut review) = self.start_review(request).await? {
             let reviewed = Box::pin(self.review_create(&mut review, object, Place::Alone)).await;
@@ -100,8 +126,13 @@ impl WriteRequest<'_> {
             metadata.labels.insert("kubernetes.io/metadata.name", metadata.name.clone());
         }
         review.add_defaults(&mut object).await?;
-        if let Some(changed) = review.mutate(&encode(self.address, &object), &Value::Null).await? {
-            object = decode_object(self.address, changed, None, false)?;
+        let mut shown = encode(self.address, &object);
+        if let Object::Pod(_) = object {
+            shown["status"] = Value::Object(Map::new());
+        }
+        if let Some(changed) = review.mutate(&shown, &Value::Null).await? {
+            let before = std::mem::replace(&mut object, decode_object(self.address, changed, None, false)?);
+            forget_replaced_classes(&mut object, &before);
         }
         if review.validates() {
             let trial = self.create_admitted(object.clone(), &self.dry_run()).await;
@@ -119,6 +150,15 @@ impl WriteRequest<'_> {
     /// Admits an update, and replaces the part of the object that the address names.
     pub async fn update(&mut self, object: Object, tracker: &dyn FieldTracker) -> Committed {
         let key = object.key();
+        if object.meta().is_deleting() && object.meta().finalizers.is_empty() && self.address.subresource.is_empty() {
+            let updated = Box::pin(self.update_reviewed(object.clone(), tracker)).await?;
+            let with_revision = |stored: Arc<Stored>| {
+                let mut last = outcome(&object, &stored);
+                last.meta_mut().resource_version = stored.revision;
+                Arc::new(Stored::new(key, stored.revision, last))
+            };
+            return Ok(updated.map(with_revision));
+        }
         if !Api::has_pod_security(&key) || !matches!(self.address.subresource.as_str(), "" | "ephemeralcontainers") {
             return self.update_reviewed(object, tracker).await;
         }
@@ -187,7 +227,7 @@ impl WriteRequest<'_> {
         let request = self.request(Operation::Delete);
         let request = Request { name: key.object_name(), delete_options: Some(delete), ..request };
         let Some(review) = self.start_review(request).await? else {
-            return Ok(self.api().delete_as(key, delete, self.options).await);
+            return Ok(self.api().delete_visibly(key, delete, self.options).await);
         };
         let mut attempts = 1..MAX_REVIEWS;
         loop {
@@ -201,7 +241,7 @@ impl WriteRequest<'_> {
                 && delete.uid.as_ref().is_none_or(|uid| *uid == old.object.meta().uid);
             let reviewed =
                 DeleteOptions { resource_version: delete.resource_version.or(Some(old.revision)), ..delete.clone() };
-            match self.api().delete_as(key, &reviewed, self.options).await {
+            match self.api().delete_visibly(key, &reviewed, self.options).await {
                 Err(ApiError::Conflict { .. }) if is_unconditional && attempts.next().is_some() => {}
                 result => return Ok(result),
             }

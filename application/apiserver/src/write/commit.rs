@@ -164,8 +164,10 @@ fn merge_parts(address: &Address, update: &Object, old: &Object) -> Object {
         Part::Main | Part::Finalize => update.clone(),
         Part::Status => {
             let mut merged = kept.with_status_of(given);
-            // Built-in kinds take labels and annotations with their status.
+            // Built-in kinds take these with their status.
             if address.wire.builtin().is_some() {
+                merged.meta_mut().finalizers = update.meta().finalizers.clone();
+                merged.meta_mut().owner_references = update.meta().owner_references.clone();
                 merged.meta_mut().labels = update.meta().labels.clone();
                 merged.meta_mut().annotations = update.meta().annotations.clone();
             }

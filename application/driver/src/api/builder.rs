@@ -47,8 +47,8 @@ impl ApiBuilder {
         self
     }
 
-    /// Adds the volume with the token of its service account to the spec of each new pod, as
-    /// Kubernetes does. Node agents of earlier releases reject such pods.
+    /// Adds the volume with the token of its service account to the spec of each new pod, and not only to those
+    /// with containers. Node agents of release 790b5b7 reject such pods.
     pub fn token_volumes(self, is_on: bool) -> Self {
         self.0.switches.token_volumes.store(is_on, Relaxed);
         self
@@ -57,6 +57,12 @@ impl ApiBuilder {
     /// Has the Kubernetes API follow kube-apiserver where earlier releases were lenient.
     pub fn strict(self, is_on: bool) -> Self {
         self.0.switches.strict.store(is_on, Relaxed);
+        self
+    }
+
+    /// With `false`, no new container reaches the listeners on the loopback of its host.
+    pub fn host_loopback(self, is_open: bool) -> Self {
+        self.0.switches.no_host_loopback.store(!is_open, Relaxed);
         self
     }
 

@@ -26,7 +26,7 @@ pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
 pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::create::NAMESPACE_TERMINATING;
-pub use crate::api::write::evict::EVICTION_REFUSED;
+pub use crate::api::write::evict::{EVICTION_REFUSED, SEVERAL_BUDGETS};
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
 pub use builder::ApiBuilder;
 use explain::{Explainer, Explanation};

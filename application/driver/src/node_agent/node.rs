@@ -68,8 +68,11 @@ fn desired_status(
     status.addresses = config.addresses.clone();
     status.node_info = config.node_info.clone();
     status.daemon_endpoints.kubelet_endpoint.port = config.traffic_port.into();
+    let prefix = Node::container_handler_label("");
+    let aliases = config.labels.iter().filter_map(|(label, _)| label.strip_prefix(&prefix));
+    let handlers = handlers.iter().copied().chain(aliases.filter(|_| handlers.contains(&"container")));
     status.runtime_handlers =
-        handlers.iter().map(|&h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
+        handlers.map(|h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
     let ready = Condition::new("Ready", true, "KubeletReady", "the agent is posting ready status", now);
     for mut condition in conditions.iter().cloned().chain([ready]) {
         condition.last_transition_time = condition.last_transition_time.or(Some(now));

@@ -119,7 +119,9 @@ impl Reconciler for Garbage {
         }
         if let Some(object) = snapshot.object(key) {
             let meta = object.meta();
-            if meta.is_deleting() {
+            if pods::is_half_deleted(object) {
+                pods::finish_deletion(object, now, &mut outcome);
+            } else if meta.is_deleting() {
                 finalize_owner(snapshot, key, object, &mut outcome);
             } else if !meta.owner_references.is_empty() {
                 collect_dependent(snapshot, key, object, &mut outcome);
@@ -131,7 +133,7 @@ impl Reconciler for Garbage {
 
 /// Returns whether an object can ever need garbage collection by itself.
 fn is_collectable(object: &Object) -> bool {
-    !object.meta().owner_references.is_empty() || awaits_dependents(object)
+    !object.meta().owner_references.is_empty() || awaits_dependents(object) || pods::is_half_deleted(object)
 }
 
 /// Returns whether an owner of an object is deleted or waits for the object. Other objects need no
@@ -168,7 +170,7 @@ fn put_triggers(key: &Key, before: Option<&Object>, after: &Object, snapshot: &S
             || old.is_deleting() != new.is_deleting()
     });
     if changed {
-        if awaits_dependents(after) || lacks_owner(snapshot, after) {
+        if awaits_dependents(after) || lacks_owner(snapshot, after) || pods::is_half_deleted(after) {
             keys.insert(key.clone());
         }
         if awaits_dependents(after) {

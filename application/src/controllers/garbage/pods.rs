@@ -6,7 +6,7 @@ use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::{Key, Kind, Pod, Resource, Str};
+use steersman_domain::{Key, Kind, Object, Pod, Resource, Str};
 
 /// Minimum interval between two counts of terminated pods, as in Kubernetes: each one reads every
 /// pod.
@@ -17,6 +17,22 @@ const MAX_DELETES_PER_PASS: usize = 500;
 /// Returns the key that triggers the count of terminated pods; no pod has it.
 pub(super) fn terminated_key() -> Key {
     Key::cluster(Kind::Pod, "")
+}
+
+/// Returns whether a pod has passed only the first of the two writes that delete it without a grace period.
+pub(super) fn is_half_deleted(object: &Object) -> bool {
+    let meta = object.meta();
+    object.kind() == Kind::Pod && meta.deletion_grace_period_seconds == Some(0) && meta.finalizers.is_empty()
+}
+
+/// Removes such a pod if its server has not done so in time.
+pub(super) fn finish_deletion(object: &Object, now: Moment, outcome: &mut Outcome) {
+    const PATIENCE: Duration = Duration::from_secs(5);
+    match object.meta().deletion_timestamp.map(|since| PATIENCE.saturating_sub(now.time.since(since))) {
+        Some(Duration::ZERO) => outcome.writes.extend(Pod::from_object(object).map(remove)),
+        Some(left) => outcome.requeue_after(left),
+        None => {}
+    }
 }
 
 impl Garbage {

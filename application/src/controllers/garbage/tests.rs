@@ -320,3 +320,16 @@ fn the_order_of_input_does_not_matter() {
     }
     assert_eq!(put(false), put(true));
 }
+
+#[test]
+fn a_pod_whose_server_stopped_after_marking_it_is_removed() {
+    let mut cluster = fresh();
+    let mut pod = running_pod("ns", "a", "", "");
+    (pod.metadata.deletion_timestamp, pod.metadata.deletion_grace_period_seconds) = (Some(cluster.now.time), Some(0));
+    cluster.put(pod);
+    let mut garbage = Garbage::new(GarbageConfig::default());
+    assert_eq!(cluster.converge(&mut garbage), 0);
+    cluster.advance(5);
+    cluster.converge(&mut garbage);
+    assert!(cluster.names(Kind::Pod, "ns").is_empty());
+}

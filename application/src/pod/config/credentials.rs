@@ -1,8 +1,8 @@
 //! Tokens in the volumes of a pod: those that a projected volume requests, and the credentials for
 //! the API that a pod gets without a request. Pure.
 //!
-//! The latter are not added to the pod's spec, as Kubernetes does: an agent of an earlier release
-//! would reject the volume.
+//! The spec of a pod with containers shows the latter as a projected volume. The agent provides its own
+//! files in place of that, which are ready sooner and do not keep a pod without a token from starting.
 
 use super::error::ConfigError;
 use super::files::{confined_path, mode_bits};
@@ -18,6 +18,8 @@ use steersman_domain::{Pod, ServiceAccount, Str, Volume};
 pub(super) const PROJECTION: &str = "serviceAccountToken";
 /// The directory in which clients look for the credentials.
 pub const CREDENTIALS_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The volume that admission adds for them.
+pub const TOKEN_VOLUME: &str = "kube-api-access-token";
 /// The name of the token in that directory.
 pub const TOKEN_FILE: &str = "token";
 /// The same directory on hosts where `/var/run` is a link.

@@ -3,7 +3,7 @@
 use super::container::start_options;
 use super::error::ConfigError;
 use std::net::Ipv4Addr;
-use steersman_domain::container_network::seen_from_container;
+use steersman_domain::container_network::{NO_HOST_LOOPBACK, NODE_LOOPBACK, seen_from_container};
 use steersman_domain::ports::{Image, PidNamespace, SandboxOptions, StartOptions};
 use steersman_domain::{Container, Pod, Str};
 
@@ -84,6 +84,9 @@ pub fn with_image(
 pub fn host_seen_from(pod: &Pod, has_images: bool, host: &str) -> Str {
     let address = if host == "localhost" { Ok(Ipv4Addr::LOCALHOST) } else { host.parse() };
     match address {
+        Ok(Ipv4Addr::LOCALHOST) if has_images && pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) => {
+            NODE_LOOPBACK.to_string().into()
+        }
         Ok(address) if has_images && !pod.spec.host_network() => seen_from_container(address).to_string().into(),
         Ok(_) | Err(_) => host.into(),
     }

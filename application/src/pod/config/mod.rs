@@ -19,8 +19,8 @@ mod volumes;
 pub(super) use container::limits;
 pub use container::{container_spec, pod_start_options, start_options};
 pub use credentials::{
-    CREDENTIALS_PATH, TOKEN_FILE, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts,
-    token_files, token_options,
+    CREDENTIALS_PATH, TOKEN_FILE, TOKEN_VOLUME, TokenFile, account_automounts, credential_files, credential_mount,
+    pod_automounts, token_files, token_options,
 };
 pub use dns::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;

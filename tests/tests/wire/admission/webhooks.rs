@@ -34,6 +34,9 @@ fn respond(path: &str, object: &Value) -> Value {
         "/a" | "/b" => patch(json!([{"op": "add", "path": format!("/data{path}"), "value": "set"}])),
         "/size" => patch(json!([{"op": "add", "path": "/spec", "value": {"size": 2, "unknown": 1}}])),
         "/replicas" => patch(json!([{"op": "add", "path": "/spec/replicas", "value": 5}])),
+        "/urgent" if object["kind"] == "Pod" => {
+            patch(json!([{"op": "add", "path": "/spec/priorityClassName", "value": "urgent"}]))
+        }
         "/tolerate" => {
             patch(json!([{"op": "add", "path": "/spec/tolerations/-", "value": {"key": "gpu", "operator": "Exists"}}]))
         }
@@ -114,6 +117,35 @@ async fn mutations_extend_the_default_lists_of_a_pod() {
         assert_eq!((&tolerations[2]["key"], &tolerations[3]), (&json!("gpu"), &Value::Null));
     }
     assert_eq!(hooks.requests()[0]["object"]["spec"]["serviceAccountName"], "default");
+}
+
+#[tokio::test]
+async fn mutations_see_what_built_in_admission_adds() {
+    let hooks = Hooks::new().await;
+    let env = &hooks.env;
+    env.post("/apis/scheduling.k8s.io/v1/priorityclasses", &json!({"metadata": {"name": "urgent"}, "value": 7}))
+        .await
+        .expect(201);
+    hooks.register(MUTATING, "urgent", &["pods", "jobs", "persistentvolumeclaims"], json!({})).await;
+    assert_eq!(
+        env.post(PODS, &pod("a")).await.expect(201)["spec"]["priority"],
+        7,
+        "of the class that the webhook chose"
+    );
+    let template = json!({"spec": with(pod("a")["spec"].take(), json!({"restartPolicy": "Never"}))});
+    let job = json!({"metadata": {"name": "a"}, "spec": {"template": template}});
+    assert_eq!(
+        env.post("/apis/batch/v1/namespaces/default/jobs", &job).await.expect(201)["metadata"]["labels"]["job-name"],
+        "a"
+    );
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}});
+    env.post("/api/v1/namespaces/default/persistentvolumeclaims", &json!({"metadata": {"name": "a"}, "spec": claim}))
+        .await
+        .expect(201);
+    let seen: Vec<Value> = hooks.requests().into_iter().map(|mut request| request["object"].take()).collect();
+    assert_eq!([&seen[0]["spec"]["priority"], &seen[0]["status"]["phase"]], [&json!(0), &Value::Null]);
+    assert_eq!(seen[1]["spec"]["backoffLimit"], 6);
+    assert_eq!(seen[2]["metadata"]["finalizers"][0], "kubernetes.io/pvc-protection");
 }
 
 #[tokio::test]

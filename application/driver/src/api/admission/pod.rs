@@ -1,5 +1,5 @@
-//! Admission of pods: sets the priority from the PriorityClass and the overhead from the
-//! RuntimeClass. Both are copied at creation, so that later changes of a class do not affect
+//! Admission of pods: sets the priority from the PriorityClass and overhead and placement from the
+//! RuntimeClass. They are copied at creation, so that later changes of a class do not affect
 //! existing pods.
 
 use crate::api::write::batch::WriteBatch;
@@ -26,7 +26,7 @@ impl WriteBatch<'_> {
         if !inherits {
             self.admit_priority(pod, &mut errors).await?;
         }
-        self.admit_overhead(pod, &mut errors).await?;
+        self.admit_runtime_class(pod, &mut errors).await?;
         if errors.is_empty() {
             return Ok(());
         }
@@ -170,15 +170,25 @@ impl WriteBatch<'_> {
         Ok(found)
     }
 
-    async fn admit_overhead(&mut self, pod: &mut Arc<Pod>, errors: &mut Vec<FieldError>) -> Result<(), ApiError> {
-        let class = pod.spec.runtime_class_name.clone();
-        let fixed = if class.is_empty() {
-            None
-        } else {
-            let stored = self.get_cached(&Key::cluster(Kind::RuntimeClass, &class)).await?;
-            let class = stored.as_ref().and_then(|s| s.typed::<RuntimeClass>());
-            class.and_then(|c| c.overhead.as_ref().map(|o| o.pod_fixed.clone()))
-        };
+    async fn admit_runtime_class(&mut self, pod: &mut Arc<Pod>, errors: &mut Vec<FieldError>) -> Result<(), ApiError> {
+        let name = &pod.spec.runtime_class_name;
+        let stored =
+            if name.is_empty() { None } else { self.get_cached(&Key::cluster(Kind::RuntimeClass, name)).await? };
+        let class = stored.as_ref().and_then(|stored| stored.typed::<RuntimeClass>());
+        if let Some(rules) = class.and_then(|class| class.scheduling.as_ref()) {
+            let spec = &mut Arc::make_mut(pod).spec;
+            for (key, value) in rules.node_selector.iter() {
+                if !spec.node_selector.contains_key(key) {
+                    spec.node_selector.insert(key.clone(), value.clone());
+                }
+            }
+            for toleration in &rules.tolerations {
+                if !spec.tolerations.iter().any(|own| **own == *toleration) {
+                    spec.tolerations.push(toleration.clone().into());
+                }
+            }
+        }
+        let fixed = class.and_then(|class| Some(class.overhead.as_ref()?.pod_fixed.clone()));
         let given = &pod.spec.overhead;
         match fixed {
             Some(fixed) if given.is_empty() => Arc::make_mut(pod).spec.overhead = fixed,

@@ -6,10 +6,13 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
 use steersman_application::pod_security::{Standard, Subject};
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{ListQuery, Scope};
-use steersman_domain::{Key, Kind, Object, ObjectMeta, PodSpec, RuntimeClass, Str};
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, PodSpec, RuntimeClass, Str};
 
 /// Pods that are checked when their namespace gets a stricter level, as in Kubernetes.
 const MAX_CHECKED_PODS: usize = 3000;
@@ -67,7 +70,8 @@ fn copy_unconfined_profiles(pod: &mut Value) {
         for container in pod["spec"][list].as_array_mut().into_iter().flatten() {
             let name = container["name"].as_str().unwrap_or_default();
             if annotations[format!("container.apparmor.security.beta.kubernetes.io/{name}")] == "unconfined"
-                && let Some(context) = container.as_object_mut().map(|it| it.entry("securityContext").or_insert(json!({})))
+                && let Some(context) =
+                    container.as_object_mut().map(|it| it.entry("securityContext").or_insert(json!({})))
                 && let Some(context) = context.as_object_mut()
             {
                 context.entry("appArmorProfile").or_insert(json!({"type": "Unconfined"}));
@@ -117,6 +121,23 @@ impl WriteBatch<'_> {
             Some(violations) => Err(ApiError::Forbidden { key, message: format!("violates {violations}") }),
             None => Ok(()),
         }
+    }
+
+    /// Closes the loopback of its host to a new pod with containers, if its namespace or a setting demands that.
+    pub(crate) async fn confine(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
+        let settings = &self.api.pod_security;
+        let class = &pod.spec.runtime_class_name;
+        if matches!(class.as_str(), "process" | "task" | "simulated") || pod.spec.host_network() {
+            return Ok(());
+        }
+        let namespace = self.get_cached(&Key::cluster(Kind::Namespace, &pod.metadata.namespace)).await?;
+        let is_enforced =
+            namespace.is_some_and(|it| !settings.policy(it.object.meta(), &self.user).enforce.is_privileged());
+        let is_enforced = is_enforced && !settings.exempts_runtime_class(class) && !self.api.is_strict();
+        if is_enforced || self.api.switches.no_host_loopback.load(Ordering::Relaxed) {
+            Arc::make_mut(pod).metadata.annotations.insert(NO_HOST_LOOPBACK, "true".into());
+        }
+        Ok(())
     }
 }
 

@@ -2,11 +2,13 @@
 
 use crate::api::Api;
 use std::sync::atomic::{AtomicBool, Ordering};
+use steersman_domain::Pod;
 
 /// Deviations from the default steps. They are set before the first write.
 #[derive(Debug, Default)]
 pub(crate) struct AdmissionSwitches {
     pub(crate) no_service_accounts: AtomicBool,
+    pub(crate) no_host_loopback: AtomicBool,
     pub(crate) no_nodes: AtomicBool,
     pub(crate) token_volumes: AtomicBool,
     pub(crate) strict: AtomicBool,
@@ -18,8 +20,12 @@ impl Api {
         self.switches.strict.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn adds_token_volumes(&self) -> bool {
-        self.switches.token_volumes.load(Ordering::Relaxed) && self.admits_service_accounts()
+    /// Returns whether a pod shows its token volume. Every agent that runs containers knows such volumes.
+    pub(crate) fn adds_token_volume(&self, pod: &Pod) -> bool {
+        let class = &pod.spec.runtime_class_name;
+        let has_containers = "container" == if class.is_empty() { self.runtime_of(&pod.spec) } else { class.clone() };
+        let is_provided = has_containers && self.token_signer().is_some_and(|signer| !signer.authority().is_empty());
+        (is_provided || self.switches.token_volumes.load(Ordering::Relaxed)) && self.admits_service_accounts()
     }
 
     /// Returns whether pods need a service account.

@@ -1,20 +1,18 @@
 //! The volume with the credentials for the API, as Kubernetes' ServiceAccount admission adds it to the
-//! spec of a pod. Only test clusters add it: elsewhere the node agent provides the files.
+//! spec of a pod. Processes and functions get it only in test clusters.
 
 use crate::api::write::batch::WriteBatch;
 use serde_json::json;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{CREDENTIALS_PATH, account_automounts, pod_automounts};
-use steersman_domain::{Container, Key, Kind, Pod, ServiceAccount, Shared, Volume, VolumeMount};
-
-const VOLUME: &str = "kube-api-access-token";
+use steersman_application::pod::config::{CREDENTIALS_PATH, TOKEN_VOLUME, account_automounts, pod_automounts};
+use steersman_domain::{Container, Key, Kind, Pod, PodSpec, ServiceAccount, Shared, Volume, VolumeMount};
 
 impl WriteBatch<'_> {
     /// Mounts the volume in all containers that have nothing else at its path, unless the pod or its
     /// service account opts out.
     pub(crate) async fn add_token_volume(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
-        if !self.api.adds_token_volumes() {
+        if !self.api.adds_token_volume(pod) {
             return Ok(());
         }
         let key = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, &pod.spec.service_account_name);
@@ -23,15 +21,20 @@ impl WriteBatch<'_> {
         if !pod_automounts(pod).unwrap_or_else(|| account.is_none_or(|account| account_automounts(account))) {
             return Ok(());
         }
-        let spec = &mut Arc::make_mut(pod).spec;
-        let mut is_mounted = false;
-        for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
-            is_mounted |= mount(container);
-        }
-        if is_mounted && spec.volumes.iter().all(|volume| volume.name != VOLUME) {
-            spec.volumes.extend(volume().map(Into::into));
-        }
+        mount_token_volume(&mut Arc::make_mut(pod).spec);
         Ok(())
+    }
+}
+
+/// Adds the volume and its mounts where they are missing.
+pub(crate) fn mount_token_volume(spec: &mut PodSpec) {
+    static SHARED: LazyLock<Option<Shared<Volume>>> = LazyLock::new(|| volume().map(Into::into));
+    let mut is_mounted = false;
+    for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
+        is_mounted |= mount(container);
+    }
+    if is_mounted && spec.volumes.iter().all(|volume| volume.name != TOKEN_VOLUME) {
+        spec.volumes.extend(SHARED.clone());
     }
 }
 
@@ -39,7 +42,7 @@ impl WriteBatch<'_> {
 fn mount(container: &mut Shared<Container>) -> bool {
     let is_free = container.volume_mounts.iter().all(|mount| mount.mount_path != CREDENTIALS_PATH);
     if is_free {
-        let name = VOLUME.into();
+        let name = TOKEN_VOLUME.into();
         let mount_path = CREDENTIALS_PATH.into();
         let mut changed = Container::clone(container);
         changed.volume_mounts.push(VolumeMount { name, mount_path, read_only: true, ..VolumeMount::default() });
@@ -50,7 +53,7 @@ fn mount(container: &mut Shared<Container>) -> bool {
 
 fn volume() -> Option<Volume> {
     let namespace = json!({"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}});
-    let volume = json!({"name": VOLUME, "projected": {"defaultMode": 0o644, "sources": [
+    let volume = json!({"name": TOKEN_VOLUME, "projected": {"defaultMode": 0o644, "sources": [
         {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [namespace]}}]}});

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
 use steersman_domain::ports::{Op, Precondition, Rejected, Txn};
-use steersman_domain::{Key, LimitRange, Object, PriorityClass, Stored, Str, Time};
+use steersman_domain::{Key, LimitRange, Map, Object, PriorityClass, Stored, Str, Time};
 
 /// Maximum number of attempts per write after concurrent changes. After the first conflict writers
 /// queue for a lock, so more than a few attempts mean that the object changes faster than it can be
@@ -59,6 +59,17 @@ pub(super) struct PendingWrite {
     pub(super) attempts: u32,
 }
 
+/// Details of one request that its [`Write`] has no place for.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Extras<'a> {
+    /// Replaces the default field tracker.
+    pub(crate) tracker: Option<&'a dyn FieldTracker>,
+    /// A binding adds them to its pod.
+    pub(crate) annotations: Option<&'a Map<Str>>,
+    /// A deletion marks the object, even if it could go at once.
+    pub(crate) only_marks: bool,
+}
+
 /// An unfinished transaction.
 #[derive(Default)]
 struct Draft {
@@ -77,6 +88,7 @@ pub(crate) struct WriteBatch<'a> {
     pub(crate) user: Str,
     pub(crate) field_manager: Str,
     pub(crate) field_tracker: Option<&'a dyn FieldTracker>,
+    pub(super) extras: Extras<'a>,
     /// True if create operations first check if the name exists. Set only after the store reported
     /// a conflict.
     pub(crate) check_exists: bool,
@@ -105,6 +117,7 @@ impl<'a> WriteBatch<'a> {
             user: Str::default(),
             field_manager: Str::default(),
             field_tracker: api.field_tracker.get().map(|tracker| &**tracker),
+            extras: Extras::default(),
             check_exists,
             read_cache: BTreeMap::new(),
             default_priority: None,
@@ -128,9 +141,8 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    /// Replaces the default field tracker, if there is another one.
-    pub(crate) fn with_tracker(self, tracker: Option<&'a dyn FieldTracker>) -> Self {
-        WriteBatch { field_tracker: tracker.or(self.field_tracker), ..self }
+    pub(crate) fn with_extras(self, extras: Extras<'a>) -> Self {
+        WriteBatch { field_tracker: extras.tracker.or(self.field_tracker), extras, ..self }
     }
 
     /// Creates a dry-run round.

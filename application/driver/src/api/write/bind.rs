@@ -26,7 +26,13 @@ impl WriteBatch<'_> {
             let assigned = &pod.spec.node_name;
             return Err(conflict(format!("pod {} is already assigned to node \"{assigned}\"", key.name)));
         }
+        if !pod.spec.scheduling_gates.is_empty() {
+            return Err(conflict(format!("pod {} has non-empty .spec.schedulingGates", key.name)));
+        }
         let mut bound = (**pod).clone();
+        for (name, value) in self.extras.annotations.into_iter().flat_map(|annotations| annotations.iter()) {
+            bound.metadata.annotations.insert(name.clone(), value.clone());
+        }
         self.mark_unique(&mut bound).await?;
         bound.spec.node_name = node.clone();
         // The pod no longer needs its nominated node.

@@ -68,9 +68,6 @@ impl WriteBatch<'_> {
             preconditions.push(self.namespace_guard(&object).await?);
         }
         preconditions.extend(self.definition_guard(&object).await?);
-        if self.check_exists && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
-            return Err(ApiError::AlreadyExists(key_of(&object)));
-        }
         if let Object::Pod(pod) = &mut object {
             if old.is_none() {
                 self.check_references(pod).await?;
@@ -82,11 +79,19 @@ impl WriteBatch<'_> {
         if let Object::Pod(pod) = &mut object {
             self.add_token_volume(pod).await?;
             self.inherit_pull_secrets(pod).await?;
+            self.confine(pod).await?;
             self.admit_classes(pod, old.and_then(Stored::typed::<Pod>).map(|old| &**old)).await?;
         }
         let errors = validate_create(&object);
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key: key_of(&object), errors });
+        }
+        // In Kubernetes the store makes these checks, after validation. A dry run does not reach the first.
+        if object.meta().resource_version.0 != 0 && !self.dry_run {
+            return Err(ApiError::BadRequest("resourceVersion should not be set on objects to be created".into()));
+        }
+        if self.check_exists && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
+            return Err(ApiError::AlreadyExists(key_of(&object)));
         }
         self.check_limits(None, &object).await?;
         self.check_pod_security(&object, None).await?;
@@ -118,10 +123,6 @@ impl WriteBatch<'_> {
         let api = self.api;
         let now = self.now;
         let meta = object.meta_mut();
-        // In Kubernetes the store makes this check, and a dry run does not reach it.
-        if meta.resource_version.0 != 0 && !self.dry_run {
-            return Err(ApiError::BadRequest("resourceVersion should not be set on objects to be created".into()));
-        }
         let namespaced = match key.is_dynamic() {
             true => builtin::of(&key).map_or(!meta.namespace.is_empty(), |kind| kind.namespaced),
             false => key.kind.info().namespaced,

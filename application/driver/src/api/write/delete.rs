@@ -46,7 +46,7 @@ impl WriteBatch<'_> {
             *pod = Arc::new(disrupted);
         }
         mark_deleted(&mut new, options, self.now);
-        if is_removable(&new) {
+        if is_removable(&new) && (!self.extras.only_marks || old.object.meta().is_deleting()) {
             return self.plan_removal(old).await;
         }
         if new == old.object {

@@ -16,6 +16,10 @@ const MAX_DISRUPTED_PODS: usize = 2000;
 
 /// First sentence of the error message of a rejected eviction; the cause follows.
 pub const EVICTION_REFUSED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
+/// The error message for a pod with several budgets.
+#[doc(hidden)]
+pub const SEVERAL_BUDGETS: &str =
+    "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
 /// `Retry-After` in seconds while the budget is being updated.
 const BUDGET_RETRY_AFTER_SECS: u32 = 10;
 
@@ -103,9 +107,7 @@ impl Api {
         let mut covering = budgets.filter(|budget| budget.covers(pod)).cloned();
         let first = covering.next();
         if covering.next().is_some() {
-            let message =
-                "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-            return Err(ApiError::NotSupported(message.into()));
+            return Err(ApiError::NotSupported(SEVERAL_BUDGETS.into()));
         }
         Ok(first.map_or(BudgetCoverage::Uncovered, BudgetCoverage::Covered))
     }

@@ -118,6 +118,35 @@ pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> R
     }
 }
 
+/// Gives a merged update of a status what Kubernetes also takes from the request, or keeps. Controllers and agents
+/// leave the lists out of it, since they write without a precondition.
+pub(crate) fn complete_status_of_user(new: &mut Object, given: &ObjectMeta, old: &Object) {
+    if Dynamic::of(old).is_some() {
+        return;
+    }
+    let meta = new.meta_mut();
+    meta.finalizers.clone_from(&given.finalizers);
+    match old.kind() {
+        Kind::Pod => {}
+        Kind::Deployment => {
+            (meta.owner_references, meta.labels) = (given.owner_references.clone(), old.meta().labels.clone())
+        }
+        _ => meta.owner_references.clone_from(&given.owner_references),
+    }
+    match (new, old) {
+        (Object::Pod(new), Object::Pod(old)) if new.status.qos_class.is_empty() => {
+            Arc::make_mut(new).status.qos_class = old.status.qos_class.clone();
+        }
+        (Object::PersistentVolume(new), _) if new.status.phase.is_empty() => {
+            Arc::make_mut(new).status.phase = "Pending".into()
+        }
+        (Object::PersistentVolumeClaim(new), _) if new.status.phase.is_empty() => {
+            Arc::make_mut(new).status.phase = "Pending".into();
+        }
+        _ => {}
+    }
+}
+
 /// Reduces an update of a pod to the change of its ephemeral containers.
 pub(crate) fn keep_only_ephemeral_containers(new: &mut Object, old: &Object) {
     if let (Object::Pod(new), Object::Pod(old)) = (new, old) {

@@ -5,14 +5,15 @@
 //! rejects a transaction because of a concurrent change, the next round plans its writes again.
 //! They then succeed, or fail with an error that the caller can act on.
 
-use super::batch::{PendingWrite, Plan, WriteBatch, WriteResult};
+use super::batch::{Extras, PendingWrite, Plan, WriteBatch, WriteResult};
 use super::disruption::Deletion;
+use super::update::is_removable;
 use crate::api::read::freshness::Freshness;
 use crate::api::{Api, FieldTracker};
 use std::sync::Arc;
-use steersman_application::client::{ApiError, Part, Write, WriteOptions};
+use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions};
 use steersman_domain::ports::Op;
-use steersman_domain::{Object, Stored};
+use steersman_domain::{Key, Kind, Map, Object, Stored, Str};
 
 impl Api {
     /// Replaces a part of an object, with a tracker for this one request.
@@ -26,23 +27,46 @@ impl Api {
         options: &WriteOptions,
         tracker: &dyn FieldTracker,
     ) -> Result<Arc<Stored>, ApiError> {
-        let results = Box::pin(perform_tracked(self, vec![Write::Update(object, part)], options, Some(tracker))).await;
-        results.into_iter().next().expect("every write has a result")
+        self.perform_one(Write::Update(object, part), options, Extras { tracker: Some(tracker), ..Extras::default() })
+            .await
+    }
+
+    /// Performs a binding, which adds annotations to its pod.
+    #[doc(hidden)]
+    pub async fn bind_annotated(&self, bind: Write, annotations: &Map<Str>, options: &WriteOptions) -> WriteResult {
+        self.perform_one(bind, options, Extras { annotations: Some(annotations), ..Extras::default() }).await
+    }
+
+    /// Deletes an object. As in Kubernetes, watchers see a pod with its deletion time before it is removed.
+    #[doc(hidden)]
+    pub async fn delete_visibly(&self, key: &Key, delete: &DeleteOptions, options: &WriteOptions) -> WriteResult {
+        if key.kind != Kind::Pod || options.dry_run || delete.dry_run {
+            return self.delete_as(key, delete, options).await;
+        }
+        let extras = Extras { only_marks: true, ..Extras::default() };
+        let marked = self.perform_one(Write::Delete(key.clone(), delete.clone()), options, extras).await?;
+        if !is_removable(&marked.object) {
+            return Ok(marked);
+        }
+        let rest = DeleteOptions { uid: Some(marked.object.meta().uid.clone()), ..DeleteOptions::default() };
+        match self.delete_as(key, &rest, &WriteOptions { request: None, ..options.clone() }).await {
+            // Its node or the garbage collector was faster.
+            Err(ApiError::NotFound(_) | ApiError::Conflict { .. }) => Ok(marked),
+            removed => removed,
+        }
+    }
+
+    async fn perform_one(&self, write: Write, options: &WriteOptions, extras: Extras<'_>) -> WriteResult {
+        Box::pin(perform_with(self, vec![write], options, extras)).await.pop().expect("every write has a result")
     }
 }
 
 /// Performs writes. Returns one result for each, in order.
 pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
-    perform_tracked(api, writes, options, None).await
+    perform_with(api, writes, options, Extras::default()).await
 }
 
-/// Like [`perform`], with another field tracker than the default one.
-async fn perform_tracked(
-    api: &Api,
-    writes: Vec<Write>,
-    options: &WriteOptions,
-    tracker: Option<&dyn FieldTracker>,
-) -> Vec<WriteResult> {
+async fn perform_with(api: &Api, writes: Vec<Write>, options: &WriteOptions, extras: Extras<'_>) -> Vec<WriteResult> {
     let mut results: Vec<Option<WriteResult>> = writes.iter().map(|_| None).collect();
     let mut pending: Vec<PendingWrite> =
         writes.into_iter().enumerate().map(|(at, write)| PendingWrite { index: at, write, attempts: 0 }).collect();
@@ -53,7 +77,7 @@ async fn perform_tracked(
         if is_retry && retry_guard.is_none() {
             retry_guard = Some(api.retry_lock.lock().await);
         }
-        let mut batch = WriteBatch::new(api, is_retry).with_options(options).with_tracker(tracker);
+        let mut batch = WriteBatch::new(api, is_retry).with_options(options).with_extras(extras);
         let mut deferred = Vec::new();
         for item in pending {
             if batch.must_wait(&item.write) {
@@ -64,11 +88,8 @@ async fn perform_tracked(
             if dry_run {
                 results[item.index] = Some(match api.confirm_fresh(&mut freshness).await {
                     Ok(_) => {
-                        Box::pin(perform_dry_run(
-                            WriteBatch::for_dry_run(api, options).with_tracker(tracker),
-                            item.write,
-                        ))
-                        .await
+                        Box::pin(perform_dry_run(WriteBatch::for_dry_run(api, options).with_extras(extras), item.write))
+                            .await
                     }
                     Err(unavailable) => Err(unavailable),
                 });

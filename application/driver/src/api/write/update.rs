@@ -6,10 +6,13 @@ use super::field_tracker::TrackedUpdate;
 use super::node_port;
 use super::service::preserve_cluster_ip;
 use super::{parts, resize};
+use crate::api::admission::token_volume::mount_token_volume;
 use crate::api::write::batch::{MODIFIED, Plan, WriteBatch};
 use crate::api::write::keys::{key_of, set_revision};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
+use steersman_application::pod::config::TOKEN_VOLUME;
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::validate::{
     FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize, validate_update,
 };
@@ -32,6 +35,11 @@ impl WriteBatch<'_> {
         }
     }
 
+    /// Returns whether a client of the API writes, other than a node.
+    fn is_by_user(&self) -> bool {
+        !self.user.is_empty() && !self.user.starts_with("system:node:")
+    }
+
     /// Replaces a part of an object. An update without changes creates no revision. An update that
     /// removes the last finalizer of a terminating object deletes it.
     pub(crate) async fn plan_update(&mut self, mut new: Object, part: Part) -> Result<Plan, ApiError> {
@@ -41,7 +49,9 @@ impl WriteBatch<'_> {
         }
         let old = self.get_existing(&key).await?;
         check_preconditions(&old, new.meta())?;
+        let given = (part == Part::Status && self.is_by_user()).then(|| new.clone());
         complete(&mut new, &old.object, part, self.fields())?;
+        given.iter().for_each(|given| parts::complete_status_of_user(&mut new, given.meta(), &old.object));
         set_revision(&mut new, old.revision);
         let mut errors = merge_meta(new.meta_mut(), old.object.meta());
         match (&mut new, &old.object) {
@@ -116,6 +126,11 @@ fn complete(new: &mut Object, old: &Object, part: Part, fields: Fields) -> Resul
     if part == Part::Main {
         restore_defaults(new, old);
     }
+    if let Some(kept) = old.meta().annotations.get(NO_HOST_LOOPBACK).filter(|_| old.kind() == Kind::Pod)
+        && !new.meta().annotations.contains_key(NO_HOST_LOOPBACK)
+    {
+        new.meta_mut().annotations.insert(NO_HOST_LOOPBACK, kept.clone());
+    }
     Ok(())
 }
 
@@ -161,6 +176,9 @@ fn restore_admitted(new: &mut Pod, old: &Pod) {
     let tolerations =
         old.spec.tolerations.iter().filter(|toleration| TOLERATED_TAINTS.contains(&toleration.key.as_str()));
     add_missing_tolerations(new, tolerations);
+    if old.spec.volumes.iter().any(|volume| volume.name == TOKEN_VOLUME) {
+        mount_token_volume(&mut new.spec);
+    }
     if new.spec.runtime_class_name.is_empty() {
         new.spec.runtime_class_name = old.spec.runtime_class_name.clone();
     }

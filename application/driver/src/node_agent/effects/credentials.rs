@@ -3,6 +3,7 @@
 
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
@@ -11,7 +12,7 @@ use steersman_application::pod::config::{
 };
 use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
 use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
-use steersman_domain::{Backoff, ServiceAccount};
+use steersman_domain::{Backoff, Pod, ServiceAccount};
 use tokio::sync::watch;
 
 /// Wait for a service account that is created at about the same time as its pod, such as `default`
@@ -26,6 +27,11 @@ pub(in crate::node_agent) type CredentialsReady = watch::Receiver<bool>;
 /// Returns the age at which a token is replaced: four fifths of its lifetime, and at most a day.
 pub(super) fn renewal_interval(lifetime: Duration) -> Duration {
     (lifetime / 5 * 4).min(Duration::from_secs(24 * 3600))
+}
+
+/// Returns whether the agent's own files take the place of a pod's token volume.
+pub(in crate::node_agent) fn provides_credentials(shared: &Shared, pod: &Pod, runtime: &dyn Runtime) -> bool {
+    shared.config.api_server.is_some() && pod_automounts(pod) != Some(false) && runtime.accepts_credentials()
 }
 
 /// Writes the credentials of a pod, and renews them until the task is dropped.

@@ -10,7 +10,7 @@ mod start;
 mod stop;
 mod volumes;
 
-pub(super) use credentials::{CredentialsReady, keep_credentials};
+pub(super) use credentials::{CredentialsReady, keep_credentials, provides_credentials};
 pub(super) use drain::drain;
 pub(super) use sandbox::{release_sandbox, remove_sandbox, run_sandbox};
 pub(super) use start::start;

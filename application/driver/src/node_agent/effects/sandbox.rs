@@ -10,8 +10,9 @@ use steersman_application::pod::config::{
     containers_use_cluster_dns, dns_settings, host_name, sandbox_options, uses_cluster_dns,
 };
 use steersman_application::pod::{Block, Observation};
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
-use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, PodPhase, RuntimeClass, Service, Str};
+use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str};
 
 /// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
 /// last one.
@@ -61,7 +62,8 @@ async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
             Err(error) => return Err(context.unreachable("ContainerCreating", &error)),
         }
     };
-    let Some(runtime) = shared.runtimes.get(handler.as_str()) else {
+    let is_alias = shared.config.labels.contains_key(&Node::container_handler_label(&handler));
+    let Some(runtime) = shared.runtimes.get(if is_alias { "container" } else { handler.as_str() }) else {
         let offered: Vec<&str> = shared.runtimes.keys().copied().collect();
         let message = format!(
             "node {} has no runtime handler {handler:?}: set spec.runtimeClassName to one of {}",
@@ -87,6 +89,12 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     if runtime.handler() == "container" && runtime.images().is_some() && options.host_network.is_none() {
         options.pod_range = Some(super::pod_range::pod_range(context).await?);
         options.is_routed = shared.traffic.is_routed();
+        if !options.is_routed && pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
+            let node = &shared.config.node_name;
+            let message =
+                format!("node {node} has no router to close its loopback to this pod: see its condition PodNetwork");
+            return Err(context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL));
+        }
     }
     let dns = if uses_dns { cluster_dns(context).await? } else { None };
     let spec = SandboxSpec {

@@ -7,13 +7,15 @@ use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RE
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::hooks::{HookTarget, run_hook};
 use crate::node_agent::source_watches;
+use std::path::Path;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, pod_start_options, with_image,
+    CREDENTIALS_PATH, ConfigError, EnvInput, TOKEN_VOLUME, container_spec, credential_mount, environment,
+    host_seen_from, pod_start_options, with_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
-use steersman_domain::ports::{ContainerSpec, Image, RuntimeError, StartOptions};
+use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, Image, RuntimeError, StartOptions};
 
 /// Timeout of postStart hooks. The API defines none, and a hook that hangs must not block its
 /// container.
@@ -46,6 +48,13 @@ pub(in crate::node_agent) async fn start(
             return context.inbox.push(failed(StartFailure::Blocked(block)));
         }
     };
+    if super::provides_credentials(&context.shared, &context.pod, &**runtime) {
+        spec.mounts.retain(|mount| {
+            mount.volume != TOKEN_VOLUME || has_credentials && mount.path != Path::new(CREDENTIALS_PATH)
+        });
+        let elsewhere = spec.mounts.iter_mut().filter(|mount| mount.volume == TOKEN_VOLUME);
+        elsewhere.for_each(|mount| mount.volume = CREDENTIALS_VOLUME.into());
+    }
     if has_credentials {
         spec.mounts.extend(credential_mount(&spec.mounts));
     }

@@ -1,6 +1,6 @@
 //! The volumes of a pod.
 
-use super::credentials::renewal_interval;
+use super::credentials::{provides_credentials, renewal_interval};
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::source_watches;
@@ -8,15 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    NodeContext, container_volume_content, local_volume, token_files, token_options, volume_content,
+    NodeContext, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options, volume_content,
 };
 use steersman_application::pod::{Block, Observation};
-use steersman_domain::Key;
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
+use steersman_domain::{Key, Shared, Volume};
 
 /// Prepares or updates all volumes, and watches the objects from which they are built. If they
 /// hold tokens, the task stays until the first is due for renewal.
 pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Arc<dyn Runtime>) {
+    let mut pod = context.pod.clone();
+    let is_token = |volume: &Shared<Volume>| volume.name == TOKEN_VOLUME;
+    if pod.spec.volumes.iter().any(is_token) && provides_credentials(&context.shared, &pod, &*runtime) {
+        Arc::make_mut(&mut pod).spec.volumes.retain(|volume| !is_token(volume));
+    }
+    let context = Context { pod, ..context };
     let keys = context.pod.volume_references();
     for key in &keys {
         context.shared.sources.subscribe(key.clone(), &context.inbox);

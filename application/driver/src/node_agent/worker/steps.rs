@@ -7,7 +7,6 @@ use crate::node_agent::ports;
 use crate::node_agent::probes::{self, ProbeTask};
 use crate::spawner::Task;
 use std::sync::Arc;
-use steersman_application::pod::config::pod_automounts;
 use steersman_application::pod::{ContainerPhase, Observation, Step, TerminationCause};
 use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Str, Time};
@@ -128,9 +127,8 @@ impl Worker {
             self.effects.remove(&Effect::Credentials);
             self.credentials = None;
         } else if self.credentials.is_none()
-            && self.shared.config.api_server.is_some()
-            && pod_automounts(&self.pod) != Some(false)
-            && let Some(runtime) = self.runtime().filter(|runtime| runtime.accepts_credentials())
+            && let Some(runtime) =
+                self.runtime().filter(|it| effects::provides_credentials(&self.shared, &self.pod, &**it))
         {
             let (ready, receiver) = watch::channel(false);
             self.credentials = Some(receiver);
