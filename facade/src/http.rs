@@ -4,6 +4,6 @@
 #[doc(hidden)]
 pub use steersman_http::*;
 pub use steersman_http::{
-    AuditError, AuditLog, AuditOptions, Body, ClientError, HttpApi, InvalidToken, JoinToken, RemoteClient,
-    RemoteConfig, TokenTable, User, pki,
+    AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, HttpApi, InvalidAuthentication,
+    InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
 };

@@ -11,6 +11,7 @@ mod target;
 mod websocket;
 
 use anyhow::Context as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
 pub use discovery::{Discovery, Resource};
@@ -242,6 +243,19 @@ impl Api {
         let access = kubeconfig::load(flags)?;
         let namespace = access.namespace.clone();
         Ok(Self::with_connectors(Connector::all(&access)?, namespace))
+    }
+
+    /// Returns the `cluster` entry of the kubeconfig that the flags select, with its certificate inline.
+    pub(crate) fn cluster_entry(flags: &ClientFlags) -> anyhow::Result<Value> {
+        let access = kubeconfig::load(flags)?;
+        let mut entry = serde_json::json!({"server": access.server});
+        if let Some(certificate) = access.ca_certificate {
+            entry["certificate-authority-data"] = base64::Engine::encode(&STANDARD, certificate).into();
+        }
+        if let Some(name) = access.tls_server_name {
+            entry["tls-server-name"] = name.into();
+        }
+        Ok(entry)
     }
 
     fn with_connectors(connectors: Vec<Connector>, namespace: String) -> Self {

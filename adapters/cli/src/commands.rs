@@ -1,5 +1,6 @@
 //! The commands that work on an existing cluster, through its API or its kubeconfig.
 
+pub mod access;
 pub mod apply;
 pub mod cluster;
 pub mod delete;

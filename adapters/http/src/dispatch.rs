@@ -184,11 +184,13 @@ impl Call<'_> {
         if let Some(response) = self.replay_response(address).await? {
             return Ok(response);
         }
-        if address.subresource.is_empty() {
-            return self.object_or_collection(address, body).await;
-        }
-        let subresource = subresources::find(address, self.method)?;
-        (subresource.handler)(self, address, body).await
+        let is_endless = self.query.flag("watch")? || address.subresource == "log";
+        let share = if is_endless { self.service.shares().streams.take(self.user)? } else { None };
+        let response = match address.subresource.as_str() {
+            "" => self.object_or_collection(address, body).await?,
+            _ => (subresources::find(address, self.method)?.handler)(self, address, body).await?,
+        };
+        Ok(response.map(|body| share.into_iter().fold(body, Body::holding)))
     }
 
     /// Handles a request that reaches into a pod.

@@ -8,6 +8,7 @@ use crate::auth::tokens::TokenError;
 use crate::auth::user::bearer;
 use crate::fair_queues::{LIST_SEATS, Ticket};
 use crate::routing::endpoints::Route;
+use crate::serve::Permit;
 use crate::service::ApiService;
 use crate::wire::query::Query;
 use http::Method;
@@ -53,6 +54,9 @@ impl ApiService {
         if is_public(route) {
             return Ok(identity);
         }
+        if let Some(connection) = parts.extensions.get::<Permit>() {
+            connection.charge(|| self.shares().connections.take(&identity.user))?;
+        }
         let Some(other) = self.impersonated(&identity.user, &parts.headers).await? else { return Ok(identity) };
         record.iter_mut().for_each(|record| record.impersonates(&other));
         Ok(other)
@@ -74,7 +78,10 @@ impl ApiService {
         match self.tokens().authenticate(self.api(), &token, &[ISSUER]).await {
             Ok((identity, _)) => Ok(identity),
             Err(TokenError::Unavailable(error)) => Err(error.into()),
-            Err(TokenError::Unknown | TokenError::Invalid(_)) => Err(Failure::unauthorized()),
+            Err(error) => {
+                tracing::debug!(%error, "a token was refused");
+                Err(Failure::unauthorized())
+            }
         }
     }
 

@@ -29,6 +29,7 @@ pub(crate) mod node;
 pub(crate) mod routing;
 pub mod serve;
 mod service;
+mod shares;
 pub(crate) mod streams;
 pub mod tunnel;
 mod webhook;
@@ -38,6 +39,7 @@ pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
 #[doc(hidden)]
 pub use crate::auth::registration::claim_for_server;
+pub use crate::auth::settings::{Authentication, InvalidAuthentication};
 pub use crate::auth::user::TokenTable;
 pub use crate::client::peers::Peers;
 pub use crate::handlers::connect::WithoutStreams;

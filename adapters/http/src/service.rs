@@ -4,8 +4,10 @@ use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
 use crate::auth::pki::requests::Signer;
+use crate::auth::settings::Authentication;
 use crate::auth::tokens::Tokens;
 use crate::auth::user::TokenTable;
+use crate::client::RemoteClient;
 use crate::client::peers::Peers;
 use crate::fair_queues::FairQueues;
 use crate::k4s::FunctionNames;
@@ -13,12 +15,13 @@ use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
 use crate::node::node_metrics::NodeMetrics;
 use crate::routing::requests::Requests;
+use crate::shares::Shares;
 use crate::webhook::Webhooks;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -80,6 +83,7 @@ pub(crate) struct Shared {
     stop: watch::Sender<bool>,
     tokens: Arc<Tokens>,
     queues: FairQueues,
+    shares: Shares,
     audit_log: OnceLock<Arc<AuditLog>>,
     requests: Arc<Requests>,
     webhooks: Webhooks,
@@ -118,6 +122,7 @@ impl ApiService {
             stop,
             tokens,
             queues: FairQueues::default(),
+            shares: Shares::default(),
             audit_log: OnceLock::new(),
             requests: Arc::default(),
             webhooks: Webhooks::default(),
@@ -164,6 +169,23 @@ impl ApiService {
         &self.0.tokens
     }
 
+    /// Sets the providers of identities, and the issuer and keys of tokens. It has no effect after the first token.
+    pub fn set_authentication(&self, settings: Authentication) {
+        self.0.tokens.configure(settings);
+    }
+
+    /// Asks the other servers which signatures they accept, and signs accordingly from now on.
+    #[doc(hidden)]
+    pub async fn agree_on_signatures(&self) {
+        let Some(peers) = &self.0.config.peers else { return };
+        let others = peers.others().await;
+        let answers = join_all(others.iter().map(RemoteClient::knows_only_eddsa)).await;
+        // Without any answer nothing is new. One silent server does not hold back the others.
+        if answers.is_empty() || answers.iter().any(Option::is_some) {
+            self.0.tokens.has_older_servers.store(answers.contains(&Some(true)), Ordering::Relaxed);
+        }
+    }
+
     /// Limits the requests that run at once; a list counts as ten. Default: 600. One user gets at
     /// most half, and nodes and servers are not limited.
     pub fn set_max_requests(&self, requests: usize) {
@@ -172,6 +194,10 @@ impl ApiService {
 
     pub(crate) fn queues(&self) -> &FairQueues {
         &self.0.queues
+    }
+
+    pub(crate) fn shares(&self) -> &Shares {
+        &self.0.shares
     }
 
     /// Records requests in a log from now on. Later calls have no effect.

@@ -1,4 +1,4 @@
-//! Requests to the servers that extend the API: conversion and admission webhooks, and aggregated
+//! Requests to the servers that extend the API: conversion and admission webhooks, OIDC providers, and aggregated
 //! servers. They go over HTTP/1.1 and TLS, on connections that are kept for later requests.
 
 mod service;
@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,6 +25,8 @@ use tokio_rustls::TlsConnector;
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Timeout for connecting to one address, so that there is time to try the next.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a document of an OIDC provider.
+const GET_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections that are kept for one server, as in client-go.
 const MAX_KEPT_CONNECTIONS: usize = 25;
 
@@ -58,10 +60,33 @@ impl From<String> for SendError {
 impl WebhookClient for Webhooks {
     async fn post(&self, api: &Api, config: &ClientConfig, timeout: Duration, review: &Value) -> Result<Value, String> {
         let path = format!("{}?timeout={}s", config.path, timeout.as_secs());
+        let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
+        let result = self.exchange(api, config, timeout, request, Body::whole(review.to_string())).await;
+        result.map_err(|reason| format!("Post \"https://{}{path}\": {reason}", config.authority()))
+    }
+}
+
+impl Webhooks {
+    /// Returns the JSON at a URL. `trusted` has certificates as PEM, or is empty for those of the system.
+    pub(crate) async fn get(&self, api: &Api, url: &str, trusted: &str) -> Result<Value, String> {
+        let config =
+            ClientConfig { trusted: Some(trusted.as_bytes().into()), ..ClientConfig::parse(&json!({"url": url}))? };
+        let query = url.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
+        let request = Request::get(format!("{}{query}", config.path));
+        let result = self.exchange(api, &config, GET_TIMEOUT, request, Body::empty()).await;
+        result.map_err(|reason| format!("Get {url:?}: {reason}"))
+    }
+
+    async fn exchange(
+        &self,
+        api: &Api,
+        config: &ClientConfig,
+        timeout: Duration,
+        request: http::request::Builder,
+        body: Body,
+    ) -> Result<Value, String> {
         let exchange = async {
-            let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
-            let request = request.header(header::ACCEPT, "application/json").body(Body::whole(review.to_string()));
-            let request = request.map_err(|error| error.to_string())?;
+            let request = request.header(header::ACCEPT, "application/json").body(body).map_err(|e| e.to_string())?;
             let (parts, body) = self.send(api, config, None, request).await.map_err(|e| e.to_string())?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| e.to_string())?.to_bytes();
             if !parts.status.is_success() {
@@ -70,13 +95,9 @@ impl WebhookClient for Webhooks {
             }
             serde_json::from_slice(&body).map_err(|error| format!("the response is not JSON: {error}"))
         };
-        let result =
-            tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err("context deadline exceeded".into()));
-        result.map_err(|reason| format!("Post \"https://{}{path}\": {reason}", config.authority()))
+        tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err("context deadline exceeded".into()))
     }
-}
 
-impl Webhooks {
     /// Sends a request, whose URI is a path, and returns once the response headers have arrived. If
     /// a kept connection turns out to be closed before anything was sent, a new one is opened.
     pub(crate) async fn send(
@@ -90,9 +111,9 @@ impl Webhooks {
             Destination::Host(host) => vec![(host.clone(), config.port)],
             Destination::Service { namespace, name } => service::addresses(api, namespace, name, config.port).await?,
         };
-        request
-            .headers_mut()
-            .insert(header::HOST, HeaderValue::try_from(config.authority()).map_err(|e| e.to_string())?);
+        // Providers build their links from it, and virtual hosts may not know the default port.
+        let host = HeaderValue::try_from(config.authority().trim_end_matches(":443")).map_err(|e| e.to_string())?;
+        request.headers_mut().insert(header::HOST, host);
         let mut reason = String::new();
         for (host, port) in addresses {
             let key = (format!("{host}:{port}"), config.server_name(), config.trusted.clone(), identity.is_some());

@@ -26,6 +26,8 @@
 
 pub mod admission;
 pub mod apply;
+#[doc(hidden)]
+pub mod authentication;
 mod canonical;
 pub mod check;
 mod complete;

@@ -15,8 +15,9 @@ use steersman_http::auth::pki::Authority;
 /// Interval between lookups of the server addresses.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sets the audit log and the request limit of a service, and gives its signer to the controllers.
+/// Sets the authentication, the audit log and the request limit of a service, and gives its signer to the controllers.
 pub(super) fn with_access_control(service: ApiService, options: &ClusterBuilder, core: &Core) -> ApiService {
+    service.set_authentication(options.api_server.authentication.clone());
     options.audit_log.iter().for_each(|log| service.set_audit_log(log.clone()));
     options.max_requests.into_iter().for_each(|requests| service.set_max_requests(requests));
     core.api.token_signer().into_iter().for_each(|signer| core.api_access.set_signer(signer.clone()));
@@ -60,14 +61,15 @@ impl EndpointPublisher {
         ApiAccess { certificate: self.certificate.clone(), servers, cluster_ip: Some(self.cluster_ip) }
     }
 
-    /// Keeps the published endpoints in line with the current set of servers.
-    pub(super) fn run(self, core: &Core) -> Task {
+    /// Keeps the published endpoints and the signatures of tokens in line with the current set of servers.
+    pub(super) fn run(self, core: &Core, service: ApiService) -> Task {
         let consensus = core.consensus.clone();
         let clock = core.clock.clone();
         let published = core.api_access.clone();
         Box::pin(async move {
             loop {
                 published.put(self.endpoints(&consensus.members().await));
+                service.agree_on_signatures().await;
                 clock.sleep(POLL_INTERVAL).await;
             }
         })

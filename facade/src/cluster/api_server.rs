@@ -7,6 +7,7 @@ use steersman_application::pod_security::PodSecurity;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::Service;
 use steersman_driver::api::{ApiBuilder, ServiceCidr};
+use steersman_http::Authentication;
 use steersman_http::auth::pki::ServingTls;
 
 /// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
@@ -23,13 +24,16 @@ pub(super) struct ApiServerSettings {
     ignores_service_accounts: bool,
     adds_token_volumes: bool,
     is_strict: bool,
+    closes_host_loopback: bool,
     pod_security: PodSecurity,
+    pub(super) authentication: Authentication,
 }
 
 impl ApiServerSettings {
     /// Turns admission steps on or off.
     pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
         let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
+        let api = api.host_loopback(!self.closes_host_loopback);
         api.token_volumes(self.adds_token_volumes).strict(self.is_strict).pod_security(self.pod_security.clone())
     }
 }
@@ -51,8 +55,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Shows the volume with the token of a service account in the spec of each pod, as Kubernetes
-    /// does. For clusters whose pods are simulated or do not run.
+    /// Shows the volume with the token of a service account in the spec of each pod, not only of those
+    /// with containers. For clusters whose pods are simulated or do not run.
     #[must_use]
     pub fn token_volumes_in_specs(mut self) -> Self {
         self.api_server.adds_token_volumes = true;
@@ -73,6 +77,21 @@ impl ClusterBuilder {
     #[must_use]
     pub fn pod_security(mut self, settings: PodSecurity) -> Self {
         self.api_server.pod_security = settings;
+        self
+    }
+
+    /// With `false`, no new container reaches the listeners on the loopback of its host. By default only
+    /// Pod Security closes them.
+    #[must_use]
+    pub fn host_loopback(mut self, is_open: bool) -> Self {
+        self.api_server.closes_host_loopback = !is_open;
+        self
+    }
+
+    /// Sets the OIDC providers whose users may sign in, and the issuer and keys of the tokens of service accounts.
+    #[must_use]
+    pub fn authentication(mut self, settings: Authentication) -> Self {
+        self.api_server.authentication = settings;
         self
     }
 

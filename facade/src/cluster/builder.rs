@@ -319,7 +319,7 @@ impl ClusterBuilder {
 
     /// Limits the runtimes of the nodes in this process to these, out of `container`, `process` and
     /// `task`. By default all that the nodes support. Pods of other runtimes stay pending until a node that
-    /// offers them joins.
+    /// offers them joins. `NAME=container` gives that runtime a further handler name.
     #[must_use]
     pub fn runtimes(mut self, handlers: &[&str]) -> Self {
         self.runtimes = Some(handlers.iter().map(|handler| Str::from(*handler)).collect());

@@ -144,11 +144,13 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         data_dir,
     };
     watch_servers(&mut cluster, &core);
+    // Before any pod of this process gets a token.
+    Box::pin(cluster.service.agree_on_signatures()).await;
     let volumes = prepare_volume_restore(&mut cluster, &core).await;
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
     cluster.loops.extend(volumes.map(|restore| spawn(restore.run())));
     cluster.loops.push(spawn(certificates.run()));
-    cluster.loops.extend(access.map(|access| spawn(access.run(&core))));
+    cluster.loops.extend(access.map(|access| spawn(access.run(&core, cluster.service.clone()))));
     start_backups(cluster, &core, &options, &server)
 }
 

@@ -4,6 +4,7 @@
 mod envtest;
 mod helm;
 mod kustomize;
+mod oidc;
 mod operators;
 mod support;
 mod test_cluster;

@@ -25,6 +25,7 @@ mod rootless;
 mod routed;
 mod router;
 mod runtime;
+mod sharing;
 
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};

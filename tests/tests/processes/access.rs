@@ -100,3 +100,34 @@ fn tokens_and_aggregated_roles_survive_a_restart_and_are_audited() {
     let of_robot = log.lines().filter(|line| line.contains("system:serviceaccount:default:robot\""));
     assert_eq!(of_robot.filter(|line| line.contains("\"leases\"") && line.contains("127.0.0.1")).count(), 2, "{log}");
 }
+
+#[test]
+fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
+    let up = SteerUp::start_with(Options::with(&["--nodes", "0"]));
+    let k = up.kubectl();
+    let steer = k.with_program(steersman_tests::steer::binary());
+    k.ok(&["create", "namespace", "team"]);
+    let grant = ["access", "grant", "ann", "--role=edit", "--namespace=team"];
+    let granted = steer.run(&[&grant[..], &["--ttl=2h"]].concat());
+    assert!(granted.stderr.contains("unless Pod Security is enforced"), "{granted}");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), &granted.stdout).expect("written");
+    let ann = Kubectl::new(&binaries()[0], file.path());
+    ann.ok(&["create", "configmap", "a", "--namespace=team"]);
+    ann.with_program(steersman_tests::steer::binary()).ok(&["get", "configmaps", "--namespace=team", "--at=0s"]);
+    ann.fails(&["get", "configmaps", "--namespace=default"], &["Forbidden"]);
+    ann.fails(&["get", "serviceaccount", "ann", "--namespace=steersman-access"], &["forbidden"]);
+
+    steer.fails(&grant, &["ann has a grant"]);
+    steer.fails(&["access", "grant", "bob", "--role=edit/../view"], &["there is no role"]);
+    steer.fails(&["access", "grant", "bob", "--role=edit", "--namespace=missing"], &["not found"]);
+    steer.fails(&["access", "grant", "bob", "--role=edit", "--ttl=2000000h"], &["2^32"]);
+    let listed = steer.ok(&["access", "list"]);
+    let cells: Vec<&str> = listed.split_whitespace().skip(5).collect();
+    assert!(matches!(cells[..], ["ann", "team", "edit", _, "Active"]), "{listed}");
+
+    steer.ok(&["access", "revoke", "ann"]);
+    steer.fails(&["access", "revoke", "ann"], &["has no grant"]);
+    steer.ok(&grant);
+    ann.fails(&["get", "configmaps", "--namespace=team"], &["logged in"]);
+}

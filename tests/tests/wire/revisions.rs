@@ -107,8 +107,9 @@ async fn the_cluster_history_requires_full_read_access() {
     let node = User::new("system:node:n", &["system:nodes"]);
     let unprivileged = User::new("somebody", &[]);
     for user in [node, unprivileged] {
-        for path in [REVISIONS, &format!("{CHANGES}?from=1"), &format!("{CONFIG_MAPS}/a/history")] {
-            env.request_as(user.clone(), Method::GET, path).send().await.failure(403, "Forbidden");
+        env.request_as(user.clone(), Method::GET, REVISIONS).send().await.expect(200);
+        for path in [format!("{CHANGES}?from=1"), format!("{CONFIG_MAPS}/a/history")] {
+            env.request_as(user.clone(), Method::GET, &path).send().await.failure(403, "Forbidden");
         }
     }
     env.post(CHANGES, &json!({})).await.failure(405, "MethodNotAllowed");

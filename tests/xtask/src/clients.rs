@@ -52,7 +52,7 @@ pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
     // In parallel, since each download also waits for its registry.
     let (tools, kopf, node) = std::thread::scope(|scope| {
         let kopf = scope.spawn(python_libraries);
-        let node = scope.spawn(node_libraries);
+        let node = scope.spawn(|| node_libraries("client-node", &format!("{EXAMPLES}/node")));
         (programs(), kopf.join(), node.join())
     });
     let (Ok(kopf), Ok(node)) = (kopf, node) else { bail!("a download has panicked") };
@@ -62,6 +62,7 @@ pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
         ("STEERSMAN_CLIENT_TOOLS", tools?.into()),
         ("STEERSMAN_KOPF", kopf.into()),
         ("STEERSMAN_NODE_MODULES", node.into()),
+        ("STEERSMAN_OIDC_MODULES", node_libraries("oidc", "tests/tests/clients/oidc")?.into()),
     ])
 }
 
@@ -96,14 +97,16 @@ fn python_libraries() -> Result<PathBuf> {
     python::packages("kopf", &args)
 }
 
-fn node_libraries() -> Result<PathBuf> {
-    let dir = tools_dir()?.join("client-node");
-    let lock = read_example("node/package-lock.json")?;
+/// Installs the packages that a folder of this tree locks.
+fn node_libraries(name: &str, project: &str) -> Result<PathBuf> {
+    let dir = tools_dir()?.join(name);
+    let project = root()?.join(project);
+    let lock = std::fs::read_to_string(project.join("package-lock.json"))?;
     // Written last, so that an interrupted download is repeated, and one of other versions too.
     let mark = dir.join("installed");
     if !std::fs::read_to_string(&mark).is_ok_and(|installed| installed == lock) {
         let dir = empty_dir(dir.clone())?;
-        std::fs::write(dir.join("package.json"), read_example("node/package.json")?)?;
+        std::fs::copy(project.join("package.json"), dir.join("package.json"))?;
         std::fs::write(dir.join("package-lock.json"), &lock)?;
         let mut npm = Command::new("npm");
         npm.args(["ci", "--loglevel=error", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&dir);

@@ -1,23 +1,24 @@
-//! Signs and verifies the tokens of service accounts: JWTs with Ed25519 signatures. The key is
-//! derived from that of the CA, so every server has it without a further secret to distribute.
+//! Signs the tokens of service accounts, and verifies them and those of OIDC providers.
+//!
+//! The built-in keys are derived from that of the CA, so every server has them without a further secret to
+//! distribute. Release accfa4c6 knows only the one for EdDSA, which therefore signs while it runs on any server.
 
+use crate::auth::jwt::{Jwt, SigningKey};
 use crate::auth::pki::Authority;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
+use crate::auth::settings::Authentication;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use steersman_application::client::{ApiError, Client as _};
-use steersman_application::service_account::{Claims, TokenSigner};
+use steersman_application::service_account::{Claims, ISSUER, TokenSigner};
 use steersman_domain::ports::Entropy;
 use steersman_domain::{Stored, Str, Uid};
 use steersman_driver::api::Api;
 
-/// Name of the signature algorithm in JWTs (RFC 8037).
-pub(crate) const ALGORITHM: &str = "EdDSA";
 /// Maximum tokens whose signature is remembered: a few megabytes.
 const MAX_CACHED: usize = 4096;
 /// Tolerance for a token from a server whose clock is ahead, as in Kubernetes.
@@ -37,14 +38,23 @@ pub(crate) enum TokenError {
     Unavailable(ApiError),
 }
 
-/// The signing key of a cluster.
+/// The keys of a cluster.
 pub(crate) struct Tokens {
     /// Without a CA, the seed is random and tokens end with the process.
     authority: Option<Arc<Authority>>,
     entropy: Arc<dyn Entropy>,
-    key: std::sync::OnceLock<Ed25519KeyPair>,
+    settings: OnceLock<Authentication>,
+    keys: OnceLock<Keys>,
+    pub(crate) has_older_servers: AtomicBool,
     /// Verified tokens by their hash.
     verified: Mutex<HashMap<[u8; 32], Arc<Verified>>>,
+}
+
+struct Keys {
+    current: Arc<SigningKey>,
+    older: SigningKey,
+    /// All that verify, the current one first.
+    public: Vec<Value>,
 }
 
 struct Verified {
@@ -60,9 +70,11 @@ impl std::fmt::Debug for Tokens {
 
 impl TokenSigner for Tokens {
     fn sign(&self, claims: &Claims) -> Str {
-        let header = json!({"alg": ALGORITHM, "kid": self.key_id()});
-        let text = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(json!(claims).to_string()));
-        format!("{text}.{}", BASE64.encode(self.key().sign(text.as_bytes()))).into()
+        let keys = self.keys();
+        let key = if self.has_older_servers.load(Ordering::Relaxed) { &keys.older } else { &keys.current };
+        let mut claims = json!(claims);
+        claims["iss"] = self.issuer().into();
+        key.sign(&claims).into()
     }
 
     fn authority(&self) -> Str {
@@ -72,40 +84,56 @@ impl TokenSigner for Tokens {
 
 impl Tokens {
     pub(crate) fn new(authority: Option<Arc<Authority>>, entropy: Arc<dyn Entropy>) -> Self {
-        Tokens { authority, entropy, key: std::sync::OnceLock::new(), verified: Mutex::default() }
+        let (settings, keys, has_older_servers, verified) = Default::default();
+        Tokens { authority, entropy, settings, keys, has_older_servers, verified }
     }
 
-    fn key(&self) -> &Ed25519KeyPair {
-        self.key.get_or_init(|| {
-            let seed: [u8; 32] = match &self.authority {
-                Some(authority) => authority.derive_secret("steersman service account tokens"),
+    /// Has no effect after the first use of the settings.
+    pub(crate) fn configure(&self, settings: Authentication) {
+        self.settings.get_or_init(|| settings);
+    }
+
+    pub(crate) fn settings(&self) -> &Authentication {
+        self.settings.get_or_init(Authentication::default)
+    }
+
+    pub(crate) fn issuer(&self) -> &str {
+        self.settings().audiences().next().unwrap_or(ISSUER)
+    }
+
+    fn keys(&self) -> &Keys {
+        self.keys.get_or_init(|| {
+            let secret = |purpose| match &self.authority {
+                Some(authority) => authority.derive_secret(purpose),
                 None => Sha256::digest([self.entropy.uid().0, self.entropy.uid().0].concat()).into(),
             };
-            Ed25519KeyPair::from_seed_unchecked(&seed).expect("any 32 bytes are a seed")
+            let older = SigningKey::ed25519(secret("steersman service account tokens"));
+            let derived = Arc::new(SigningKey::p256(secret("steersman service account tokens, ES256")));
+            let current = self.settings().signing_key.clone().unwrap_or_else(|| derived.clone());
+            let mut public = Vec::new();
+            for key in
+                [&current.public, &derived.public, &older.public].into_iter().chain(&self.settings().verifying_keys)
+            {
+                public.extend((!public.contains(key)).then(|| key.clone()));
+            }
+            Keys { current, older, public }
         })
     }
 
-    fn key_id(&self) -> String {
-        BASE64.encode(Sha256::digest(self.key().public_key()))
+    /// Returns the JSON Web Keys that verify tokens.
+    pub(crate) fn public_keys(&self) -> &[Value] {
+        &self.keys().public
     }
 
-    /// Returns the public key as a JSON Web Key Set.
-    pub(crate) fn key_set(&self) -> Value {
-        json!({"keys": [{"use": "sig", "kty": "OKP", "crv": "Ed25519", "kid": self.key_id(), "alg": ALGORITHM,
-            "x": BASE64.encode(self.key().public_key())}]})
-    }
-
-    /// Checks the signature. The header is not read: there is one key and one algorithm.
+    /// Checks the signature.
     fn verify(&self, token: &str) -> Option<Arc<Verified>> {
-        let (text, signature) = token.rsplit_once('.')?;
         let hash: [u8; 32] = Sha256::digest(token).into();
         let cache = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(verified) = cache().get(&hash) {
             return Some(verified.clone());
         }
-        let key = UnparsedPublicKey::new(&ED25519, self.key().public_key());
-        key.verify(text.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
-        let claims: Claims = serde_json::from_slice(&BASE64.decode(text.split_once('.')?.1).ok()?).ok()?;
+        let token = Jwt::parse(token)?;
+        let claims = Claims::deserialize(&token.claims).ok().filter(|_| token.is_signed_by(self.public_keys()))?;
         let verified = Arc::new(Verified { identity: identity(&claims), claims });
         let mut cache = cache();
         if cache.len() >= MAX_CACHED {
@@ -115,6 +143,14 @@ impl Tokens {
         Some(verified)
     }
 
+    /// Returns the identity in the token of a provider.
+    async fn ask_provider(&self, api: &Api, token: &str) -> Result<Identity, TokenError> {
+        let token = Jwt::parse(token).ok_or(TokenError::Unknown)?;
+        let provider = self.settings().providers.iter().find(|it| token.claims["iss"] == *it.rules.issuer.url);
+        let result = provider.ok_or(TokenError::Unknown)?.authenticate(api, &token).await;
+        result.map_err(|reason| TokenError::Invalid(format!("oidc: {reason}")))
+    }
+
     /// Returns the identity in a token, and those of the `audiences` for which it is valid.
     pub(crate) async fn authenticate<'a>(
         &self,
@@ -122,7 +158,14 @@ impl Tokens {
         token: &str,
         audiences: &[&'a str],
     ) -> Result<(Identity, Vec<&'a str>), TokenError> {
-        let verified = self.verify(token).ok_or(TokenError::Unknown)?;
+        let is_api = |audience: &str| self.settings().audiences().any(|own| own == audience);
+        let Some(verified) = self.verify(token) else {
+            let common: Vec<&str> = audiences.iter().copied().filter(|audience| is_api(audience)).collect();
+            if common.is_empty() {
+                return Err(TokenError::Unknown);
+            }
+            return Ok((Box::pin(self.ask_provider(api, token)).await?, common));
+        };
         let claims = &verified.claims;
         let now = api.now().secs();
         let invalid = |reason: &str| Err(TokenError::Invalid(reason.to_owned()));
@@ -132,7 +175,8 @@ impl Tokens {
         if claims.nbf > now + MAX_CLOCK_SKEW_SECS {
             return invalid("service account token is not valid yet");
         }
-        let common: Vec<&str> = audiences.iter().copied().filter(|one| claims.aud.iter().any(|a| a == one)).collect();
+        let is_addressed = |one: &&str| claims.aud.iter().any(|given| given == one || is_api(given) && is_api(one));
+        let common: Vec<&str> = audiences.iter().copied().filter(is_addressed).collect();
         if common.is_empty() {
             return invalid(&format!(
                 "token audiences {:?} is invalid for the target audiences {audiences:?}",

@@ -123,6 +123,14 @@ impl RemoteClient {
         Ok(self.0.send(request).await?.map(Body::from))
     }
 
+    /// Returns whether the server accepts tokens with EdDSA only, or `None` if it does not tell.
+    pub(crate) async fn knows_only_eddsa(&self) -> Option<bool> {
+        let request = self.request(Method::GET, "/.well-known/openid-configuration", Body::empty()).ok()?;
+        let (_, document) = self.round_trip(request, Duration::from_secs(3)).await.ok()?;
+        let document: Value = serde_json::from_slice(&document).ok()?;
+        Some(*document["id_token_signing_alg_values_supported"].as_array()? == ["EdDSA"])
+    }
+
     /// Sends a request and returns the response body, or an error for a failure status.
     async fn exchange(&self, method: Method, path: &str, body: Bytes, key: &Key) -> Result<Bytes, ApiError> {
         let (code, bytes) = self.round_trip(self.request(method, path, Body::whole(body))?, REQUEST_TIMEOUT).await?;

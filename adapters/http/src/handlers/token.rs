@@ -2,12 +2,13 @@
 //! programs verify them.
 
 use crate::auth::attributes::attributes;
-use crate::auth::tokens::{ALGORITHM, TokenError};
+use crate::auth::tokens::TokenError;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use http::{Response, StatusCode, header};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_apiserver::access::user::Identity;
 use steersman_apiserver::address::Address;
@@ -99,15 +100,19 @@ impl Call<'_> {
         let host = self.headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let host = self.uri.authority().map(http::uri::Authority::as_str).or(host);
         let base = host.map_or_else(|| ISSUER.to_owned(), |host| format!("https://{host}"));
-        let document = json!({"issuer": ISSUER, "jwks_uri": format!("{base}/openid/v1/jwks"),
+        let tokens = self.service.tokens();
+        let keys_url = tokens.settings().keys_url.clone().unwrap_or_else(|| format!("{base}/openid/v1/jwks"));
+        let algorithms: BTreeSet<&str> = tokens.public_keys().iter().filter_map(|key| key["alg"].as_str()).collect();
+        let document = json!({"issuer": tokens.issuer(), "jwks_uri": keys_url,
             "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": [ALGORITHM]});
+            "id_token_signing_alg_values_supported": algorithms});
         self.json(StatusCode::OK, &document)
     }
 
-    /// Returns the public key of the tokens.
+    /// Returns the public keys of the tokens.
     pub(crate) fn issuer_keys(&self) -> Response<Body> {
-        bytes_response(StatusCode::OK, "application/jwk-set+json", self.service.tokens().key_set().to_string())
+        let keys = json!({"keys": self.service.tokens().public_keys()});
+        bytes_response(StatusCode::OK, "application/jwk-set+json", keys.to_string())
     }
 }
 

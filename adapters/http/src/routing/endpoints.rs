@@ -269,7 +269,8 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/dashboardlinks"],
         methods: POST,
-        access: Access::only(Users::Readers, "User {user} may not use the dashboard").without_rbac(),
+        access: Access::only(Users::Readers, "User {user} may not get a link: sign in to the dashboard with a token")
+            .without_rbac(),
         label: ["steersman.io", "v1", "dashboardlinks", ""],
         handler: |call, _, body| Box::pin(async move { call.dashboard_link(body).await }),
     },
@@ -307,12 +308,8 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/revisions"],
         methods: READ,
-        access: Access::only(
-            Users::Readers,
-            "revisions.steersman.io is forbidden: User {user} cannot read them: use a member of system:masters or \
-                steersman:viewers",
-        )
-        .on_every_method(),
+        // Every list tells its revision, and whoever may read objects may name a time.
+        access: Access::AUTHENTICATED,
         label: ["steersman.io", "v1", "revisions", ""],
         handler: |call, _, _| Box::pin(async move { call.revisions().await }),
     },

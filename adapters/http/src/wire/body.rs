@@ -129,6 +129,12 @@ impl Body {
         }))
     }
 
+    /// Keeps a value until a stream is dropped.
+    pub(crate) fn holding(self, value: impl Send + 'static) -> Self {
+        let Inner::Stream(chunks) = self.0 else { return self };
+        Body::stream(chunks.inspect(move |_| _ = &value))
+    }
+
     /// Compresses the body with gzip if it is large enough. Endless streams stay uncompressed.
     pub(crate) fn compress(self) -> Compressed {
         let (first, mut rest) = match self.0 {

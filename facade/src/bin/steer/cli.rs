@@ -15,8 +15,8 @@ use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward, rollout,
-    scale, secrets, token, top, version, why,
+    access, apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward,
+    rollout, scale, secrets, token, top, version, why,
 };
 
 /// An orchestrator in one binary: it speaks the Kubernetes API, and runs functions and processes as pods
@@ -43,6 +43,9 @@ pub(crate) enum Command {
     /// Create join tokens for nodes
     #[command(subcommand)]
     Token(token::Token),
+    /// Give people and pipelines a kubeconfig with a role, list them, and revoke them
+    #[command(subcommand)]
+    Access(Box<access::Access>),
     /// Revoke the certificates of nodes
     #[command(subcommand)]
     Node(node::Node),

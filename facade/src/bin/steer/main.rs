@@ -24,8 +24,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward, rollout,
-    scale, secrets, token, top, version, why,
+    access, apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward,
+    rollout, scale, secrets, token, top, version, why,
 };
 use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
 use steersman_cli::out;
@@ -79,6 +79,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::TestCluster(args) => return test_cluster::run(&args),
         Command::EnvtestAssets(args) => envtest::assets::run(&args),
         Command::Config(args) => config::run(args, Cli::command()),
+        Command::Access(args) => run_client(access::run(*args)),
         Command::Node(args) => run_client(node::run(args)),
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),

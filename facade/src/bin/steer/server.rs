@@ -3,6 +3,7 @@
 
 pub(crate) mod admission_file;
 pub(crate) mod agent;
+pub(crate) mod authentication_flags;
 pub(crate) mod down;
 mod eviction_flags;
 pub(crate) mod image_flags;

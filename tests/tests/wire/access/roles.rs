@@ -133,7 +133,7 @@ async fn each_endpoint_needs_its_own_permission() {
     env.store_rbac(binding("default", "ClusterRole/cluster-admin", "User/tenant")).await;
     for (request, users) in [
         ("GET /metrics", "scraper root"),
-        ("GET /apis/steersman.io/v1/revisions", "reader root"),
+        ("GET /apis/steersman.io/v1/changes", "reader root"),
         ("GET /apis/steersman.io/v1/state", "root"),
         ("GET /apis/steersman.io/v1/servers", "root"),
         ("POST /apis/steersman.io/v1/jointokens", "root"),

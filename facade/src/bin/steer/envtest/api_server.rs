@@ -2,10 +2,12 @@
 
 use super::assets::KUBERNETES_VERSION;
 use super::flags::Flags;
+use crate::server::authentication_flags::AuthenticationLine;
 use crate::server::parent::Parent;
 use crate::server::test_cluster::like_kubernetes;
 use crate::server::{admission_file, stop, token_file};
 use anyhow::{Context as _, bail};
+use clap::{CommandFactory as _, Parser as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,6 +31,7 @@ Flags:
   --allow-privileged                           Always true
   --audit-log-path FILE                        Audit log, or - for standard output
   --audit-policy-file FILE                     Default: the metadata of requests
+  --authentication-config FILE                 OIDC providers. Or the flags --oidc-…
   --authorization-mode MODES                   Always RBAC
   --bind-address IP                            Default: 127.0.0.1
   --cert-dir DIR                               Has apiserver.crt and apiserver.key; created if missing
@@ -39,6 +42,9 @@ Flags:
   --enable-admission-plugins NAMES             Only plugins that are always enabled
   --etcd-servers URLS                          Not contacted
   --secure-port PORT                           Default: 6443
+  --service-account-issuer URL                 Issuer of tokens
+  --service-account-key-file FILE              Keys that verify them
+  --service-account-signing-key-file FILE      Key that signs them
   --service-cluster-ip-range CIDR              IPv4. Default: 10.0.0.0/24
   --tls-cert-file FILE                         Serving certificate, instead of that in --cert-dir
   --tls-private-key-file FILE                  Its key
@@ -210,10 +216,15 @@ fn access(mut builder: ClusterBuilder, flags: &mut Flags) -> anyhow::Result<Clus
             warn(&format!("authorization-mode={mode}"), "requests are authorized by RBAC");
         }
     }
-    for name in ["service-account-issuer", "service-account-key-file", "service-account-signing-key-file"] {
-        if flags.take(name).is_some() {
-            warn(name, "tokens of service accounts have Steersman's own issuer and key");
-        }
+    let mut line = Vec::new();
+    for name in AuthenticationLine::command().get_arguments().filter_map(clap::Arg::get_long) {
+        let values = flags.take_all(name).into_iter().filter(|value| !value.is_empty());
+        line.extend(values.map(|value| format!("--{name}={value}")));
+    }
+    // Earlier releases ignored these flags, so they must not stop the start.
+    match AuthenticationLine::try_parse_from(line)?.flags.settings() {
+        Ok(settings) => builder = builder.authentication(settings),
+        Err(error) => out::eprintln(format!("warning: the flags for OIDC and service accounts are ignored: {error:#}")),
     }
     Ok(builder)
 }

@@ -41,7 +41,7 @@ impl Flags {
     }
 
     /// Removes a flag and returns all its values.
-    fn take_all(&mut self, name: &str) -> Vec<String> {
+    pub(super) fn take_all(&mut self, name: &str) -> Vec<String> {
         self.0.extract_if(.., |(given, _)| given == name).map(|(_, value)| value).collect()
     }
 

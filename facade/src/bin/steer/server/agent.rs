@@ -65,9 +65,9 @@ pub(crate) struct Agent {
     /// Maximum number of processes and threads in each container; 0 for no limit
     #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
     pod_max_pids: u32,
-    /// Runtimes of this node, separated by commas
+    /// Runtimes of this node, separated by commas. NAME=container gives that runtime a further handler name
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process"],
-          value_parser = ["container", "process"])]
+          value_parser = super::settings::runtime::<false>)]
     // Not `runtimes`: agents have always ignored the variable of that setting of `up`.
     node_runtimes: Vec<String>,
     #[command(flatten)]

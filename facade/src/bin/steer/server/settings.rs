@@ -1,6 +1,7 @@
 //! The flags that `up`, `server` and `agent` share, and the cluster builder that they configure.
 
 use crate::config::{DashboardAddress, REBALANCE_AFTER};
+use crate::server::authentication_flags::AuthenticationFlags;
 use crate::server::{admission_file, token_file};
 use clap::Args;
 use std::net::{IpAddr, SocketAddr};
@@ -65,9 +66,14 @@ pub(crate) struct Serve {
     /// File with static bearer tokens: lines of TOKEN,USER,UID,"GROUP,GROUP", as for kube-apiserver
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
+    #[command(flatten)]
+    authentication: AuthenticationFlags,
     /// File with the default levels and the exemptions of Pod Security admission, as for kube-apiserver
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
+    /// Keep all new containers from the listeners on the loopback of their host. Default: only under Pod Security
+    #[arg(long)]
+    no_host_loopback: bool,
     /// File of the audit log, or `-` for standard output. Default: no audit log
     #[arg(long, value_name = "FILE")]
     audit_log_path: Option<PathBuf>,
@@ -141,6 +147,17 @@ pub(crate) fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64,
     }
 }
 
+/// Parses the name of a runtime, or a further handler name of containers.
+pub(crate) fn runtime<const HAS_TASKS: bool>(text: &str) -> Result<String, String> {
+    let known = &["container", "process", "task", "simulated"];
+    let offered = &known[..if HAS_TASKS { 3 } else { 2 }];
+    let is_alias = |name: &str| !known.contains(&name) && steersman::domain::names::label(name).is_ok();
+    match offered.contains(&text) || text.strip_suffix("=container").is_some_and(is_alias) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("must be one of {}, or NAME=container", offered.join(", "))),
+    }
+}
+
 /// The command name under which pods run this program, whatever its file name.
 pub(crate) const PROGRAM: &str = "steer";
 
@@ -185,8 +202,10 @@ pub(crate) struct ServeOptions {
     pub(crate) autoscaling: (Duration, Duration),
     /// File with static bearer tokens; see [`crate::server::token_file::read`].
     pub(crate) tokens: Option<PathBuf>,
+    authentication: AuthenticationFlags,
     /// File with the settings of Pod Security admission.
     admission: Option<PathBuf>,
+    host_loopback: bool,
     /// The audit log; `None` disables it.
     pub(crate) audit: Option<AuditOptions>,
     /// Maximum requests that run at once.
@@ -238,6 +257,8 @@ impl ServeOptions {
             .retention(self.retention)
             .functions(functions)
             .pod_security(admission_file::read(self.admission.as_deref())?)
+            .authentication(self.authentication.settings()?)
+            .host_loopback(self.host_loopback)
             .max_requests(self.max_requests.into())
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
         let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
@@ -330,7 +351,9 @@ impl Serve {
             default_runtime,
             autoscaling,
             tokens,
+            authentication: self.authentication,
             admission,
+            host_loopback: !self.no_host_loopback,
             audit,
             max_requests: self.max_requests_inflight,
             rebalance,

@@ -58,9 +58,9 @@ pub(crate) struct Up {
     /// Run in the background: return when the cluster is ready. `steer down` stops it
     #[arg(long)]
     detach: bool,
-    /// Runtimes of these nodes, separated by commas
+    /// Runtimes of these nodes, separated by commas. NAME=container gives that runtime a further handler name
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process", "task"],
-          value_parser = ["container", "process", "task"])]
+          value_parser = super::settings::runtime::<true>)]
     runtimes: Vec<String>,
     /// Source of pod usage metrics
     #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]

@@ -1,0 +1,84 @@
+use super::*;
+use crate::{merge_patch, yaml_documents};
+
+const ENTRY: &str = "
+issuer: {url: 'https://id.example', audiences: [cluster]}
+claimValidationRules: [{claim: hd, requiredValue: example.com}, {expression: claims.exp - claims.nbf <= 600, message: too long}]
+claimMappings:
+  username: {claim: email, prefix: ''}
+  groups: {expression: \"claims.?roles.orValue('').split(',')\"}
+  uid: {claim: sub}
+  extra: [{key: example.com/tenant, valueExpression: claims.hd}]
+userValidationRules: [{expression: \"user.groups.all(g, !g.startsWith('system:'))\", message: reserved}]";
+
+fn changed(value: &Value, patch: &str) -> Value {
+    merge_patch(value, &yaml_documents(patch).expect("YAML")[0]).expect("an object")
+}
+
+fn read(patch: &str) -> Result<Vec<Authenticator>, String> {
+    let entry = changed(&yaml_documents(ENTRY).expect("YAML")[0], patch);
+    authenticators(
+        &json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "jwt": [entry]}),
+    )
+}
+
+fn user(patch: &str) -> Result<UserInfo, String> {
+    let claims = json!({"iss": "https://id.example", "aud": "cluster", "nbf": 900, "exp": 1100, "sub": "7",
+        "email": "ann@example.com", "hd": "example.com", "roles": "dev,ops"});
+    read("{issuer: {audienceMatchPolicy: MatchAny}}").expect("valid")[0].user(&changed(&claims, patch), 1000)
+}
+
+#[test]
+fn claims_and_expressions_make_a_user() {
+    let extra = [("example.com/tenant".to_owned(), vec!["example.com".to_owned()])].into();
+    let groups = vec!["dev".into(), "ops".into()];
+    let expected = UserInfo { username: "ann@example.com".into(), uid: "7".into(), groups, extra };
+    assert_eq!(user("{aud: [other, cluster], email_verified: true}"), Ok(expected));
+    assert_eq!(user("{roles: null}").map(|user| user.groups.len()), Ok(0));
+}
+
+#[test]
+fn each_rule_refuses_a_token() {
+    for (patch, reason) in [
+        ("{iss: 'https://other.example'}", "another issuer"),
+        ("{aud: other}", "expected an audience"),
+        ("{aud: null}", "expected an audience"),
+        ("{exp: 1000}", "expired"),
+        ("{exp: null}", "expired"),
+        ("{nbf: 1061}", "not valid yet"),
+        ("{hd: null}", "required claim hd"),
+        ("{exp: 9000}", "too long"),
+        ("{nbf: null}", "resulted in error"),
+        ("{email_verified: 'true'}", "email not verified"),
+        ("{email: ''}", "no single user name in email"),
+        ("{email: 5}", "5 is not a string"),
+        ("{roles: 'system:masters'}", "reserved"),
+    ] {
+        let error = user(patch).expect_err(patch);
+        assert!(error.contains(reason), "{patch}: {error}");
+    }
+}
+
+#[test]
+fn a_mistake_in_the_configuration_names_its_field() {
+    for (patch, message) in [
+        ("{issuer: {url: 'http://id.example'}}", "jwt[0].issuer.url must be an https URL"),
+        ("{issuer: {audiences: []}}", "issuer.audiences"),
+        ("{issuer: {audiences: [a, b]}}", "audienceMatchPolicy"),
+        ("{issuer: {audience: a}}", "unknown field `audience`"),
+        ("{claimMappings: {username: null}}", "username needs claim or expression"),
+        ("{claimMappings: {username: {prefix: null}}}", "username.prefix"),
+        ("{claimMappings: {username: {claim: null, prefix: null, expression: claims.email}}}", "email_verified"),
+        ("{claimMappings: {groups: {claim: g}}}", "groups has both"),
+        ("{claimMappings: {groups: {expression: user.groups}}}", "groups.expression: compilation failed"),
+        (
+            "{claimMappings: {extra: [{key: authentication.kubernetes.io/a, valueExpression: claims.a}]}}",
+            "extra[0].key",
+        ),
+        ("{claimValidationRules: [{message: m}]}", "claimValidationRules[0] needs either"),
+        ("{userValidationRules: [{expression: '1'}]}", "must evaluate to bool"),
+    ] {
+        let error = read(patch).expect_err(patch);
+        assert!(error.contains(message), "{patch}: {error}");
+    }
+}
