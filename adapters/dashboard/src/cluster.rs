@@ -45,11 +45,13 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 /// An item of the stream. `None` means that one of its sources has ended.
 type Chunk = Option<Result<Bytes, BoxError>>;
 
-/// Returns the objects of the cluster, and their changes while `is_signed_in` holds.
+/// Returns the objects of the cluster, or what the user may list in some namespaces, and their changes while the
+/// heartbeats go on.
 pub(crate) async fn stream(
     api: &HttpApi,
     query: &str,
-    is_signed_in: impl Fn() -> bool + Send + 'static,
+    namespaces: Option<&[String]>,
+    heartbeats: BoxStream<'static, ()>,
 ) -> Result<Response<Body>, Rejection> {
     let revision = |name: &str| {
         let value = parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned());
@@ -62,23 +64,38 @@ pub(crate) async fn stream(
     for (name, path, selector) in SOURCES {
         let params = match (at, revision(name).transpose()?) {
             (Some(at), _) => format!("resourceVersion={at}&resourceVersionMatch=Exact"),
+            // The watches of several namespaces are at different revisions.
+            (None, Some(_)) if namespaces.is_some() => return Err(Rejection::new(StatusCode::GONE, "list again")),
             (None, Some(seen)) => format!("watch=true&allowWatchBookmarks=true&resourceVersion={seen}"),
             (None, None) => {
                 "watch=true&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
                     .to_owned()
             }
         };
-        sources.push(source(api, name, format!("{path}?{params}&{selector}")).await?);
+        let Some(namespaces) = namespaces else {
+            sources.push(source(api, name, format!("{path}?{params}&{selector}")).await?);
+            continue;
+        };
+        let earlier = sources.len();
+        let (version, plural) = path.rsplit_once('/').unwrap_or_default();
+        for namespace in namespaces.iter().filter(|namespace| namespace.is_empty() || name != "nodes") {
+            let path =
+                if namespace.is_empty() { path.into() } else { format!("{version}/namespaces/{namespace}/{plural}") };
+            match source(api, name, format!("{path}?{params}&{selector}")).await {
+                Err(rejection) if rejection.code == StatusCode::FORBIDDEN => {}
+                opened => sources.push(opened?),
+            }
+        }
+        if sources.len() == earlier {
+            let end =
+                r#"{"type":"BOOKMARK","object":{"metadata":{"annotations":{"k8s.io/initial-events-end":"true"}}}}"#;
+            sources.push(stream::iter([Some(Ok(format!("{{\"from\":\"{name}\"}}\n{end}\n").into()))]).boxed());
+        }
     }
     let body = match at {
         Some(_) => Body::stream(stream::iter(sources).flatten().filter_map(std::future::ready)),
         None => {
-            let heartbeat = stream::unfold(is_signed_in, |is_signed_in| async move {
-                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-                let chunk = is_signed_in().then(|| Ok(Bytes::from_static(b"\n")));
-                Some((chunk, is_signed_in))
-            });
-            sources.push(heartbeat.boxed());
+            sources.push(heartbeats.map(|()| Some(Ok(Bytes::from_static(b"\n")))).chain(stream::iter([None])).boxed());
             // The API ends each watch after a while. The page then resumes from its last revision.
             Body::stream(
                 stream::select_all(sources)

@@ -21,6 +21,7 @@ mod files;
 mod listener;
 mod logs;
 mod machines;
+mod members;
 mod rejection;
 mod sessions;
 mod site;

@@ -30,6 +30,18 @@ struct Entry {
     /// token may no longer be valid.
     #[serde(skip, default = "persistent")]
     persistent: bool,
+    #[serde(skip)]
+    token: Option<Token>,
+}
+
+/// The token with which a session ends. It is never saved or printed.
+#[derive(Clone)]
+struct Token(String);
+
+impl std::fmt::Debug for Token {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Token")
+    }
 }
 
 fn persistent() -> bool {
@@ -73,7 +85,7 @@ fn add(entries: &mut Entries, user: &User, expires: u64, persistent: bool) -> Re
     }
     entries.insert(
         hash(&secret),
-        Entry { user: user.name.to_string(), groups: user.groups.to_vec(), expires, persistent },
+        Entry { user: user.name.to_string(), groups: user.groups.to_vec(), expires, persistent, token: None },
     );
     Ok(secret)
 }
@@ -118,6 +130,18 @@ impl Sessions {
     /// Returns the user of a session cookie.
     pub(crate) fn find(&self, cookie: &str) -> Option<User> {
         lock(&self.sessions).get(&hash(cookie)).and_then(user)
+    }
+
+    /// Lets a session end with a token.
+    pub(crate) fn bind(&self, cookie: &str, token: String) {
+        if let Some(entry) = lock(&self.sessions).get_mut(&hash(cookie)) {
+            entry.token = Some(Token(token));
+        }
+    }
+
+    /// Returns the token with which a session ends, if any.
+    pub(crate) fn token(&self, cookie: &str) -> Option<String> {
+        Some(lock(&self.sessions).get(&hash(cookie))?.token.as_ref()?.0.clone())
     }
 
     /// Ends the session of a cookie.

@@ -1,12 +1,14 @@
 //! Request routing of the dashboard: static files for everybody, the API only for signed-in users
 //! and same-origin requests.
 
-use crate::cluster;
+use crate::cluster::{self, HEARTBEAT_INTERVAL};
 use crate::files::Files;
 use crate::logs;
 use crate::machines::{self, Machines};
+use crate::members;
 use crate::rejection::{Rejection, json_response};
 use crate::sessions::{SESSION_LIFETIME, Sessions};
+use futures_util::stream::{self, StreamExt as _};
 use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -98,17 +100,26 @@ impl Site {
         }
         self.check_origin(&request)?;
         let cookie = self.cookie_of(request.headers()).ok_or_else(Rejection::signed_out)?;
-        let user = self.0.sessions.find(&cookie).ok_or_else(Rejection::signed_out)?;
+        let user = self.user(&cookie).await.ok_or_else(Rejection::signed_out)?;
         if let Some((machines, subject)) = machine {
             return machines::respond(machines, &user, request.method().clone(), subject.to_owned()).await;
         }
-        let mut api = self.0.api.clone().as_user(user);
+        let mut api = self.0.api.clone().as_user(user.clone());
         if !is_api {
-            let sessions = self.0.sessions.clone();
             let query = request.uri().query().unwrap_or_default();
             return match (request.method(), &*path) {
                 (&Method::GET, "/logs") => logs::stream(&api, query).await,
-                (&Method::GET, _) => cluster::stream(&api, query, move || sessions.find(&cookie).is_some()).await,
+                (&Method::GET, _) => {
+                    let namespaces = match user.can_read() {
+                        true => None,
+                        false => Some(members::namespaces(&self.0.api, &user, "list").await?),
+                    };
+                    let heartbeats = stream::unfold((self.clone(), cookie), async |(site, cookie)| {
+                        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                        site.user(&cookie).await.map(|_| ((), (site, cookie)))
+                    });
+                    cluster::stream(&api, query, namespaces.as_deref(), heartbeats.boxed()).await
+                }
                 _ => Err(Rejection::method_not_allowed()),
             };
         }
@@ -124,6 +135,15 @@ impl Site {
         match api.call(Request::from_parts(parts, body)).await {
             Ok(response) => Ok(response),
             Err(never) => match never {},
+        }
+    }
+
+    /// Returns the user of a session.
+    async fn user(&self, cookie: &str) -> Option<User> {
+        let user = self.0.sessions.find(cookie)?;
+        match self.0.sessions.token(cookie) {
+            Some(token) => members::token_user(&self.0.api, &token).await,
+            None => Some(user),
         }
     }
 
@@ -157,33 +177,33 @@ impl Site {
         let sessions = &self.0.sessions;
         match *request.method() {
             Method::GET => {
-                let user = cookie.and_then(|cookie| sessions.find(&cookie)).ok_or_else(Rejection::signed_out)?;
-                Ok(json_response(StatusCode::OK, &self.user_json(&user)))
+                let user = self.user(&cookie.unwrap_or_default()).await.ok_or_else(Rejection::signed_out)?;
+                Ok(json_response(StatusCode::OK, &self.user_json(&user).await))
             }
             Method::DELETE => {
                 cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
                 Ok(self.with_cookie(Response::new(Body::empty()), "", 0))
             }
             Method::POST => {
-                let (user, is_by_link) = self.authenticate(request.into_body()).await?;
+                let (user, token) = self.authenticate(request.into_body()).await?;
                 // A browser has one session at a time.
                 cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
-                let cookie = sessions.sign_in(&user, is_by_link).map_err(|error| {
+                let cookie = sessions.sign_in(&user, token.is_none()).map_err(|error| {
                     Rejection::new(
                         StatusCode::SERVICE_UNAVAILABLE,
                         format!("no random numbers from the system: {error}"),
                     )
                 })?;
-                let response = json_response(StatusCode::CREATED, &self.user_json(&user));
+                token.filter(|_| !user.can_read()).into_iter().for_each(|token| sessions.bind(&cookie, token));
+                let response = json_response(StatusCode::CREATED, &self.user_json(&user).await);
                 Ok(self.with_cookie(response, &cookie, SESSION_LIFETIME.as_secs()))
             }
             _ => Err(Rejection::method_not_allowed()),
         }
     }
 
-    /// Returns the user for `{link}` or `{token}`, read-only with `view`, and whether a link was
-    /// used.
-    async fn authenticate<B>(&self, body: B) -> Result<(User, bool), Rejection>
+    /// Returns the user for `{link}` or `{token}`, read-only with `view`, and the token.
+    async fn authenticate<B>(&self, body: B) -> Result<(User, Option<String>), Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
@@ -195,44 +215,31 @@ impl Site {
                 let message = "this link was used before or has expired: run `steer dashboard` for a new one";
                 Rejection::new(StatusCode::UNAUTHORIZED, message)
             })?,
-            (None, Some(token)) => self.token_user(token.trim()).await?,
+            (None, Some(token)) => members::token_user(&self.0.api, token.trim())
+                .await
+                .ok_or_else(|| Rejection::new(StatusCode::UNAUTHORIZED, "invalid token"))?,
             _ => return Err(unreadable()),
         };
-        if !user.can_read() {
-            let message = format!(
-                "{} may not read the cluster: add the user to the group system:masters (full access) or \
-                    steersman:viewers (read-only)",
-                user.name
-            );
-            return Err(Rejection::new(StatusCode::FORBIDDEN, message));
+        let token = request["token"].as_str().map(|token| token.trim().to_owned());
+        if user.can_read() {
+            return Ok((if request["view"] == true { User::viewer(&user.name) } else { user }, token));
         }
-        let user = if request["view"] == true { User::viewer(&user.name) } else { user };
-        Ok((user, request["link"].is_string()))
-    }
-
-    /// Returns the user of a bearer token, as the API authenticates it.
-    async fn token_user(&self, token: &str) -> Result<User, Rejection> {
-        let unknown = || Rejection::new(StatusCode::UNAUTHORIZED, "invalid token");
-        let review = json!({"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"});
-        let request = Request::post("/apis/authentication.k8s.io/v1/selfsubjectreviews")
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::AUTHORIZATION, format!("Bearer {token}"))
-            .body(http_body_util::Full::new(bytes::Bytes::from(review.to_string())))
-            .map_err(|_| unknown())?;
-        let Ok(response) = self.0.api.clone().call(request).await;
-        if !response.status().is_success() {
-            return Err(unknown());
-        }
-        let body = response.into_body().collect_all().await.map_err(|_| unknown())?;
-        let result: Value = serde_json::from_slice(&body).map_err(|_| unknown())?;
-        let info = &result["status"]["userInfo"];
-        let groups: Vec<&str> = info["groups"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        info["username"].as_str().map(|name| User::new(name, &groups)).ok_or_else(unknown)
+        let message = if token.is_none() || members::namespaces(&self.0.api, &user, "list").await?.is_empty() {
+            "may not list pods: give the user a role, or the group system:masters or steersman:viewers"
+        } else if request["view"] == true {
+            "may change what its roles allow: sign in without \"Look only\""
+        } else {
+            return Ok((user, token));
+        };
+        Err(Rejection::new(StatusCode::FORBIDDEN, format!("{} {message}", user.name)))
     }
 
     /// Returns a user in the JSON format of the pages.
-    fn user_json(&self, user: &User) -> Value {
-        let mut json = json!({"user": &*user.name, "canWrite": user.can_write()});
+    async fn user_json(&self, user: &User) -> Value {
+        let may_delete =
+            async || members::namespaces(&self.0.api, user, "delete").await.is_ok_and(|all| !all.is_empty());
+        let mut json =
+            json!({"user": &*user.name, "canWrite": user.can_write() || !user.can_read() && may_delete().await});
         if self.1.is_some() {
             json["hasMachines"] = true.into();
         }

@@ -5,6 +5,7 @@ mod browser;
 mod interaction;
 mod kube9;
 mod large_cluster;
+mod members;
 mod outages;
 
 use std::time::Duration;

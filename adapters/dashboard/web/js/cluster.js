@@ -28,7 +28,7 @@ class Objects {
   take(source, {type, object, items}) {
     if (items) return items.forEach(item => this[source].set(item.metadata.uid, read(source, item)));
     const {uid, resourceVersion, annotations} = object.metadata;
-    this.revisions[source] = resourceVersion;
+    if (resourceVersion) this.revisions[source] = resourceVersion;
     if (type === 'BOOKMARK') {
       if (annotations?.['k8s.io/initial-events-end']) this.whole.add(source);
     } else if (type === 'DELETED') this[source].delete(uid);

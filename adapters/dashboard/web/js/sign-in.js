@@ -72,9 +72,11 @@ export function form(reason, done) {
       'On the machine of the cluster, ',
       h('code', 'steer dashboard'),
       ' prints a link that signs you in. ',
-      'Or take a token of the file that the server was started with (',
+      'Or take a token: that of your kubeconfig from ',
+      h('code', 'steer access grant'),
+      ', of your identity provider, or of ',
       h('code', '--token-auth-file'),
-      ').',
+      '.',
     ),
     fields,
   );

@@ -1,0 +1,42 @@
+//! A user with a role in one namespace.
+
+use super::browser::Browser;
+use super::{cluster, origin};
+use steersman_tests::kubectl::Kubectl;
+use steersman_tests::steer::{Options, binary};
+
+#[tokio::test]
+async fn a_member_sees_its_namespace_until_its_access_is_revoked() {
+    let (up, link) = cluster(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
+    let k = up.kubectl();
+    let steer: Kubectl = k.with_program(binary());
+    k.ok(&["create", "namespace", "team"]);
+    k.ok(&["create", "deployment", "ours", "--image=a", "--namespace=team"]);
+    k.ok(&["create", "deployment", "theirs", "--image=a"]);
+    let kubeconfig = steer.ok(&["access", "grant", "ann", "--role=edit", "--namespace=team"]);
+    let kubeconfig: serde_json::Value = serde_saphyr::from_str(&kubeconfig).expect("YAML");
+
+    let browser = Browser::start();
+    let mut page = browser.page(1280, 800).await;
+    page.open(origin(&link)).await;
+    page.until("document.querySelector('input[name=token]') !== null").await;
+    page.eval(&format!(
+        "document.querySelector('input[name=token]').value = {}",
+        kubeconfig["users"][0]["user"]["token"]
+    ))
+    .await;
+    page.click("Sign in").await;
+    page.wait_text("ours").await;
+    k.ok(&["create", "deployment", "later", "--image=a", "--namespace=team"]);
+    page.wait_text("later").await;
+    assert_eq!(page.eval("document.body.innerText.includes('theirs')").await, false);
+    let status = |path: &str| format!("fetch('{path}').then(response => response.status)");
+    assert_eq!(page.eval(&status("/api/v1/namespaces/default/pods")).await, 403);
+    assert_eq!(
+        page.eval("fetch('/session').then(response => response.json()).then(user => user.canWrite)").await,
+        true
+    );
+
+    steer.ok(&["access", "revoke", "ann"]);
+    assert_eq!(page.eval(&status("/api/v1/namespaces/team/pods")).await, 401);
+}
