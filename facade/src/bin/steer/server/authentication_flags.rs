@@ -39,7 +39,7 @@ pub(crate) struct AuthenticationFlags {
     /// Algorithms of the provider's signatures. Default: RS256
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     oidc_signing_algs: Vec<String>,
-    /// Issuer of service account tokens, then earlier ones. Default: https://kubernetes.default.svc.cluster.local
+    /// Issuer of service account tokens, then earlier ones. Default: `https://kubernetes.default.svc.cluster.local`
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     service_account_issuer: Vec<String>,
     /// URL of their public keys in the discovery document. Default: on this server
