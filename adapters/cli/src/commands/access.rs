@@ -1,7 +1,7 @@
 //! `steer access`: kubeconfigs for people and pipelines.
 //!
 //! A grant is a service account, a RoleBinding and a token. The accounts have a namespace of their own: in that of
-//! the role, whoever may edit could get further tokens for them, without an end date.
+//! the role, a user with `edit` could get further tokens for them, without an end date.
 
 use crate::client::{Api, ApiRequest, ClientFlags, TargetFlags, has_status};
 use crate::out;
@@ -123,7 +123,7 @@ impl Grant {
         let level = found["metadata"]["labels"]["pod-security.kubernetes.io/enforce"].as_str();
         if role != "view" && level.is_none_or(|level| level == "privileged") {
             out::eprintln(format!(
-                "warning: whoever may create pods controls their hosts, unless Pod Security is enforced: kubectl label \
+                "warning: a user who can create pods controls their hosts, unless Pod Security is enforced: kubectl label \
                  namespace {namespace} pod-security.kubernetes.io/enforce=baseline"
             ));
         }

@@ -308,7 +308,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/revisions"],
         methods: READ,
-        // Every list tells its revision, and whoever may read objects may name a time.
+        // Lists already return their revision, and any reader of objects needs this for `--at`.
         access: Access::AUTHENTICATED,
         label: ["steersman.io", "v1", "revisions", ""],
         handler: |call, _, _| Box::pin(async move { call.revisions().await }),
