@@ -171,6 +171,20 @@ impl HeartbeatStore {
     }
 }
 
+impl HeartbeatStore {
+    fn with_renewals(&self, mut page: ListPage, is_current: bool) -> ListPage {
+        if is_current {
+            let renewals = self.shared.renewals.lock();
+            for item in page.items.iter_mut().filter(|item| is_heartbeat(&item.key)) {
+                if let Some(renewed) = renewals.renewed(item) {
+                    *item = renewed;
+                }
+            }
+        }
+        page
+    }
+}
+
 #[async_trait]
 impl Store for HeartbeatStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
@@ -216,16 +230,12 @@ impl Store for HeartbeatStore {
 
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError> {
         let is_current = query.at.is_none();
-        let mut page = self.inner.list(query).await?;
-        if is_current {
-            let renewals = self.shared.renewals.lock();
-            for item in page.items.iter_mut().filter(|item| is_heartbeat(&item.key)) {
-                if let Some(renewed) = renewals.renewed(item) {
-                    *item = renewed;
-                }
-            }
-        }
-        Ok(page)
+        Ok(self.with_renewals(self.inner.list(query).await?, is_current))
+    }
+
+    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
+        let is_current = query.at.is_none();
+        Ok(self.with_renewals(self.inner.list_before(query, end).await?, is_current))
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {

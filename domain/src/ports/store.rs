@@ -347,6 +347,20 @@ pub trait Store: Send + Sync + 'static {
     /// Returns a page of objects in key order, consistent at one revision.
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError>;
 
+    /// Like [`Store::list`], for the objects before a key. A store should override it, so that its cost does not depend
+    /// on the objects that follow.
+    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
+        let mut page = self.list(query.clone()).await?;
+        page.items.retain(|stored| stored.key < end);
+        if page.remaining > 0 {
+            let at = Some(page.revision);
+            let last = self.get(&end, at).await?.filter(|last| query.scope.contains(&last.key));
+            let beyond = self.list(ListQuery { after: Some(end), limit: 1, at, ..query }).await?;
+            page.remaining = page.remaining.saturating_sub(last.iter().len() + beyond.items.len() + beyond.remaining);
+        }
+        Ok(page)
+    }
+
     /// Watches changes in scope after a retained revision. Fails immediately with `Compacted` or
     /// `Future`.
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError>;

@@ -134,6 +134,11 @@ async fn lists(store: &dyn Store) {
     let one = ListQuery { scope: Scope::namespaced(Kind::ConfigMap, "a"), limit: 2, ..ListQuery::default() };
     let page = store.list(one.clone()).await.expect("readable");
     assert_eq!((names(&page.items), page.remaining), (vec!["a/x".into(), "a/y".into()], 1));
+    for (limit, count) in [(0, 3), (1, 1), (4, 3)] {
+        let before = store.list_before(ListQuery { limit, ..all.clone() }, Key::new(Kind::ConfigMap, "aa", "x"));
+        let before = before.await.expect("readable");
+        assert_eq!((before.items.len(), before.remaining), (count, 3 - count), "three objects are before the end");
+    }
     // Writes between two pages are invisible: the second page has the revision of the first.
     commit(store, txn(vec![], vec![put(&Key::new(Kind::ConfigMap, "a", "yy"), "1")])).await.expect("free");
     let after = page.items.last().map(|s| s.key.clone());

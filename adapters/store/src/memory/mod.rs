@@ -225,6 +225,14 @@ impl MemoryStore {
     }
 }
 
+impl MemoryStore {
+    fn snapshot(&self, query: &ListQuery) -> Result<state::Snapshot, StoreError> {
+        let state = self.shared.state.read();
+        query.at.map_or(Ok(()), |at| state.check_readable(at))?;
+        Ok(state.snapshot(query))
+    }
+}
+
 #[async_trait]
 impl Store for MemoryStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
@@ -243,14 +251,11 @@ impl Store for MemoryStore {
     }
 
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError> {
-        let snapshot = {
-            let state = self.shared.state.read();
-            if let Some(at) = query.at {
-                state.check_readable(at)?;
-            }
-            state.snapshot(&query)
-        };
-        Ok(snapshot.page(&query))
+        Ok(self.snapshot(&query)?.page(&query, None))
+    }
+
+    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
+        Ok(self.snapshot(&query)?.page(&query, Some(&end)))
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {

@@ -201,7 +201,7 @@ impl State {
             change,
         };
         let oldest = ListQuery { at: Some(self.oldest), ..ListQuery::default() };
-        let objects = self.snapshot(&oldest).page(&oldest).items.into_iter();
+        let objects = self.snapshot(&oldest).page(&oldest, None).items.into_iter();
         let mut rows: Vec<TimedChange> = objects.map(|after| timed(Change::Put { before: None, after })).collect();
         rows.sort_by_key(|row| row.change.revision());
         rows.extend(self.merged(self.oldest, usize::MAX).0.into_iter().map(timed));
@@ -343,8 +343,8 @@ impl TableAtRevision {
 }
 
 impl Snapshot {
-    /// Returns the requested page.
-    pub(crate) fn page(self, query: &ListQuery) -> ListPage {
+    /// Returns the requested page, of the objects before `end` if there is one.
+    pub(crate) fn page(self, query: &ListQuery, end: Option<&Key>) -> ListPage {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let mut items = Vec::new();
         let mut remaining = 0;
@@ -357,7 +357,13 @@ impl Snapshot {
                     None => Bound::Unbounded,
                 },
             };
-            let in_scope = |key: &(Str, Str)| query.scope.namespace.as_ref().is_none_or(|n| *n == key.0);
+            let end = match end {
+                Some(end) if end.kind < kind => break,
+                end => end.filter(|end| end.kind == kind).map(table_key),
+            };
+            let in_scope = |key: &(Str, Str)| {
+                query.scope.namespace.as_ref().is_none_or(|n| *n == key.0) && end.as_ref().is_none_or(|end| key < end)
+            };
             for (_, stored) in table.range((start, Bound::Unbounded)).take_while(|(key, _)| in_scope(key)) {
                 if items.len() < limit {
                     items.push(stored.clone());

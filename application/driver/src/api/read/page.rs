@@ -58,6 +58,8 @@ impl Api {
         let mut items = Vec::new();
         loop {
             let last = found.items.last().map(|s| s.key.clone());
+            // Each read counts the remaining objects, so there must be few reads.
+            let limit = found.items.len() * 2;
             for stored in found.items {
                 if select::matches(selection, &stored) {
                     items.push(stored);
@@ -69,7 +71,7 @@ impl Api {
             if found.remaining == 0 || last.is_none() {
                 return Ok(Page { items, revision, next: None, remaining: None });
             }
-            found = self.list_stored(namespace, query(last, Some(revision))).await?;
+            found = self.list_stored(namespace, ListQuery { limit, ..query(last, Some(revision)) }).await?;
         }
     }
 
@@ -81,14 +83,7 @@ impl Api {
         // `0` is the character after `/`.
         let [start, end] = ['/', '0'].map(|last| Key::new(Kind::DYNAMIC, collection, &format!("{namespace}{last}")));
         query.after = query.after.max(Some(start));
-        let mut page = self.store.list(query.clone()).await?;
-        page.items.retain(|stored| stored.key < end);
-        if page.remaining > 0 {
-            let beyond =
-                self.store.list(ListQuery { after: Some(end), limit: 1, at: Some(page.revision), ..query }).await?;
-            page.remaining = page.remaining.saturating_sub(beyond.items.len() + beyond.remaining);
-        }
-        Ok(page)
+        self.store.list_before(query, end).await
     }
 
     /// Returns a full page. More objects may follow, matching or not.
