@@ -10,8 +10,12 @@ use std::sync::Arc;
 use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::ports::Change;
 use steersman_domain::{
-    Key, Kind, Object, ObjectMeta, OwnerReference, PersistentVolume, Pod, Resource, Revision, Stored, Str, Uid,
+    EndpointSlice, Key, Kind, Object, ObjectMeta, OwnerReference, PersistentVolume, Pod, Resource, Revision, Stored,
+    Str, Uid,
 };
+
+/// The label by which an EndpointSlice names its Service.
+pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// Objects by namespace and name.
 type Table = OrdMap<(Str, Str), Object>;
@@ -32,6 +36,8 @@ pub struct Snapshot {
     pods_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// Volumes by the namespace and name of their claim; unclaimed ones under empty names.
     volumes_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
+    /// EndpointSlices by the namespace and name of their Service.
+    slices_by_service: OrdMap<(Str, Str), OrdSet<Key>>,
     /// The kinds of the established definitions.
     custom_kinds: Arc<Vec<DynamicKind>>,
     /// Deleted dynamic objects that still have dependents. Their definition may be gone as well.
@@ -96,6 +102,7 @@ impl Snapshot {
         move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
         move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
         move_key(&mut self.pods_by_node, key, old.and_then(node_of), new.and_then(node_of));
+        move_key(&mut self.slices_by_service, key, old.and_then(service_of), new.and_then(service_of));
         let old = claims(old);
         let new = claims(new);
         if old != new {
@@ -214,6 +221,16 @@ impl Snapshot {
         keys.filter_map(|key| self.get::<Pod>(&key.namespace, &key.name))
     }
 
+    /// Returns the EndpointSlices with the label of a Service, in name order.
+    pub(crate) fn slices_of(
+        &self,
+        namespace: &str,
+        service: &str,
+    ) -> impl Iterator<Item = &Arc<EndpointSlice>> + use<'_> {
+        let keys = self.slices_by_service.get(&(Str::from(namespace), Str::from(service))).into_iter().flatten();
+        keys.filter_map(|key| self.get::<EndpointSlice>(&key.namespace, &key.name))
+    }
+
     /// Returns the volumes that refer to this claim, in name order; with empty names, those without
     /// a claim.
     pub fn volumes_of<'a>(
@@ -234,6 +251,12 @@ fn owners(object: Option<&Object>) -> &[OwnerReference] {
 /// Returns the node of a pod.
 fn node_of(object: &Object) -> Option<Str> {
     Pod::from_object(object).map(|pod| pod.spec.node_name.clone()).filter(|node| !node.is_empty())
+}
+
+/// Returns the namespace and name of the Service of an EndpointSlice.
+fn service_of(object: &Object) -> Option<(Str, Str)> {
+    let meta = &EndpointSlice::from_object(object)?.metadata;
+    Some((meta.namespace.clone(), meta.labels.get(SERVICE_NAME)?.clone()))
 }
 
 /// Returns the namespace and name of each claim that a pod uses.

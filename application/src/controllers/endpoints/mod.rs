@@ -22,7 +22,7 @@ use steersman_domain::ports::Change;
 use steersman_domain::{EndpointSlice, Key, Kind, Map, Object, Pod, Resource, Service, Str};
 
 /// The label with the service name of a slice.
-pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+pub const SERVICE_NAME: &str = crate::snapshot::SERVICE_NAME;
 /// The label with the manager of a slice.
 pub const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// The value of [`MANAGED_BY`] on slices that this controller maintains.

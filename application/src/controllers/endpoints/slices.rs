@@ -91,11 +91,9 @@ fn existing<'a>(
     snapshot: &'a Snapshot,
     service: &Service,
 ) -> (Vec<&'a Arc<EndpointSlice>>, Vec<&'a Arc<EndpointSlice>>) {
-    let labelled =
-        |slice: &EndpointSlice, key: &str, value: &str| slice.metadata.labels.get(key).map(Str::as_str) == Some(value);
     snapshot
-        .in_namespace::<EndpointSlice>(&service.metadata.namespace)
-        .filter(|s| labelled(s, SERVICE_NAME, &service.metadata.name) && labelled(s, MANAGED_BY, MANAGER))
+        .slices_of(&service.metadata.namespace, &service.metadata.name)
+        .filter(|s| s.metadata.labels.get(MANAGED_BY).is_some_and(|manager| manager == MANAGER))
         .filter(|s| !s.metadata.is_deleting() && s.address_type == "IPv4")
         .partition(|s| s.metadata.controller().is_some_and(|c| c.uid == service.metadata.uid))
 }
