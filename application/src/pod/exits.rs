@@ -7,6 +7,9 @@ use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
 /// code, their work is not done: they restart with the next agent, or fail their pod.
 pub(crate) const INTERRUPTED: &str = "AgentStopped";
 
+/// Termination reason of containers that were stopped to run a new image or with other resources.
+pub(crate) const REPLACED: &str = "Replaced";
+
 /// Termination reason if the exit code is unknown.
 pub(crate) const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
 

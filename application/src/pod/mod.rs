@@ -106,7 +106,7 @@ mod tests;
 
 pub(crate) use backoff::BACKOFF_RESET_AFTER;
 pub use container_run::{ContainerPhase, ContainerRun, ProbeState, ProbeStates, Running};
-pub(crate) use exits::{INTERRUPTED, STATUS_UNKNOWN};
+pub(crate) use exits::{INTERRUPTED, REPLACED, STATUS_UNKNOWN};
 pub use merge::{merge, update_transition_times, was_overwritten};
 pub use next::{deletion_grace, grace, next};
 pub use observation::{Block, Observation, StartFailure};

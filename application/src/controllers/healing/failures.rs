@@ -2,7 +2,7 @@
 //! restart count. Earlier failures are remembered here, and after a change of leader recovered from
 //! healing events.
 
-use crate::pod::{BACKOFF_RESET_AFTER, INTERRUPTED, STATUS_UNKNOWN};
+use crate::pod::{BACKOFF_RESET_AFTER, INTERRUPTED, REPLACED, STATUS_UNKNOWN};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use steersman_domain::healing::{HealingEvent, HealingKind};
@@ -74,7 +74,7 @@ impl Failures {
                 (None, None) if now.since(at) > BACKOFF_RESET_AFTER => 0,
                 (None, None) => count,
             };
-            let is_container_exit = last.reason != INTERRUPTED && last.reason != STATUS_UNKNOWN;
+            let is_container_exit = ![INTERRUPTED, REPLACED, STATUS_UNKNOWN].contains(&last.reason.as_str());
             if new <= 0 || !is_container_exit || !pod.spec.restart_policy.restarts(last.exit_code.0) {
                 continue;
             }

@@ -99,6 +99,17 @@ fn kinds(outcomes: &[Outcome]) -> Vec<HealingKind> {
 }
 
 #[test]
+fn a_container_that_made_way_for_a_new_image_has_not_failed() {
+    let mut cluster = cluster(&["n1"]);
+    cluster.put(pod("web", "ReplicaSet"));
+    crash(&mut cluster, "web", 1, 1);
+    cluster.edit::<Pod>("ns", "web", |pod| {
+        pod.status.container_statuses[0].last_state.terminated.as_mut().expect("it ended").reason = "Replaced".into();
+    });
+    assert_eq!(controller().reconcile(&cluster.snapshot, &key("web"), cluster.now), Outcome::default());
+}
+
+#[test]
 fn a_pod_of_a_replica_set_moves_at_its_fifth_failure_in_one_step() {
     let mut cluster = cluster(&["n1", "n2"]);
     let mut healing = controller();

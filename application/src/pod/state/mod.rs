@@ -7,12 +7,13 @@ mod restore;
 
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::{Deadline, Deadlines};
-use super::exits::unknown_exit;
+use super::exits::{REPLACED, unknown_exit};
 use super::observation::{Block, Observation};
 use super::outcome::{can_start_over, final_phase};
 use super::roles::{Role, all_containers, find_container};
 use super::step::{Progress, TerminationCause};
 use std::net::Ipv4Addr;
+use std::time::Duration;
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{Map, Pod, Str, Time};
 
@@ -154,6 +155,15 @@ impl PodRuntimeState {
     /// Returns the state of a container.
     pub fn run(&self, name: &str) -> Option<&ContainerRun> {
         self.containers.get(name)
+    }
+
+    /// Returns until when the status is held back because a container is being replaced. A quick
+    /// replacement is then one change of the status, and the pod stays ready, as with the kubelet.
+    pub fn status_held_until(&self, now: Time) -> Option<Time> {
+        const HOLD: Duration = Duration::from_millis(500);
+        let starting = self.containers.values().filter(|run| run.phase == ContainerPhase::Starting);
+        let ends = starting.filter_map(|run| run.last.as_ref().filter(|end| end.reason == REPLACED)?.finished_at);
+        ends.filter(|end| *end <= now && now < end.after(HOLD)).min().map(|end| end.after(HOLD))
     }
 
     /// Returns whether a process of the pod runs or may be running.

@@ -4,7 +4,7 @@
 use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
-use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
+use crate::pod::exits::{INTERRUPTED, REPLACED, container_id, terminated, unknown_exit};
 use crate::pod::next::EVICTION_GRACE_PERIOD;
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::find_container;
@@ -312,10 +312,11 @@ impl PodRuntimeState {
         }
         if stopped {
             end.reason = INTERRUPTED.into();
+        } else if is_replaced {
+            end.reason = REPLACED.into();
         }
         self.deadlines.after_exit(&record.name, run.record_exit(end));
         if is_replaced {
-            // Stopped to run a new image or with other resources, which is not a crash.
             run.crashes = 0;
             run.schedule_restart();
         }

@@ -5,6 +5,7 @@ use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::client::{Part, Write};
 use steersman_domain::ports::RegistryCredential;
 use steersman_domain::testing::ManualClock;
 use steersman_domain::{Kind, Object, Pod};
@@ -91,6 +92,23 @@ async fn a_slow_pull_reports_its_progress_and_does_not_delay_a_deletion() {
     fixture.until("p", |p| message(p) == "pulling image \"app:1\": 20.0 of 1000.0 MB").await;
     fixture.delete_pod("p", Some(30));
     fixture.until_gone("p").await;
+}
+
+#[tokio::test]
+async fn a_pod_stays_ready_for_a_moment_while_its_new_image_starts() {
+    let (fixture, images) = fixture();
+    images.publish("app:1".parse().unwrap(), PublishedImage::default());
+    images.publish("app:2".parse().unwrap(), PublishedImage { pull_seconds: 100, ..PublishedImage::default() });
+    fixture.create_pod("p", POD);
+    let mut pod = Pod::clone(&*fixture.until("p", |p| p.is_ready()).await);
+    pod.spec = super::fixture::pod("p", &POD.replace("app:1", "app:2")).spec;
+    fixture.api.apply(Write::Update(Object::Pod(Arc::new(pod)), Part::Main));
+    fixture.advance(Duration::from_millis(400)).await;
+    assert_eq!(images.pulls(), 2);
+    assert!(fixture.api.pod("p").unwrap().is_ready());
+    fixture.advance(Duration::from_millis(100)).await;
+    let pod = fixture.until("p", |p| !p.is_ready()).await;
+    assert_eq!(pod.status.container_statuses[0].last_state.terminated.as_ref().unwrap().reason, "Replaced");
 }
 
 #[tokio::test]

@@ -101,8 +101,12 @@ impl Worker {
             }
             match next(&self.pod, &self.state, now) {
                 Step::Wait { until } => {
-                    self.publish().await;
-                    let until = until.into_iter().chain(self.overwrite_at).chain(self.resize.retry_at()).min();
+                    let held_until = self.state.status_held_until(now);
+                    if held_until.is_none() {
+                        self.publish().await;
+                    }
+                    let publish_at = held_until.or(self.overwrite_at);
+                    let until = until.into_iter().chain(publish_at).chain(self.resize.retry_at()).min();
                     self.wait(until).await;
                 }
                 Step::Done => break,
