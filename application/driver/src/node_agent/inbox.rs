@@ -26,10 +26,12 @@ pub(super) struct Inbox {
     cached_sources: Mutex<BTreeMap<Str, Sources>>,
     pull_failures: Mutex<BTreeMap<ImageReference, PullFailures>>,
     is_terminating: watch::Sender<bool>,
+    /// False while a sandbox without containers may lack its link to the router. It is locked during an attempt.
+    pub(super) is_attached: tokio::sync::Mutex<bool>,
 }
 
 impl Inbox {
-    pub(super) fn new(uid: Uid) -> Self {
+    pub(super) fn new(uid: Uid, is_attached: bool) -> Self {
         Inbox {
             uid,
             messages: Mutex::default(),
@@ -37,6 +39,7 @@ impl Inbox {
             cached_sources: Mutex::default(),
             pull_failures: Mutex::default(),
             is_terminating: watch::Sender::new(false),
+            is_attached: tokio::sync::Mutex::new(is_attached),
         }
     }
 

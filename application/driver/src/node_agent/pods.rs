@@ -151,8 +151,10 @@ async fn adopt_pods(shared: &Arc<Shared>, mut sandboxes: SandboxesByPod) -> (Rev
     for pod in pods {
         let sandbox = sandboxes.remove(&pod.metadata.uid);
         let sandbox = sandbox.as_ref().map(|(handler, record)| (*handler, record));
+        // The last agent may have ended between creating the sandbox and connecting it.
+        let is_attached = sandbox.is_some_and(|(_, record)| !record.containers.is_empty());
         let state = PodRuntimeState::restore(&pod, sandbox, shared.clock.now());
-        spawn_worker(shared, &pod, state);
+        spawn_worker(shared, &pod, state, is_attached);
     }
     (revision, sandboxes)
 }
@@ -221,7 +223,7 @@ fn upsert_pod(shared: &Arc<Shared>, pod: &Arc<Pod>) {
     } else if !shared.registry.has_terminated(uid) {
         let mut state = PodRuntimeState::restore(pod, None, shared.clock.now());
         state.rejected = rejection_reason(shared, pod);
-        spawn_worker(shared, pod, state);
+        spawn_worker(shared, pod, state, false);
     }
 }
 
@@ -243,8 +245,8 @@ fn rejection_reason(shared: &Shared, pod: &Pod) -> Option<(steersman_domain::Str
     })
 }
 
-fn spawn_worker(shared: &Arc<Shared>, pod: &Arc<Pod>, state: PodRuntimeState) {
-    let inbox = Arc::new(Inbox::new(pod.metadata.uid.clone()));
+fn spawn_worker(shared: &Arc<Shared>, pod: &Arc<Pod>, state: PodRuntimeState, is_attached: bool) {
+    let inbox = Arc::new(Inbox::new(pod.metadata.uid.clone(), is_attached));
     let view = PodView { pod: Arc::clone(pod), status: pod.status.clone(), handler: state.sandbox.handler() };
     let worker = Worker::new(Arc::clone(shared), Arc::clone(&inbox), Arc::clone(pod), state);
     shared.registry.insert(inbox, view, || shared.spawner.spawn("agent-pod", Box::pin(worker.run())));

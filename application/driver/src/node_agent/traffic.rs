@@ -32,7 +32,8 @@ pub trait TrafficDrain: Send + Sync + 'static {
         false
     }
 
-    /// Connects a new sandbox to the router, behind the pod's NetworkPolicies. Its containers start afterwards.
+    /// Connects a sandbox to the router, behind the pod's NetworkPolicies, unless it is connected. Its
+    /// containers start afterwards.
     async fn attach(&self, _pod: &Arc<Pod>, _address: Ipv4Addr) -> std::io::Result<()> {
         Ok(())
     }

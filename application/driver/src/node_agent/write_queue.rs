@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn newer_status_inherits_the_waiting_worker() {
         let writer = WriteQueue::default();
-        let inbox = Arc::new(Inbox::new(Uid("1".into())));
+        let inbox = Arc::new(Inbox::new(Uid("1".into()), false));
         let status = |message: &str, report| {
             let status = PodStatus { message: message.into(), ..PodStatus::default() };
             PendingStatus { base: Arc::default(), status, inbox: inbox.clone(), report }

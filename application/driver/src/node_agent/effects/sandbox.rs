@@ -10,7 +10,7 @@ use steersman_application::pod::config::{
     containers_use_cluster_dns, dns_settings, host_name, sandbox_options, uses_cluster_dns,
 };
 use steersman_application::pod::{Block, Observation};
-use steersman_domain::container_network::NO_HOST_LOOPBACK;
+use steersman_domain::container_network::{NO_HOST_LOOPBACK, is_container_address};
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str};
 
@@ -21,7 +21,24 @@ pub(in crate::node_agent) async fn run_sandbox(context: Context, lost: Option<Ar
     if let Some(block) = sandbox.as_ref().err().filter(|block| !block.is_rejection()) {
         context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
     }
+    let address = sandbox.as_ref().ok().map(|(_, address)| *address);
+    *context.inbox.is_attached.lock().await = false;
     context.inbox.push(Observation::Sandbox(sandbox));
+    // Overlaps with the preparation of volumes and images.
+    if let Some(address) = address {
+        let _repeated_by_the_start = attach(&context, address).await;
+    }
+}
+
+/// Connects the sandbox to the router, once.
+pub(super) async fn attach(context: &Context, address: Ipv4Addr) -> std::io::Result<()> {
+    let traffic = &context.shared.traffic;
+    let mut is_attached = context.inbox.is_attached.lock().await;
+    if !*is_attached && traffic.is_routed() && is_container_address(address) {
+        traffic.attach(&context.pod, address).await?;
+    }
+    *is_attached = true;
+    Ok(())
 }
 
 /// Reports that this node can never run the pod.
@@ -116,12 +133,7 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
             Some(lost) => lost.remove_sandbox(&spec.uid).await?,
             None => {}
         }
-        let ip = runtime.run_sandbox_with(&spec, &options).await?;
-        if options.is_routed {
-            let failed = |error| RuntimeError::Unavailable(format!("cannot connect the pod to the router: {error}"));
-            shared.traffic.attach(pod, ip).await.map_err(failed)?;
-        }
-        Ok(ip)
+        runtime.run_sandbox_with(&spec, &options).await
     };
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),

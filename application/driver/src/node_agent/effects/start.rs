@@ -58,6 +58,12 @@ pub(in crate::node_agent) async fn start(
     if has_credentials {
         spec.mounts.extend(credential_mount(&spec.mounts));
     }
+    if let Err(error) = super::sandbox::attach(&context, start.ip).await {
+        let message = format!("cannot connect the pod to the router: {error}");
+        context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", message.clone()));
+        context.shared.clock.sleep(RETRY_INTERVAL).await;
+        return context.inbox.push(Observation::SandboxLost { message });
+    }
     let record = match runtime.start_container_with(&spec, &options).await {
         Ok(record) => record,
         Err(error @ RuntimeError::NotFound(_)) => {

@@ -168,6 +168,17 @@ struct JournalTraffic(Journal);
 
 #[async_trait::async_trait]
 impl TrafficDrain for JournalTraffic {
+    fn is_routed(&self) -> bool {
+        true
+    }
+
+    /// Fails until the journal has the line `router works`.
+    async fn attach(&self, _: &Arc<Pod>, _: Ipv4Addr) -> std::io::Result<()> {
+        let works = self.0.lines().iter().any(|line| line == "router works");
+        self.0.record(if works { "attached" } else { "not attached" });
+        works.then_some(()).ok_or_else(|| std::io::Error::other("no router"))
+    }
+
     async fn endpoint_down(&self, pod: &Uid) {
         self.0.record(format!("down {pod}"));
     }
@@ -205,9 +216,16 @@ pub(super) struct AgentFixture {
 impl AgentFixture {
     /// Starts an agent whose containers behave as `behavior` defines by name.
     pub(super) fn new(behavior: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
+        AgentFixture::with(SimulatedConfig {
+            handler: "process",
+            script: Arc::new(behavior),
+            ..SimulatedConfig::default()
+        })
+    }
+
+    pub(super) fn with(config: SimulatedConfig) -> Self {
         let clock = Arc::new(ManualClock::default());
         let journal = Journal::default();
-        let config = SimulatedConfig { handler: "process", script: Arc::new(behavior), ..SimulatedConfig::default() };
         let inner = SimulatedRuntime::new(config, Arc::clone(&clock) as Arc<dyn Clock>, Arc::new(TokioSpawner));
         let runtime = Arc::new(ScriptedRuntime {
             inner,

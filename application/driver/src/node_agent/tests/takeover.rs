@@ -1,7 +1,9 @@
 //! Successive agents: adoption after a crash, graceful shutdown, reboot, orphaned sandboxes.
 
 use super::fixture::AgentFixture;
-use crate::node_agent::{SimulatedLife, Stop};
+use crate::node_agent::context::RETRY_INTERVAL;
+use crate::node_agent::{SimulatedConfig, SimulatedLife, Stop};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::{Pod, PodPhase};
 
@@ -167,4 +169,26 @@ async fn probes_begin_after_their_delay_and_spread_when_an_agent_comes_back() {
     }
     assert_eq!(each.iter().sum::<usize>(), PODS, "each has had its turn: {each:?}");
     assert!(each.iter().all(|count| *count < PODS - 1), "not together: {each:?}");
+}
+
+#[tokio::test]
+async fn no_container_starts_before_its_sandbox_is_connected_to_the_router() {
+    for is_adopted in [true, false] {
+        let first_address = Ipv4Addr::new(10, 216, 0, 1);
+        let config = SimulatedConfig { handler: "process", first_address, ..SimulatedConfig::default() };
+        let mut fixture = AgentFixture::with(config);
+        fixture.create_pod("p", ONE);
+        fixture.until_line("not attached").await;
+        fixture.advance(Duration::ZERO).await;
+        if is_adopted {
+            fixture = fixture.restarted(false).await;
+        }
+        fixture.journal.record("router works");
+        fixture.advance(RETRY_INTERVAL).await;
+        fixture.until("p", Pod::is_ready).await;
+        let is_step = |line: &String| ["sandbox", "attached", "start"].iter().any(|step| line.starts_with(step));
+        let steps: Vec<String> = fixture.journal.lines().into_iter().filter(is_step).collect();
+        let sandboxes = vec!["sandbox p"; if is_adopted { 1 } else { 2 }];
+        assert_eq!(steps, [&sandboxes[..], &["attached", "start a 0"]].concat());
+    }
 }
