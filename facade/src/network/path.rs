@@ -169,6 +169,8 @@ impl DataPath {
                 Some(listener) => listener,
                 None => listen_after(taken_over, address).await,
             };
+            // Until then, connections wait in the kernel.
+            keys.revocations_listed().await;
             serve_port(listener, keys, tunnel, pages, retired).await;
         }));
         Ok(port)

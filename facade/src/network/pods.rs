@@ -285,6 +285,8 @@ impl TrafficDrain for LocalPods {
                 ),
             ),
         };
-        vec![Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default())]
+        let condition = Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default());
+        // The agent sets the time of a change.
+        vec![Condition { last_transition_time: None, ..condition }]
     }
 }

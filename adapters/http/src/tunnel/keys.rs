@@ -68,6 +68,12 @@ impl TunnelKeys {
         self.revocations.follow(client, clock).await
     }
 
+    /// Completes once [`TunnelKeys::follow_revocations`] knows the revoked nodes.
+    #[doc(hidden)]
+    pub async fn revocations_listed(&self) {
+        let _never_closed = self.revocations.are_known.subscribe().wait_for(|known| *known).await.is_ok();
+    }
+
     pub(super) fn configs(&self) -> Configs {
         self.configs.read().unwrap_or_else(PoisonError::into_inner).clone()
     }

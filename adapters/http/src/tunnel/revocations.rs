@@ -18,7 +18,11 @@ type Registrations = BTreeMap<Str, Registration>;
 
 /// The last known registrations.
 #[derive(Default)]
-pub(super) struct Revocations(watch::Sender<Registrations>);
+pub(super) struct Revocations {
+    registrations: watch::Sender<Registrations>,
+    /// True once the servers have listed them, or have said that they keep none.
+    pub(super) are_known: watch::Sender<bool>,
+}
 
 fn entry(stored: &Stored) -> Option<(Str, Registration)> {
     Some((stored.key.name.clone(), Registration::of(stored)?))
@@ -32,7 +36,10 @@ impl Revocations {
             tracing::debug!(%error, "cannot watch the registrations of nodes");
             match error {
                 ApiError::Unauthorized(reason) => return reason,
-                ApiError::Forbidden { .. } => clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await,
+                ApiError::Forbidden { .. } => {
+                    self.are_known.send_replace(true);
+                    clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
+                }
                 _ => clock.sleep(RETRY_INTERVAL).await,
             }
         }
@@ -41,11 +48,12 @@ impl Revocations {
     async fn list_and_watch(&self, client: &dyn Client) -> Result<Infallible, ApiError> {
         let selection = Registration::selection();
         let page = client.list(&selection).await?;
-        self.0.send_replace(page.items.iter().filter_map(|stored| entry(stored)).collect());
+        self.registrations.send_replace(page.items.iter().filter_map(|stored| entry(stored)).collect());
+        self.are_known.send_replace(true);
         let mut changes = client.watch(&selection, page.revision).await?;
         loop {
             for change in changes.next().await? {
-                self.0.send_modify(|all| {
+                self.registrations.send_modify(|all| {
                     all.remove(&change.key().name);
                     if let Change::Put { after, .. } = &change {
                         all.extend(entry(after));
@@ -59,7 +67,7 @@ impl Revocations {
     /// poll if it already is.
     pub(super) fn of_peer(&self, tls: &CommonState) -> impl Future<Output = String> + Send + use<> {
         let certificate = tls.peer_certificates().and_then(|chain| NodeCertificate::parse(chain.first()?));
-        let mut registrations = self.0.subscribe();
+        let mut registrations = self.registrations.subscribe();
         async move {
             while let Some(certificate) = &certificate {
                 let current = registrations.borrow_and_update().get(certificate.node.as_str()).copied();
