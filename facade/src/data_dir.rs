@@ -152,8 +152,7 @@ impl DataDir {
             return Err(DataDirError::Io { path: self.path.clone(), source: io::Error::other(message) });
         }
         let file = self.path.join("addresses");
-        let before = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse::<u16>().ok());
-        let before = before.filter(|block| *block < MAX_CLUSTERS);
+        let before = stored_block(&self.path);
         let first = before.unwrap_or(0);
         // Pods outlive a crash of their cluster, and keep its block reserved until it is back.
         let pods = steersman_runtime::claimed_addresses()
@@ -170,6 +169,12 @@ impl DataDir {
         }
         Ok(Addresses { block, _reservation: reservation })
     }
+}
+
+/// Returns the address block that a data directory had last.
+pub(crate) fn stored_block(data_dir: &Path) -> Option<u16> {
+    let block = fs::read_to_string(data_dir.join("addresses")).ok()?.trim().parse().ok()?;
+    (block < MAX_CLUSTERS).then_some(block)
 }
 
 /// Returns an abstract socket name, which the kernel frees whenever the process ends.

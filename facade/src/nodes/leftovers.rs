@@ -1,9 +1,9 @@
 //! Pods and agents that still run in a data directory after the server or agent that started them
 //! has ended.
 
-use crate::data_dir::{DataDir, DataDirError};
+use crate::data_dir::{DataDir, DataDirError, stored_block};
 use crate::network::stop_processes;
-use crate::nodes::local::CONTAINERS_DIR;
+use crate::nodes::local::{CONTAINERS_DIR, node_cgroup};
 use std::ffi::OsString;
 use std::fs;
 use std::io;
@@ -118,13 +118,17 @@ impl Leftovers {
             agents = Some((local, running));
         }
         let mut pods = Vec::new();
-        // Containers are only stopped here, which works as for processes.
-        for node in nodes
-            .into_iter()
-            .flat_map(|node| [node.join(CONTAINERS_DIR), node])
-            .filter(|node| node.join("pods").is_dir())
-        {
-            pods.extend(running_pods(node, shim.clone()).await?);
+        for node in nodes {
+            // Nothing is started here, so any address range will do.
+            let mut config = ProcessConfig::new(node.clone(), Ipv4Addr::new(127, 72, 0, 0), shim.clone());
+            // The runtimes remove the node's cgroups when they are dropped.
+            if let Some((block, name)) = node.ancestors().nth(2).and_then(stored_block).zip(node.file_name()) {
+                config.cgroup_parent = node_cgroup(block, &name.to_string_lossy());
+            }
+            // Containers are only stopped here, which works as for processes.
+            for data_dir in [node.join(CONTAINERS_DIR), node].into_iter().filter(|dir| dir.join("pods").is_dir()) {
+                pods.extend(running_pods(ProcessConfig { data_dir, ..config.clone() }).await?);
+            }
         }
         Ok(Leftovers { pods, agents, data_dir: locked })
     }
@@ -179,9 +183,8 @@ impl Leftovers {
 }
 
 /// Returns the pods of a node, also those without a running container.
-async fn running_pods(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningPod>, LeftoversError> {
-    // Nothing is started here, so any address range will do.
-    let runtime = steersman_runtime::open(ProcessConfig::new(node, Ipv4Addr::new(127, 72, 0, 0), shim), None).await?;
+async fn running_pods(config: ProcessConfig) -> Result<Vec<RunningPod>, LeftoversError> {
+    let runtime = steersman_runtime::open(config, None).await?;
     let sandboxes = runtime.sandboxes().await.unwrap_or_default();
     let pods = sandboxes.into_iter().map(|sandbox| RunningPod {
         runtime: runtime.clone(),

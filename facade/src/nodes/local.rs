@@ -163,6 +163,11 @@ impl RunningNode {
     }
 }
 
+/// Returns the parent of the cgroups of a node's pods.
+pub(crate) fn node_cgroup(block: u16, node: &str) -> String {
+    format!("steersman/{block}-{node}")
+}
+
 impl NodePorts {
     /// Starts a node with processes and containers, and with the function runtime if there are
     /// functions.
@@ -180,7 +185,7 @@ impl NodePorts {
         };
         let mut config = ProcessConfig::new(data_dir.join("nodes").join(share.name.as_str()), subnet, shim);
         config.whole_machine = share.parts == 1 && share.declared.is_none();
-        config.cgroup_parent = format!("steersman/{}-{}", addresses.block(), share.name);
+        config.cgroup_parent = node_cgroup(addresses.block(), &share.name);
         config.usage_source = self.metrics.gauge();
         if let Some(dir) = self.program_name.as_ref().and_then(|name| link_program(data_dir, &config.shim, name)) {
             config.path_prefix = Some(dir);

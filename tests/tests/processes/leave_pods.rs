@@ -44,3 +44,23 @@ fn pods_survive_an_update_and_stop_with_steer_down() {
     let up = SteerUp::start_with(again());
     until(TIMEOUT, "the next start runs them again", || serving(&version).len() == 2, || up.output());
 }
+
+#[test]
+#[ignore = "needs root"]
+fn down_removes_the_cgroups_that_a_killed_server_has_left() {
+    let version = version("cgroups");
+    let node = format!("left-{}", std::process::id());
+    let cgroups = || {
+        let found =
+            Command::new("find").args(["/sys/fs/cgroup", "-maxdepth", "3", "-name", &format!("*-{node}")]).output();
+        String::from_utf8_lossy(&found.expect("find starts").stdout).into_owned()
+    };
+    let mut up = SteerUp::start_with(Options::with(&["--default-runtime", "process", "--node-name", &node]));
+    serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
+    up.stop(Signal::KILL);
+    assert_ne!(cgroups(), "");
+    let mut down = Command::new(binary());
+    down.args(["down", "--data-dir"]).arg(up.data().path());
+    until(TIMEOUT, "down succeeds", || down.output().expect("steer starts").status.success(), || up.output());
+    assert_eq!(cgroups(), "");
+}

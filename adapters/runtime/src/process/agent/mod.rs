@@ -61,6 +61,7 @@ struct Inner {
     pods_dir: PathBuf,
     privileges: Privileges,
     detected: Detected,
+    _roots: cgroup::Roots,
     pods: Mutex<BTreeMap<Uid, Arc<Pod>>>,
     addresses: Mutex<AddressPool>,
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
@@ -104,9 +105,11 @@ impl ProcessRuntime {
         let pods_dir = fs::canonicalize(&pods_dir).map_err(at)?;
         let last = fs::read_to_string(config.data_dir.join("next-address")).ok();
         let last = last.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+        let detected = cgroup::detect(&config.cgroup_parent);
         let inner = Arc::new(Inner {
             addresses: Mutex::new(AddressPool::new(last)),
-            detected: cgroup::detect(&config.cgroup_parent),
+            _roots: cgroup::Roots::hold(&detected.cgroups),
+            detected,
             privileges: Privileges::current(),
             pods: Mutex::default(),
             subscribers: Mutex::default(),

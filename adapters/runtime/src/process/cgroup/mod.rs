@@ -12,6 +12,7 @@ pub(super) use detect::{Detected, detect};
 pub(super) use group::{Group, pod_groups, remove_groups, set_pod_weight};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::fs::{self, File};
 use std::path::PathBuf;
 
 /// The resource controllers.
@@ -62,5 +63,25 @@ impl Cgroups {
     /// Returns whether a resource can be limited.
     pub(super) fn can_limit(&self, controller: Controller) -> bool {
         self.hierarchies.iter().any(|h| h.controllers.contains(&controller))
+    }
+}
+
+/// A shared lock on the cgroups of a runtime, which other runtimes may use too. The last holder removes
+/// those that have no pods.
+#[derive(Debug)]
+pub(super) struct Roots(Vec<(PathBuf, File)>);
+
+impl Roots {
+    pub(super) fn hold(cgroups: &Cgroups) -> Self {
+        let locked = |root: &PathBuf| File::open(root).ok().filter(|file| file.try_lock_shared().is_ok());
+        Roots(cgroups.hierarchies.iter().filter_map(|h| Some((h.root.clone(), locked(&h.root)?))).collect())
+    }
+}
+
+impl Drop for Roots {
+    fn drop(&mut self) {
+        for (root, _) in self.0.iter().filter(|(_, file)| file.try_lock().is_ok()) {
+            let _has_pods = fs::remove_dir(root);
+        }
     }
 }
