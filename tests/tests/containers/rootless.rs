@@ -6,7 +6,7 @@ use crate::{applications, apply, fields, has, isolation, network, options, pod, 
 use serde_json::json;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::process::write_script;
-use steersman_tests::steer::{SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary};
 
 /// Returns a directory with a program `steer` that drops root, after a shell command in its mount namespace.
 fn wrapper(setup: &str) -> tempfile::TempDir {
@@ -37,7 +37,13 @@ exec setpriv --reuid 4242 --regid 4242 --clear-groups /usr/local/bin/steer "$@"
 
 fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
     let dir = wrapper(setup);
-    let up = SteerUp::start_binary(&dir.path().join("steer"), options(&[]));
+    // Clusters of root that restart in another address block route their earlier ClusterIPs away from the listeners of
+    // this one. They use the low blocks.
+    let data = tempfile::tempdir().unwrap();
+    let block = data.path().join("addresses");
+    std::fs::write(&block, "48").unwrap();
+    std::os::unix::fs::chown(block, Some(4242), Some(4242)).unwrap();
+    let up = SteerUp::start_binary(&dir.path().join("steer"), Options { data: Some(data.into()), ..options(&[]) });
     let kubectl = up.kubectl();
     (up, kubectl, dir)
 }

@@ -18,6 +18,8 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 /// Timeout for operations that are immediate on an idle machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts to hit an element that moves.
+const MAX_CLICKS: usize = 10;
 
 /// Returns a file that `cargo xtask test` has downloaded.
 fn fetched(variable: &str) -> PathBuf {
@@ -219,15 +221,26 @@ impl Page {
              .find(one => one.textContent.trim() === {} && !one.disabled && one.checkVisibility())",
             json!(text)
         );
+        // A live page can move under the pointer. A click on anything else is then cancelled and repeated.
         let center = format!(
             "(() => {{ const one = {found}; if (!one) return null; one.scrollIntoView({{block: 'center'}}); \
-             const box = one.getBoundingClientRect(); return [box.x + box.width / 2, box.y + box.height / 2]; }})()"
+             window.missed = true; window.guard = new AbortController(); addEventListener('click', event => {{ \
+               missed = event.target.closest('button, a')?.textContent.trim() !== {}; guard.abort(); \
+               if (missed) {{ event.preventDefault(); event.stopPropagation(); }} }}, {{capture: true, signal: guard.signal}}); \
+             const box = one.getBoundingClientRect(); return [box.x + box.width / 2, box.y + box.height / 2]; }})()",
+            json!(text)
         );
-        let center = self.until(&center).await;
-        for kind in ["mousePressed", "mouseReleased"] {
-            let params = json!({"type": kind, "x": center[0], "y": center[1], "button": "left", "clickCount": 1});
-            self.call("Input.dispatchMouseEvent", params).await;
+        for _ in 0..MAX_CLICKS {
+            let center = self.until(&center).await;
+            for kind in ["mousePressed", "mouseReleased"] {
+                let params = json!({"type": kind, "x": center[0], "y": center[1], "button": "left", "clickCount": 1});
+                self.call("Input.dispatchMouseEvent", params).await;
+            }
+            if self.eval("(window.guard?.abort(), window.missed)").await != json!(true) {
+                return;
+            }
         }
+        panic!("something covers {text:?}");
     }
 
     /// Presses a key, given as a letter or by name.
