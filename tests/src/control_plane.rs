@@ -126,7 +126,22 @@ impl ControlPlane {
         std::fs::write(manifests.with_extension("accepted"), lines).expect("the recording is writable");
     }
 
-    fn send(&self, request: &Request) -> (u16, Value) {
+    /// Returns the status and the body of the response.
+    #[must_use]
+    pub fn send(&self, request: &Request) -> (u16, Value) {
+        let (code, body) = self.exchange(request);
+        (code, serde_json::from_str(&body).unwrap_or_default())
+    }
+
+    /// Returns the events that a watch delivers within a second.
+    #[must_use]
+    pub fn watch(&self, uri: &str) -> Vec<Value> {
+        let uri = format!("{uri}&timeoutSeconds=1");
+        let request = Request { line: 0, method: "GET", uri, media_type: "application/json", body: String::new() };
+        self.exchange(&request).1.lines().map(|line| serde_json::from_str(line).expect("an event")).collect()
+    }
+
+    fn exchange(&self, request: &Request) -> (u16, String) {
         let mut curl = Command::new(&self.curl);
         curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
         curl.args(["--oauth2-bearer", TOKEN, "--request", request.method, "--data-raw", &request.body]);
@@ -135,7 +150,7 @@ impl ControlPlane {
         let output = String::from_utf8_lossy(&output.stdout);
         let (body, code) = output.rsplit_once('\n').expect("a body and a status");
         // Without a response, as after a panic of the server, the status is 0.
-        (code.parse().expect("a status"), serde_json::from_str(body).unwrap_or_default())
+        (code.parse().expect("a status"), body.to_owned())
     }
 }
 

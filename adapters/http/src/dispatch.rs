@@ -119,7 +119,14 @@ impl ApiService {
             query: Query::parse(parts.uri.query()),
             format: format.unwrap_or(Format::Json),
             warnings,
+            record: record.as_deref_mut(),
         };
+        // The query of a proxied request is not for this server.
+        if !call.query.flag("watch").unwrap_or_default()
+            && !matches!(&route, Some(Route::Object(it)) if it.is_connect())
+        {
+            call.query.check_timeout()?;
+        }
         match route {
             None => Box::pin(call.unknown_path(body)).await,
             Some(Route::Endpoint(endpoint, path)) => call.endpoint(endpoint, path, body).await,

@@ -7,8 +7,8 @@ use crate::auth::registration::NodeConnection;
 use crate::auth::tokens::TokenError;
 use crate::auth::user::bearer;
 use crate::fair_queues::{LIST_SEATS, Ticket};
+use crate::permits::Permit;
 use crate::routing::endpoints::Route;
-use crate::serve::Permit;
 use crate::service::ApiService;
 use crate::wire::query::Query;
 use http::Method;
@@ -64,7 +64,7 @@ impl ApiService {
 
     async fn credentials(&self, parts: &Parts) -> Result<Identity, Failure> {
         // RBAC never needs the groups of `system:masters`, which saves a copy.
-        let identity = |user: &User| if user.is_master() { user.clone() } else { user.authenticated() }.into();
+        let identity = |user: &User| Identity::from(if user.is_master() { user.clone() } else { user.authenticated() });
         if let Some(node) = parts.extensions.get::<Arc<NodeConnection>>() {
             node.check(self.api()).await?;
         }
@@ -72,8 +72,8 @@ impl ApiService {
             return Ok(identity(user));
         }
         let token = bearer(&parts.headers).ok_or_else(Failure::unauthorized)?;
-        if let Some(user) = self.config().tokens.find(&token) {
-            return Ok(identity(user));
+        if let Some((user, uid)) = self.config().tokens.find(&token) {
+            return Ok(Identity { uid: uid.clone(), ..identity(user) });
         }
         match self.tokens().authenticate(self.api(), &token, &[ISSUER]).await {
             Ok((identity, _)) => Ok(identity),

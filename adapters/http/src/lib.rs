@@ -26,6 +26,7 @@ pub(crate) mod handlers;
 pub mod k4s;
 mod mount;
 pub(crate) mod node;
+mod permits;
 pub(crate) mod routing;
 pub mod serve;
 mod service;

@@ -8,7 +8,7 @@ use crate::auth::registration::NodeConnection;
 #[allow(deprecated)]
 #[doc(hidden)]
 pub use crate::deprecated::{Doors, Guest};
-use crate::shares::Share;
+use crate::permits::{Permit, Unclaimed};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -24,7 +24,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -44,8 +44,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
 const STREAM_BUFFER_BYTES: usize = 32 * 1024;
 const TLS_BUFFER_BYTES: usize = 32 * 1024;
-/// Time for the last response on a connection beyond the share of its user.
-const REFUSAL_LINGER: Duration = Duration::from_millis(200);
+/// Free places below which connections without a user are closed.
+const CROWDED_BELOW: usize = 1_000;
 /// Delay before the next accept when the process has run out of file descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -118,6 +118,7 @@ impl<H: Handler> SniRouter<H> {
 pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>, stop: impl Future<Output = ()>) {
     let graceful = Arc::new(GracefulShutdown::new());
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut unclaimed = Unclaimed::default();
     let mut stop = std::pin::pin!(stop);
     loop {
         let accepted = tokio::select! {
@@ -135,9 +136,14 @@ pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>,
         };
         let router = router.clone();
         let watcher = graceful.watcher();
+        let permit = unclaimed.add(permit, permits.available_permits() < CROWDED_BELOW);
         tokio::spawn(async move {
-            if let Err(error) = serve_connection(stream, &router, watcher, Permit::new(permit)).await {
-                tracing::debug!(%error, "connection closed with an error");
+            tokio::select! {
+                biased;
+                result = serve_connection(stream, &router, watcher, permit.clone()) => {
+                    result.unwrap_or_else(|error| tracing::debug!(%error, "connection closed with an error"));
+                }
+                () = permit.refused() => {}
             }
         });
     }
@@ -145,33 +151,6 @@ pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>,
     if let Some(graceful) = Arc::into_inner(graceful) {
         // Connections that are still open after this are closed with the runtime.
         let _ended = tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown()).await;
-    }
-}
-
-/// Counts a connection towards [`MAX_CONNECTIONS`] until its last clone is dropped. Requests hold
-/// one, since a WebSocket outlives its HTTP connection.
-#[derive(Clone, Debug)]
-pub(crate) struct Permit(Arc<Place>);
-
-#[derive(Debug)]
-struct Place {
-    _held: OwnedSemaphorePermit,
-    /// The share of its first user.
-    share: OnceLock<Option<Share>>,
-    refused: Notify,
-}
-
-impl Permit {
-    fn new(permit: OwnedSemaphorePermit) -> Self {
-        Permit(Arc::new(Place { _held: permit, share: OnceLock::new(), refused: Notify::new() }))
-    }
-
-    /// Charges the connection to its first user. If that fails, it is closed shortly after the response.
-    pub(crate) fn charge<E>(&self, take: impl FnOnce() -> Result<Option<Share>, E>) -> Result<(), E> {
-        if self.0.share.get().is_none() {
-            let _first = self.0.share.set(take().inspect_err(|_| self.0.refused.notify_one())?);
-        }
-        Ok(())
     }
 }
 
@@ -247,6 +226,7 @@ async fn serve_connection<H: Handler>(
         (stream, SniTarget::Other(sni_handler)) => {
             // The handler ends its connections itself.
             drop(watcher);
+            permit.exempt();
             sni_handler.talk(stream).await;
             return Ok(());
         }
@@ -255,7 +235,6 @@ async fn serve_connection<H: Handler>(
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = certificate.and_then(|c| pki::peer(c)).map(Arc::new);
     let node = certificate.and_then(|c| NodeConnection::of(c));
-    let place = permit.0.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let handler = handler.clone();
         let peer = peer.clone();
@@ -278,15 +257,7 @@ async fn serve_connection<H: Handler>(
         .max_send_buf_size(STREAM_BUFFER_BYTES)
         .keep_alive_interval(Some(HEADER_TIMEOUT));
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-    let refused = async {
-        place.refused.notified().await;
-        tokio::time::sleep(REFUSAL_LINGER).await;
-    };
-    tokio::select! {
-        biased;
-        result = watcher.watch(connection.into_owned()) => result,
-        () = refused => Ok(()),
-    }
+    watcher.watch(connection.into_owned()).await
 }
 
 #[cfg(test)]

@@ -286,6 +286,8 @@ pub(crate) struct Call<'a> {
     pub(crate) query: Query<'a>,
     pub(crate) format: Format,
     pub(crate) warnings: &'a mut Vec<String>,
+    /// `None` without an audit log.
+    pub(crate) record: Option<&'a mut crate::audit::Record>,
 }
 
 impl Call<'_> {

@@ -155,6 +155,7 @@ impl LocalClient {
             identity: &self.identity,
             address: &address,
             options,
+            implied: Vec::new(),
             warnings: &mut warnings,
         };
         let result: Committed = match (decode_object(&address, value, None, false), write) {
@@ -186,8 +187,14 @@ impl LocalClient {
         let (key, operation, _) = target(&write);
         let Some(address) = self.address(&write).await? else { return Ok(write) };
         let warnings = &mut Vec::new();
-        let request =
-            WriteRequest { server: &self.server, identity: &self.identity, address: &address, options, warnings };
+        let request = WriteRequest {
+            server: &self.server,
+            identity: &self.identity,
+            address: &address,
+            options,
+            implied: Vec::new(),
+            warnings,
+        };
         let delete_options = if let Write::Delete(_, options) = &write { Some(options) } else { None };
         let start = Request { delete_options, ..request.request(operation) };
         let Some(mut review) = Review::start(&self.server, configurations, start) else { return Ok(write) };

@@ -101,6 +101,11 @@ pub(crate) fn restore(stored: &Value, canonical: &Value, new: &mut Value) {
 }
 
 fn restore_fields(stored: &Map<String, Value>, canonical: &Map<String, Value>, new: &mut Map<String, Value>) {
+    // Earlier releases did not repeat `serviceAccountName` here. Adding it would change an immutable spec.
+    const ALIAS: &str = "serviceAccount";
+    if !stored.contains_key(ALIAS) && canonical.get(ALIAS) == new.get(ALIAS) {
+        new.remove(ALIAS);
+    }
     for (name, value) in stored {
         match (canonical.get(name), new.get_mut(name)) {
             (Some(canonical), Some(new)) => restore(value, canonical, new),

@@ -11,7 +11,7 @@ pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
 use serde_json::{Map, Value};
 use std::fmt;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-pub use strict::{Written, strict_errors};
+pub use strict::{Written, empty_field_errors, strict_errors, token_without_account};
 pub(crate) use value::strip_line_breaks;
 
 /// A problem with one field of an object.
@@ -158,7 +158,7 @@ fn visit(id: TypeId, value: &Value, scope: VisitScope, path: &mut Path, each: &m
     let Value::Object(map) = value else { return };
     each(id, map, path);
     for (name, value) in map {
-        if path.is_root() && name == "status" {
+        if name == "status" && (path.is_root() || scope == VisitScope::Active) {
             continue;
         }
         let Some(field) = schema().get(id).field(name) else { continue };

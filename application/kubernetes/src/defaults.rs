@@ -78,6 +78,7 @@ fn computed_defaults(type_name: &str, map: &mut Map<String, Value>) {
         "apps.v1.DeploymentStrategy" | "apps.v1.DaemonSetUpdateStrategy" | "apps.v1.StatefulSetUpdateStrategy" => {
             default_strategy(map);
         }
+        "apps.v1.StatefulSetSpec" => default_claim_templates(map),
         "autoscaling.v2.HorizontalPodAutoscalerSpec" => default_metrics(map),
         "autoscaling.v2.HorizontalPodAutoscalerBehavior" => default_behavior(map),
         "core.v1.Container" | "core.v1.EphemeralContainer" => default_pull_policy(map),
@@ -175,13 +176,20 @@ fn default_limits(map: &mut Map<String, Value>) {
 
 /// `serviceAccount` is the deprecated name of `serviceAccountName`, which takes precedence.
 fn default_account(map: &mut Map<String, Value>) {
-    match map.get("serviceAccount").and_then(Value::as_str) {
-        Some("") => drop(map.remove("serviceAccount")),
-        Some(account) => {
-            let account = json!(account);
-            set_if_absent(map, "serviceAccountName", account);
+    if let Some(account) = map.remove("serviceAccount").filter(|account| account.is_string() && account != "") {
+        set_if_absent(map, "serviceAccountName", account);
+    }
+    if let Some(account) = map.get("serviceAccountName").filter(|account| *account != "") {
+        map.insert("serviceAccount".to_owned(), account.clone());
+    }
+}
+
+fn default_claim_templates(map: &mut Map<String, Value>) {
+    let templates = map.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten();
+    for template in templates.filter_map(Value::as_object_mut) {
+        if let Value::Object(status) = template.entry("status").or_insert_with(|| json!({})) {
+            set_if_absent(status, "phase", json!("Pending"));
         }
-        None => {}
     }
 }
 

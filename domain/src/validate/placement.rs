@@ -103,7 +103,9 @@ pub(super) fn spread(list: &[Shared<TopologySpreadConstraint>], path: &Path<'_>,
         if constraint.max_skew <= 0 {
             errors.invalid(&path.field("maxSkew"), constraint.max_skew, "must be greater than zero");
         }
-        key(&constraint.topology_key, &path.field("topologyKey"), errors);
+        if constraint.topology_key.is_empty() {
+            errors.required(&path.field("topologyKey"), "can not be empty");
+        }
         errors.one_of(
             &path.field("whenUnsatisfiable"),
             &constraint.when_unsatisfiable,

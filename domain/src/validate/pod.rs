@@ -64,7 +64,6 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     for (field, value) in [
         ("nodeName", &spec.node_name),
         ("serviceAccountName", &spec.service_account_name),
-        ("schedulerName", &spec.scheduler_name),
         ("runtimeClassName", &spec.runtime_class_name),
         ("priorityClassName", &spec.priority_class_name),
     ] {

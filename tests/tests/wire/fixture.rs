@@ -130,7 +130,7 @@ impl TestEnv {
         };
         let api = Arc::new(configure(Api::builder(ports, config)).build());
         api.bootstrap().await.expect("the store is there");
-        let tokens = TokenTable::new([(TOKEN.to_owned(), User::master("token-bearer"))]);
+        let tokens = TokenTable::with_uids([(TOKEN.to_owned(), User::master("token-bearer"), "1".to_owned())]);
         let service = ApiService::new(api.clone(), ServiceConfig { tokens, ..ServiceConfig::default() });
         TestEnv { api, service, store, clock }
     }

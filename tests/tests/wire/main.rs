@@ -15,6 +15,7 @@ mod fixture;
 mod impersonation;
 mod kinds;
 mod lists;
+mod lives;
 mod objects;
 mod operators;
 mod patches;

@@ -72,7 +72,10 @@ async fn budgets_hold_for_a_pod_whose_status_a_test_has_emptied() {
     assert_eq!(taints, json!([{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]));
     let mut pod = env.post(PODS, &with_spec("a", "nodeName", json!("n"))).await.expect(201);
     pod["status"] = json!({});
-    assert_eq!(env.put(&format!("{PODS}/a/status"), &pod).await.expect(200)["status"]["qosClass"], "BestEffort");
+    assert_eq!(
+        env.put(&format!("{PODS}/a/status"), &pod).await.expect(200)["status"],
+        json!({"qosClass": "BestEffort"})
+    );
     let evict_with = async |budget: &str| {
         env.post(BUDGETS, &json!({"metadata": {"name": budget}, "spec": {"maxUnavailable": 0, "selector": {}}}))
             .await
@@ -81,6 +84,46 @@ async fn budgets_hold_for_a_pod_whose_status_a_test_has_emptied() {
     };
     assert!(evict_with("one").await.failure(429, "TooManyRequests").ends_with("disruption budget."));
     assert_eq!(evict_with("two").await.expect(500)["reason"], Value::Null);
+}
+
+#[tokio::test]
+async fn an_evicted_pod_without_a_node_is_marked_before_it_is_removed() {
+    let env = TestEnv::new().await;
+    env.post(PODS, &pod("a")).await.expect(201);
+    let mut watch = env.watch(&format!("{PODS}?watch=true")).await;
+    env.post(&format!("{PODS}/a/eviction"), &json!({})).await.expect(201);
+    let frames = [(); 3].map(|()| watch.ready());
+    assert_eq!(frames.each_ref().map(|frame| &frame["type"]), ["ADDED", "MODIFIED", "DELETED"]);
+    assert!(frames[1]["object"]["metadata"]["deletionTimestamp"].is_string());
+}
+
+#[tokio::test]
+async fn without_controllers_the_usage_of_a_quota_stays_as_a_test_writes_it() {
+    const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
+    for (env, used) in [(test_cluster().await, "1"), (TestEnv::new().await, "0")] {
+        env.post(QUOTAS, &json!({"metadata": {"name": "a"}, "spec": {"hard": {"pods": "2"}}})).await.expect(201);
+        env.patch(&format!("{QUOTAS}/a/status"), "merge", &json!({"status": {"used": {"pods": "1"}}}))
+            .await
+            .expect(200);
+        assert_eq!(env.get(&format!("{QUOTAS}/a")).await.expect(200)["status"]["used"]["pods"], used);
+    }
+}
+
+#[tokio::test]
+async fn a_binding_to_a_missing_role_names_that_role() {
+    const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
+    let env = TestEnv::new().await;
+    let rule = json!({"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["rolebindings"], "verbs": ["create"]});
+    env.post(&format!("{RBAC}/roles"), &json!({"metadata": {"name": "binder"}, "rules": [rule]})).await.expect(201);
+    let binding = |role: &str| json!({"metadata": {"name": role}, "roleRef": {"kind": "Role", "name": role}, "subjects": [{"kind": "User", "name": "ann"}]});
+    let path = format!("{RBAC}/rolebindings");
+    env.post(&path, &binding("binder")).await.expect(201);
+    let request = env.request_as(User::new("ann", &[]), Method::POST, &path);
+    let refused = request.body("application/json", binding("missing").to_string()).send().await.expect(404);
+    assert_eq!(
+        refused["details"],
+        json!({"name": "missing", "group": "rbac.authorization.k8s.io", "kind": "rolebindings"})
+    );
 }
 
 #[tokio::test]
@@ -169,4 +212,25 @@ async fn apply_fails_in_a_test_cluster_while_an_owner_has_a_removed_version() {
         env.patch(DEFINITION, "json", &json!([{"op": "remove", "path": "/spec/versions/1"}])).await.expect(200);
         apply("v1").await.expect(code);
     }
+}
+
+#[tokio::test]
+async fn details_of_custom_resources_are_those_of_kubernetes() {
+    let env = TestEnv::new().await;
+    let embedded =
+        json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+    let spec = json!({"scope": "Cluster", "versions": [version("v1", &json!({"inner": embedded}))]});
+    let definition =
+        json!({"metadata": {"name": "widgets.example.com"}, "spec": with_names(spec, "widgets.example.com")});
+    env.post(DEFINITIONS, &definition).await.expect(201);
+    let listed = env.get("/apis/example.com/v1").await.expect(200);
+    assert_eq!(listed["resources"][0]["storageVersionHash"], "gIwvi5rymmg=");
+    let inner = json!({"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "a", "typo": 1}});
+    let widget =
+        json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}, "spec": {"inner": inner}});
+    env.put("/apis/example.com/v1/widgets/a", &widget).await.expect(404);
+    let warnings = env.post("/apis/example.com/v1/widgets", &widget).await.warnings();
+    assert!(warnings.concat().contains("spec.inner.metadata.typo"), "{warnings:?}");
+    env.get("/apis/example.com/v1/widgets?timeout=1m30s").await.expect(200);
+    env.get("/apis/example.com/v1/widgets?timeout=soon").await.expect(400);
 }

@@ -69,6 +69,10 @@ impl Record {
         self.event["impersonatedUser"] = identity.info();
     }
 
+    pub(crate) fn annotate(&mut self, key: &str, value: &str) {
+        self.event["annotations"][key] = shortened(value).into();
+    }
+
     fn select(&mut self, identity: &Identity) {
         let user = identity.user.authenticated();
         let mut selection = self.log.policy.select(&user, &self.verb, self.target.as_ref(), &self.path);

@@ -17,15 +17,20 @@ impl From<&Peer> for User {
 
 /// Bearer tokens, stored as hashes so that a memory dump does not reveal them.
 #[derive(Clone, Debug, Default)]
-pub struct TokenTable(Arc<BTreeMap<[u8; 32], User>>);
+pub struct TokenTable(Arc<BTreeMap<[u8; 32], (User, String)>>);
 
 impl TokenTable {
     /// Creates a table from pairs of token and user.
     pub fn new(tokens: impl IntoIterator<Item = (String, User)>) -> Self {
-        TokenTable(Arc::new(tokens.into_iter().map(|(token, user)| (hash(&token), user)).collect()))
+        Self::with_uids(tokens.into_iter().map(|(token, user)| (token, user, String::new())))
     }
 
-    pub(crate) fn find(&self, token: &str) -> Option<&User> {
+    /// Creates a table from tokens with their users and the UIDs of those.
+    pub fn with_uids(tokens: impl IntoIterator<Item = (String, User, String)>) -> Self {
+        TokenTable(Arc::new(tokens.into_iter().map(|(token, user, uid)| (hash(&token), (user, uid))).collect()))
+    }
+
+    pub(crate) fn find(&self, token: &str) -> Option<&(User, String)> {
         self.0.get(&hash(token))
     }
 }
@@ -53,7 +58,7 @@ mod tests {
         let with = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, header::HeaderValue::from_static(value));
-            bearer(&headers).and_then(|token| table.find(&token).cloned())
+            bearer(&headers).and_then(|token| table.find(&token).map(|(user, _)| user.clone()))
         };
         assert_eq!(with("Bearer secret"), Some(User::master("ci")));
         assert!(with("Bearer wrong").is_none() && with("Basic secret").is_none());

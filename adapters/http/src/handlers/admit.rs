@@ -20,6 +20,7 @@ impl Call<'_> {
             identity: self.identity,
             address,
             options,
+            implied: Vec::from_iter(self.query.get("fieldManager").is_empty().then_some("fieldManager")),
             warnings: self.warnings,
         }
     }
@@ -36,7 +37,7 @@ impl Call<'_> {
         options: &WriteOptions,
     ) -> Committed {
         let result = self.write(address, options).create(object).await;
-        self.check_remote_apis(address).await;
+        self.after_write(address, &result).await;
         result
     }
 
@@ -48,12 +49,19 @@ impl Call<'_> {
         tracker: &dyn FieldTracker,
     ) -> Committed {
         let result = self.write(address, options).update(object, tracker).await;
-        self.check_remote_apis(address).await;
+        self.after_write(address, &result).await;
         result
     }
 
-    /// The first APIService starts the checks of aggregated servers. After an error, the next discovery does.
-    async fn check_remote_apis(&self, address: &Address) {
+    async fn after_write(&mut self, address: &Address, result: &Committed) {
+        if let (Some(record), Ok(Ok(stored)), "" | "ephemeralcontainers") =
+            (&mut self.record, result, &*address.subresource)
+            && let Some(violations) =
+                Box::pin(self.service.api().pod_security_audit(&stored.object, &self.user.name)).await
+        {
+            record.annotate("pod-security.kubernetes.io/audit-violations", &violations);
+        }
+        // The first APIService starts the checks of aggregated servers. After an error, the next discovery does.
         if address.wire.is(&API_SERVICE) {
             drop(self.service.remote_apis().await);
         }

@@ -20,9 +20,11 @@ impl Call<'_> {
     pub(crate) async fn delete(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let write_options = self.write_options()?;
-        let options = self.delete_options(body).await?;
-        let options = self.with_default_policy(address, options).await;
-        let stored = self.write(address, &write_options).delete(&key, &options).await??;
+        let given = self.delete_options(body).await?;
+        let options = self.with_default_policy(address, given.clone()).await;
+        let mut request = self.write(address, &write_options);
+        request.implied.extend(given.propagation.is_none().then_some("propagationPolicy"));
+        let stored = request.delete(&key, &options).await??;
         let stored = self.server().present(&address.wire, stored).await?;
         Ok(self.delete_response(address, &stored))
     }
@@ -103,8 +105,8 @@ impl Call<'_> {
         let review_options = WriteOptions { dry_run, ..self.write_options()? };
         let eviction = self.write(address, &review_options).admit_posted(eviction).await?;
         let options = DeleteOptions { dry_run, ..parse_options(&eviction["deleteOptions"])? };
-        self.api().evict_as(&key, &options, &self.write_options()?).await?;
-        Ok(json_response(StatusCode::CREATED, &success(None)))
+        self.api().evict_visibly(&key, &options, &self.write_options()?).await?;
+        Ok(created())
     }
 
     /// Binds the pod of the address to the node in the body.
@@ -151,7 +153,7 @@ impl Call<'_> {
         let annotations =
             annotations.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?.into()))).collect();
         self.api().bind_annotated(write, &annotations, options).await?;
-        Ok(json_response(StatusCode::CREATED, &success(None)))
+        Ok(created())
     }
 
     async fn delete_options(&self, body: Body) -> Result<DeleteOptions, Failure> {
@@ -170,6 +172,12 @@ impl Call<'_> {
         options.dry_run |= self.query.dry_run()?;
         Ok(options)
     }
+}
+
+fn created() -> Response<Body> {
+    let mut status = success(None);
+    status["code"] = StatusCode::CREATED.as_u16().into();
+    json_response(StatusCode::CREATED, &status)
 }
 
 /// Returns the propagation policy, from `propagationPolicy` or the older `orphanDependents`.

@@ -81,7 +81,7 @@ impl Call<'_> {
             audiences.push(ISSUER);
         }
         let found = match self.service.config().tokens.find(token).filter(|_| audiences.contains(&ISSUER)) {
-            Some(user) => Ok((Identity::from(user.clone()), vec![ISSUER])),
+            Some((user, uid)) => Ok((Identity { uid: uid.clone(), ..user.clone().into() }, vec![ISSUER])),
             None => self.service.tokens().authenticate(self.api(), token, &audiences).await,
         };
         let status = match found {

@@ -10,9 +10,9 @@ use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::managed_fields::{self, UpdateTracker};
 use steersman_apiserver::write::scale::scale_of;
-use steersman_application::client::{ApiError, IdempotencyKey, Part, WriteOptions};
+use steersman_application::client::{ApiError, Client as _, IdempotencyKey, Part, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
-use steersman_domain::{Kind, Object, Revision, Stored};
+use steersman_domain::{Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
 
 /// Annotation of an object that a dry run created: its pods as a JSON list, each with `pod`, `node`
@@ -105,7 +105,17 @@ impl Call<'_> {
         if self.user.node().is_none() && object.meta().namespace != LEASE_NAMESPACE {
             managed_fields::track_create(address, &options.field_manager, self.api().now(), &mut object);
         }
-        Ok(self.commit_create(address, object, options).await??)
+        match self.commit_create(address, object, options).await? {
+            Err(ApiError::AlreadyExists(key)) => {
+                let is_deleting = self.api().get_local(&key).await.is_ok_and(|old| old.object.meta().is_deleting());
+                let mut failure = Failure::from(ApiError::AlreadyExists(key));
+                if is_deleting {
+                    failure.message.insert_str(0, "object is being deleted: ");
+                }
+                Err(failure)
+            }
+            created => Ok(created?),
+        }
     }
 
     /// Returns a dry-run object with the expected scheduling of its pods in the annotation
@@ -126,18 +136,19 @@ impl Call<'_> {
     pub(crate) async fn update(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let options = self.write_options()?;
         let part = address.part();
-        let mut value = self.object_body(address, body).await?;
+        let value = self.object_body(address, body).await?;
         self.warn_of_carried(address, &value).await;
-        // Test helpers write a status without a phase, which no pod can have here. Unlike `Pending`, this counts for budgets.
-        if address.kind == Kind::Pod && part == Part::Status && self.api().is_strict() {
-            let status = value["status"].as_object_mut().into_iter();
-            status.for_each(|status| _ = status.entry("phase").or_insert("Unknown".into()));
-        }
         let cached = self.get_cached(address).await;
-        let mut object = self.decode_object(address, value, cached.as_deref())?;
+        let creates = part == Part::Main && address.wire.builtin().is_some_and(|wire| wire.is_created_by_update());
+        let mut object = match (self.decode_object(address, value, cached.as_deref()), address.key()) {
+            // As in Kubernetes, only an object that exists is validated.
+            (Err(failure), Some(key)) if failure.code == StatusCode::UNPROCESSABLE_ENTITY && !creates => {
+                return Err(self.api().get(&key).await.map_or_else(Failure::from, |_| failure));
+            }
+            (decoded, _) => decoded?,
+        };
         self.warn_of_mistakes(address, &object, cached.as_deref());
         self.guard_write(address, &mut object).await?;
-        let creates = part == Part::Main && address.wire.builtin().is_some_and(|wire| wire.is_created_by_update());
         let fresh = creates.then(|| object.clone());
         match (self.commit_update(address, object, &options, &UpdateTracker(Some(address))).await?, fresh) {
             (Err(ApiError::NotFound(missing)), Some(mut fresh)) if Some(&missing) == address.key().as_ref() => {

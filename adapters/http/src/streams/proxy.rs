@@ -1,6 +1,6 @@
 //! Forwards one HTTP request to a port of a pod, without the client's credentials.
 
-use crate::serve::Permit;
+use crate::permits::Permit;
 use crate::wire::body::{Body, BoxError};
 use crate::wire::websocket::{header_tokens, protocols};
 use bytes::BytesMut;

@@ -1,6 +1,6 @@
 //! An upgraded connection as two bounded queues of messages, with or without WebSocket framing.
 
-use crate::serve::Permit;
+use crate::permits::Permit;
 use crate::wire::body::Body;
 use crate::wire::websocket::{accept_key, header_tokens};
 use bytes::{Bytes, BytesMut};

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::resource::is_builtin;
 use steersman_apiserver::status::Failure;
+use steersman_apiserver::versions::NO_PHASE;
 use steersman_apiserver::write::decode::{decode_object, ensure_type_meta};
-use steersman_application::client::Client as _;
+use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::dynamic::builtin::API_SERVICE;
-use steersman_domain::{Object, Stored};
+use steersman_domain::{Kind, Object, PodPhase, Stored};
 use steersman_kubernetes::check::{ProblemKind, unite_problems};
 use steersman_kubernetes::{
-    DoubledKey, FieldProblem, Gvk, carried_fields, check_fields, duplicate_fields, protobuf,
+    DoubledKey, FieldProblem, Gvk, carried_fields, check_fields, duplicate_fields, empty_field_errors, protobuf,
     yaml_documents_and_doubled_keys,
 };
 
@@ -240,10 +241,24 @@ impl Call<'_> {
     pub(crate) fn decode_object(
         &self,
         address: &Address,
-        value: Value,
+        mut value: Value,
         stored: Option<&Stored>,
     ) -> Result<Object, Failure> {
-        decode_object(address, value, stored, *self.method == Method::PUT)
+        let is_strict = self.api().is_strict();
+        let errors = if is_strict { empty_field_errors(address.gvk(), &value) } else { Vec::new() };
+        let lacks_phase = is_strict
+            && (address.kind, address.subresource.as_str()) == (Kind::Pod, "status")
+            && value["status"]["phase"].as_str().is_none_or(str::is_empty);
+        if let Some(Value::Object(status)) = value.get_mut("status").filter(|_| lacks_phase) {
+            status.remove("phase");
+        }
+        let mut object = decode_object(address, value, stored, *self.method == Method::PUT)?;
+        if let (true, Object::Pod(pod)) = (lacks_phase, &mut object) {
+            let status = &mut Arc::make_mut(pod).status;
+            status.phase = PodPhase::Unknown;
+            status.extra.insert(NO_PHASE, serde_json::value::to_raw_value(&true).expect("valid JSON"));
+        }
+        if errors.is_empty() { Ok(object) } else { Err(ApiError::Invalid { key: object.key(), errors }.into()) }
     }
 }
 

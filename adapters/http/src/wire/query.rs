@@ -52,6 +52,20 @@ impl<'a> Query<'a> {
         }
     }
 
+    /// Checks that `timeout` looks like a duration of Go. The client enforces it.
+    pub(crate) fn check_timeout(&self) -> Result<(), Failure> {
+        let text = self.get("timeout");
+        let is_duration = text.starts_with(|c: char| c.is_ascii_digit())
+            && text.ends_with(['h', 'm', 's'])
+            && text.chars().all(|c| c.is_ascii_digit() || ".hmsnuµ".contains(c));
+        match is_duration || matches!(text, "" | "0") {
+            true => Ok(()),
+            false => Err(Failure::bad_request(format!(
+                "invalid timeout specified in the request URL: {text:?} is not like 30s"
+            ))),
+        }
+    }
+
     /// Returns whether the request is a dry run.
     pub(crate) fn dry_run(&self) -> Result<bool, Failure> {
         let mut dry = false;

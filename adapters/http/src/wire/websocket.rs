@@ -2,7 +2,7 @@
 //! Java's fabric8. The content is the same as over plain HTTP, with different framing. Clients send
 //! only pings and the close frame.
 
-use crate::serve::Permit;
+use crate::permits::Permit;
 use crate::wire::body::Body;
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};

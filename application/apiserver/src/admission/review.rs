@@ -29,6 +29,7 @@ pub(crate) struct Request<'a> {
     pub(crate) name: &'a str,
     pub(crate) identity: &'a Identity,
     pub(crate) options: &'a WriteOptions,
+    pub(crate) implied: &'a [&'static str],
     pub(crate) delete_options: Option<&'a DeleteOptions>,
 }
 
@@ -97,6 +98,7 @@ impl Request<'_> {
         };
         options["apiVersion"] = "meta.k8s.io/v1".into();
         options["dryRun"] = json!(self.is_dry_run().then_some(["All"]));
+        self.implied.iter().for_each(|name| options[name] = Value::Null);
         without_empty(options)
     }
 }

@@ -14,7 +14,7 @@ use steersman_kubernetes::{Gvk, complete};
 pub fn wire_value(json: &[u8], gvk: Gvk<'_>, representation: Representation) -> Value {
     let read = |json: &[u8]| serde_json::from_slice(json).unwrap_or(Value::Null);
     let converted = match representation {
-        Representation::Stored => return read(&complete(gvk, json)),
+        Representation::Stored => return without_phase(gvk, read(&complete(gvk, json))),
         Representation::EventsV1 => events::to_events_v1(read(json)),
         Representation::AutoscalingV1 => autoscaling::to_v1(read(json)),
     };
@@ -24,7 +24,27 @@ pub fn wire_value(json: &[u8], gvk: Gvk<'_>, representation: Representation) -> 
 
 /// Returns the JSON of an object in its storage version, as clients receive it.
 pub fn wire_json(stored: &Stored) -> Bytes {
-    stored.served(|json| complete(stored_gvk(&stored.object), json))
+    let gvk = stored_gvk(&stored.object);
+    stored.served(|json| match &stored.object {
+        Object::Pod(pod) if pod.status.extra.get(NO_PHASE).is_some() => {
+            wire_value(json, gvk, Representation::Stored).to_string().into_bytes()
+        }
+        _ => complete(gvk, json),
+    })
+}
+
+/// Marks the status of a pod that was written without a phase, as test helpers do. `PodPhase` has no such value, so the pod
+/// is stored as `Unknown`: unlike `Pending`, that counts for disruption budgets.
+pub const NO_PHASE: &str = "steersman.io/noPhase";
+
+fn without_phase(gvk: Gvk<'_>, mut object: Value) -> Value {
+    if let Some(Value::Object(status)) = object.get_mut("status").filter(|_| gvk == Gvk::new("", "v1", "Pod"))
+        && status.remove(NO_PHASE).is_some()
+        && status.get("phase").is_some_and(|phase| phase == "Unknown")
+    {
+        status.remove("phase");
+    }
+    object
 }
 
 /// Returns the kind of an object in the version that it is stored in.

@@ -1,9 +1,9 @@
 //! The admission of writes by webhooks and policies.
 
-use super::WriteRequest;
 use super::commit::{Committed, MODIFIED};
 use super::decode::decode_object;
 use super::scale::{rescaled, scale_of};
+use super::{WriteRequest, managed_fields};
 use crate::address::Address;
 use crate::admission::review::{Request, Review, without_empty};
 use crate::admission::versions::encode;
@@ -11,8 +11,8 @@ use crate::status::Failure;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
-use steersman_domain::{Key, Object, Revision, Stored, Taint};
-use steersman_driver::api::{Api, FieldTracker};
+use steersman_domain::{Key, Kind, Object, Revision, Stored, Taint};
+use steersman_driver::api::{Api, FieldTracker, TrackedUpdate, merge_string_data};
 use steersman_kubernetes::admission::Operation;
 
 /// Maximum reviews of a write whose object others change meanwhile. Each calls all webhooks again.
@@ -66,6 +66,33 @@ fn forget_replaced_classes(object: &mut Object, before: &Object) {
     }
 }
 
+/// Does what Kubernetes does when it reads an object, before any admission.
+fn convert(object: &mut Object) {
+    match object {
+        // Namespace selectors rely on this label from the start.
+        Object::Namespace(namespace) => {
+            let metadata = &mut Arc::make_mut(namespace).metadata;
+            metadata.labels.insert("kubernetes.io/metadata.name", metadata.name.clone());
+        }
+        Object::Secret(secret) => merge_string_data(Arc::make_mut(secret)),
+        _ => {}
+    }
+}
+
+/// Returns whether an earlier deletion is in progress to which this one adds nothing.
+fn is_repeated(old: &Stored, delete: &DeleteOptions) -> bool {
+    let meta = old.object.meta();
+    let is_pending = match (&old.object, meta.deletion_grace_period_seconds) {
+        (Object::Namespace(namespace), _) => !namespace.spec.finalizers.is_empty(),
+        (_, Some(grace @ 1..)) => delete.grace_period_seconds.is_none_or(|requested| requested >= grace),
+        _ => false,
+    };
+    is_pending
+        && meta.is_deleting()
+        && delete.uid.as_ref().is_none_or(|uid| *uid == meta.uid)
+        && delete.resource_version.is_none_or(|revision| revision == old.revision)
+}
+
 /// Returns the object for the validating stage.
 fn completed(written: &Object, trial: Committed, place: Place) -> Reviewed {
     match trial {
@@ -83,7 +110,7 @@ impl WriteRequest<'_> {
     pub(crate) fn request(&self, operation: Operation) -> Request<'_> {
         let WriteRequest { address, identity, options, .. } = *self;
         let name = address.name.as_deref().unwrap_or_default();
-        Request { address, operation, name, identity, options, delete_options: None }
+        Request { address, operation, name, identity, options, implied: &self.implied, delete_options: None }
     }
 
     async fn start_review(&self, request: Request<'_>) -> Result<Option<Box<Review>>, Failure> {
@@ -105,7 +132,7 @@ impl WriteRequest<'_> {
                 Err(error) => return Ok(Err(error)),
             };
         }
-        let created = self.create_admitted(object, self.options).await?;
+        let created = self.create_admitted(object).await?;
         Ok(self.with_security_warnings(created, None).await)
     }
 
@@ -120,11 +147,7 @@ impl WriteRequest<'_> {
     }
 
     pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: Place) -> Reviewed {
-        if let Object::Namespace(namespace) = &mut object {
-            // Namespace selectors rely on this label from the start.
-            let metadata = &mut Arc::make_mut(namespace).metadata;
-            metadata.labels.insert("kubernetes.io/metadata.name", metadata.name.clone());
-        }
+        convert(&mut object);
         review.add_defaults(&mut object).await?;
         let mut shown = encode(self.address, &object);
         if let Object::Pod(_) = object {
@@ -135,7 +158,7 @@ impl WriteRequest<'_> {
             forget_replaced_classes(&mut object, &before);
         }
         if review.validates() {
-            let trial = self.create_admitted(object.clone(), &self.dry_run()).await;
+            let trial = self.try_admitted(object.clone()).await;
             let trial = match completed(&object, trial, place)? {
                 Ok(trial) => trial,
                 failed => return Ok(failed),
@@ -204,13 +227,23 @@ impl WriteRequest<'_> {
         };
         let old = self.server.present(&address.wire, old).await?;
         object.meta_mut().resource_version = old.revision;
-        let new = Stored::new(key.clone(), old.revision, object);
+        convert(&mut object);
+        // Mutations see the writer as an owner already.
+        let mut new = object.clone();
+        let manager = &self.options.field_manager;
+        tracker.track(TrackedUpdate { old: &old, part: address.part(), manager, now: self.api().now() }, &mut new);
+        let new = Stored::new(key.clone(), old.revision, new);
         let before = view(address, &old);
-        let mut object = match review.mutate(&view(address, &new), &before).await? {
-            Some(changed) if address.subresource == "scale" => rescaled(address, &new, &changed)?,
-            Some(changed) => decode_object(address, changed, Some(&old), false)?,
-            None => new.object.clone(),
-        };
+        if let Some(changed) = review.mutate(&view(address, &new), &before).await? {
+            let mut changed = match address.subresource.as_str() {
+                "scale" => rescaled(address, &new, &changed)?,
+                _ => decode_object(address, changed, Some(&old), false)?,
+            };
+            if managed_fields::read(&changed) == managed_fields::read(&new.object) {
+                managed_fields::copy(&mut changed, &object);
+            }
+            object = changed;
+        }
         object.meta_mut().resource_version = old.revision;
         if review.validates() {
             let trial = self.update_admitted(object.clone(), &self.dry_run(), tracker).await;
@@ -224,6 +257,13 @@ impl WriteRequest<'_> {
 
     /// Admits a deletion and performs it.
     pub async fn delete(&mut self, key: &Key, delete: &DeleteOptions) -> Committed {
+        if matches!(key.kind, Kind::Pod | Kind::Namespace)
+            && !self.options.user.is_empty()
+            && self.api().get_local(key).await.is_ok_and(|old| is_repeated(&old, delete))
+            && let Some(old) = self.api().get(key).await.ok().filter(|old| is_repeated(old, delete))
+        {
+            return Ok(Ok(old));
+        }
         let request = self.request(Operation::Delete);
         let request = Request { name: key.object_name(), delete_options: Some(delete), ..request };
         let Some(review) = self.start_review(request).await? else {
@@ -295,7 +335,10 @@ impl WriteRequest<'_> {
     }
 
     /// Admits an object that is posted to a subresource, such as an Eviction. Returns it with its changes.
-    pub async fn admit_posted(&mut self, object: Value) -> Result<Value, Failure> {
+    pub async fn admit_posted(&mut self, mut object: Value) -> Result<Value, Failure> {
+        if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+            metadata.insert("namespace".into(), self.address.namespace.as_deref().into());
+        }
         self.admit_payload(Operation::Create, object).await
     }
 

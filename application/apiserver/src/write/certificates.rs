@@ -58,8 +58,14 @@ impl WriteRequest<'_> {
         }
         if let Some(spec) = new["spec"].as_object_mut() {
             spec.retain(|name, _| !matches!(name.as_str(), "uid" | "extra"));
-            spec.insert("username".into(), json!(*self.identity.user.name));
-            spec.insert("groups".into(), json!(*self.identity.user.authenticated().groups));
+            spec.extend(
+                self.identity
+                    .info()
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(name, value)| (name.clone(), value.clone())),
+            );
         }
         Ok(())
     }

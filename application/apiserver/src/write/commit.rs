@@ -15,7 +15,7 @@ use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
 use steersman_kubernetes::custom::validate_definition;
-use steersman_kubernetes::{Written, admission, strict_errors};
+use steersman_kubernetes::{Written, admission, strict_errors, token_without_account};
 
 /// The written object as the client sees it, or the error of the write.
 pub type Committed = Result<Result<Arc<Stored>, ApiError>, Failure>;
@@ -43,12 +43,26 @@ impl WriteRequest<'_> {
             return Ok(());
         }
         let value = managed_fields::content(object, self.address.gvk(), self.address.representation());
-        let errors = strict_errors(self.address.gvk(), &value, written);
+        let mut errors = strict_errors(self.address.gvk(), &value, written);
+        if matches!(object, Object::Pod(_)) && written == Written::New && !self.api().admits_service_accounts() {
+            errors.extend(token_without_account(&value["spec"]));
+        }
         if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { key: object.key(), errors }.into()) }
     }
 
     /// Creates an object that has its managed fields.
-    pub(crate) async fn create_admitted(&self, mut object: Object, options: &WriteOptions) -> Committed {
+    pub(crate) async fn create_admitted(&self, object: Object) -> Committed {
+        let object = self.prepare_new(object).await?;
+        self.committed(self.api().create(object, self.options).await).await
+    }
+
+    /// Returns a new object as it would be stored. As in Kubernetes, its admission precedes the check of its name.
+    pub(crate) async fn try_admitted(&self, object: Object) -> Committed {
+        let object = self.prepare_new(object).await?;
+        self.committed(self.api().try_create(object, &self.dry_run()).await).await
+    }
+
+    async fn prepare_new(&self, mut object: Object) -> Result<Object, Failure> {
         self.check_strictly(&object, Written::New)?;
         if let Some(new) = Dynamic::of(&object) {
             if new.status().is_some() && self.address.wire.has_subresource("status") {
@@ -57,7 +71,7 @@ impl WriteRequest<'_> {
             object = Box::pin(self.prepare(object, None)).await?;
             object = self.server.for_storage(&self.address.wire, object).await?;
         }
-        self.committed(self.api().create(object, options).await).await
+        Ok(object)
     }
 
     /// Replaces the part of an object that the address names.

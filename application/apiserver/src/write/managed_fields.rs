@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::Part;
 use steersman_domain::{Object, Time};
-use steersman_driver::api::{FieldTracker, TrackedUpdate};
+use steersman_driver::api::{FieldTracker, TrackedUpdate, merge_string_data};
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::apply::{ManagedFields, Writer};
 
@@ -33,6 +33,14 @@ pub fn write(object: &mut Object, fields: &ManagedFields) {
     match fields.is_empty() {
         true => extra.remove(FIELD),
         false => extra.insert(FIELD, serde_json::value::to_raw_value(fields).expect("managed fields serialize")),
+    }
+}
+
+/// Gives an object the managed fields of another.
+pub(crate) fn copy(to: &mut Object, from: &Object) {
+    match text(from).and_then(|text| serde_json::value::RawValue::from_string(text.into()).ok()) {
+        Some(fields) => to.meta_mut().extra.insert(FIELD, fields),
+        None => to.meta_mut().extra.remove(FIELD),
     }
 }
 
@@ -80,12 +88,7 @@ pub fn track_create(address: &Address, manager: &str, now: Time, object: &mut Ob
     match &mut derived {
         Object::Pod(pod) => Arc::make_mut(pod).set_defaults(),
         Object::Job(job) => Arc::make_mut(job).set_defaults(),
-        Object::Secret(secret) => {
-            let secret = Arc::make_mut(secret);
-            for (key, value) in std::mem::take(&mut secret.string_data) {
-                secret.data.insert(key, value);
-            }
-        }
+        Object::Secret(secret) => merge_string_data(Arc::make_mut(secret)),
         _ => {}
     }
     let mut fields = read(object).unwrap_or_default();

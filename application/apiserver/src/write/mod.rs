@@ -33,6 +33,8 @@ pub struct WriteRequest<'a> {
     pub address: &'a Address,
     /// Dry run, field manager and preconditions.
     pub options: &'a WriteOptions,
+    /// The options that the server has filled in, by their JSON names. Webhooks and policies do not see them.
+    pub implied: Vec<&'static str>,
     /// Receives the warnings of webhooks and policies.
     pub warnings: &'a mut Vec<String>,
 }

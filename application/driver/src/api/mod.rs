@@ -25,7 +25,7 @@ pub use crate::api::read::select::{matches as is_selected, select_change};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
 pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
-pub use crate::api::write::create::NAMESPACE_TERMINATING;
+pub use crate::api::write::create::{NAMESPACE_TERMINATING, merge_string_data};
 pub use crate::api::write::evict::{EVICTION_REFUSED, SEVERAL_BUDGETS};
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
 pub use builder::ApiBuilder;

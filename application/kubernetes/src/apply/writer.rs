@@ -44,7 +44,7 @@ impl Writer<'_> {
 
     /// Removes the fields that the server sets, and those that only another subresource changes.
     pub(super) fn restrict(&self, set: &mut FieldSet) {
-        let is_status = self.subresource == "status";
+        let is_status = matches!(self.subresource, "status" | "approval");
         let is_listed = || kind_of(self.gvk).is_some_and(|kind| kind.subresources.iter().any(|s| s.name == "status"));
         let has_status = || self.custom.map_or_else(is_listed, Version::has_status);
         set.is_member = false;

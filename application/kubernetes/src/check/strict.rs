@@ -2,6 +2,7 @@
 //! pods may run without an image and on loopback addresses, and earlier releases stored them.
 
 mod fields;
+mod pod_resources;
 mod pods;
 
 use super::{MAX_PROBLEMS, Path, VisitScope, visit};
@@ -32,25 +33,44 @@ fn violation(kind: FieldErrorKind, field: &str, detail: &str) -> Violation {
 /// Returns the errors for which kube-apiserver rejects an object that Steersman can store.
 #[must_use]
 pub fn strict_errors(gvk: Gvk<'_>, object: &Value, written: Written) -> Vec<FieldError> {
-    let mut found = Vec::new();
-    match (written, schema().of_kind(gvk)) {
-        (Written::Status, _) => found = check_status(gvk, &object["status"]),
-        (_, Some(id)) => visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
-            for (kind, field, detail) in
-                check_type(schema().get(id).name, map).into_iter().take(MAX_PROBLEMS - found.len())
-            {
-                let path = if field.is_empty() { path.to_string() } else { format!("{path}.{field}") };
-                found.push((kind, path, detail));
-            }
-        }),
-        (_, None) => {}
-    }
+    let mut found = match written {
+        Written::Status => check_status(gvk, &object["status"]),
+        Written::New | Written::Main => check_all(gvk, object, check_type),
+    };
     if written == Written::New && gvk == Gvk::new("events.k8s.io", "v1", "Event") {
         let required = ["eventTime", "type", "reportingController", "reportingInstance", "action", "reason"];
         let missing = required.into_iter().filter(|field| is_empty(&object[field]));
         found.extend(missing.map(|field| violation(Required, field, "")));
     }
     found.into_iter().take(MAX_PROBLEMS).map(|(kind, path, detail)| FieldError::new(kind, path, detail)).collect()
+}
+
+/// Returns the errors for fields of a request's body that may be missing, but not empty. Defaults hide the difference.
+#[must_use]
+pub fn empty_field_errors(gvk: Gvk<'_>, body: &Value) -> Vec<FieldError> {
+    let found = check_all(gvk, body, fields::check_given);
+    found.into_iter().map(|(kind, path, detail)| FieldError::new(kind, path, detail)).collect()
+}
+
+/// Applies the rules of each type to the objects within an object.
+fn check_all(gvk: Gvk<'_>, object: &Value, check: fn(&str, &Map<String, Value>) -> Vec<Violation>) -> Vec<Violation> {
+    let mut found = Vec::new();
+    let Some(id) = schema().of_kind(gvk) else { return found };
+    visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
+        for (kind, field, detail) in check(schema().get(id).name, map).into_iter().take(MAX_PROBLEMS - found.len()) {
+            let path = if field.is_empty() { path.to_string() } else { format!("{path}.{field}") };
+            found.push((kind, path, detail));
+        }
+    });
+    found
+}
+
+/// Returns the error for the spec of a pod that has the token of a service account in a volume, but names no account.
+#[must_use]
+pub fn token_without_account(spec: &Value) -> Option<FieldError> {
+    let mut sources = items(&spec["volumes"]).flat_map(|volume| items(&volume["projected"]["sources"]));
+    (is_empty(&spec["serviceAccountName"]) && sources.any(|source| source["serviceAccountToken"].is_object()))
+        .then(|| FieldError::new(Required, "spec.serviceAccountName", "a volume has the token of a service account"))
 }
 
 fn is_empty(value: &Value) -> bool {

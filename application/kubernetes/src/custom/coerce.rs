@@ -24,6 +24,14 @@ impl Structural {
     pub(super) fn unknown_fields(&self, value: &Value, path: &Path<'_>, found: &mut Vec<String>) {
         match (value, &self.items) {
             (Value::Object(members), _) => {
+                // The metadata of the object itself is checked as that of every kind.
+                if self.is_resource && !matches!(path, Path::Root(_)) {
+                    let known = schema().named(OBJECT_META).map(|id| schema().get(id));
+                    let names = value["metadata"].as_object().into_iter().flatten().map(|(name, _)| name);
+                    let unknown = names.filter(|name| known.is_some_and(|known| known.field(name).is_none()));
+                    let room = MAX_UNKNOWN.saturating_sub(found.len());
+                    found.extend(unknown.take(room).map(|name| format!("{path}.metadata.{name}")));
+                }
                 for (name, member) in members.iter().filter(|(name, _)| !self.is_implicit(name)) {
                     let path = Path::Member(path, name);
                     match self.member(name) {

@@ -32,7 +32,10 @@ pub(super) fn scalars() -> Map<String, Value> {
 /// Returns the definition of a type.
 pub(super) fn definition(ty: &Type, dialect: Dialect) -> Value {
     let properties: Map<String, Value> = ty.fields.iter().map(|f| (f.name.to_owned(), property(f, dialect))).collect();
-    let mut definition = json!({"type": "object", "description": ty.docs, "properties": properties});
+    let mut definition = json!({"type": "object", "description": ty.docs});
+    if !properties.is_empty() {
+        definition["properties"] = properties.into();
+    }
     let required: Vec<&str> = ty.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
     if !required.is_empty() {
         definition["required"] = json!(required);

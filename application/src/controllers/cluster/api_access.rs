@@ -279,12 +279,9 @@ fn plan_slices(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
         }
         wanted.insert(slice_name);
     }
-    let is_managed = |slice: &&Arc<EndpointSlice>| {
-        let labels = &slice.metadata.labels;
-        labels.get(SERVICE_NAME).is_some_and(|service| service == name)
-            && labels.get(crate::controllers::endpoints::MANAGED_BY).is_none()
-    };
-    let spare = snapshot.in_namespace::<EndpointSlice>(namespace).filter(is_managed);
+    let is_managed =
+        |slice: &&Arc<EndpointSlice>| !slice.metadata.labels.contains_key(crate::controllers::endpoints::MANAGED_BY);
+    let spare = snapshot.slices_of(namespace, name).filter(is_managed);
     for slice in spare.filter(|slice| !slice.metadata.is_deleting() && !wanted.contains(&slice.metadata.name)) {
         let options = DeleteOptions { uid: Some(slice.metadata.uid.clone()), ..DeleteOptions::default() };
         outcome.writes.push(Write::Delete(slice.key(), options));

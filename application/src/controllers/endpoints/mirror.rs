@@ -90,10 +90,8 @@ fn managed_slices<'a>(
     service: &'a str,
     manager: &'a str,
 ) -> impl Iterator<Item = &'a Arc<EndpointSlice>> {
-    snapshot.in_namespace::<EndpointSlice>(namespace).filter(move |slice| {
-        let has = |key: &str, value: &str| slice.metadata.labels.get(key).is_some_and(|label| label == value);
-        has(SERVICE_NAME, service) && has(MANAGED_BY, manager)
-    })
+    let slices = snapshot.slices_of(namespace, service);
+    slices.filter(move |slice| slice.metadata.labels.get(MANAGED_BY).is_some_and(|label| label == manager))
 }
 
 fn is_mirrored(service: &Service, source: &Endpoints) -> bool {

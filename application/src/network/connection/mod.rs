@@ -80,8 +80,7 @@ fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Ve
         let found = slice.ports.iter().find(|known| known.name.clone().unwrap_or_default() == served.name)?;
         u16::try_from(found.port?).ok()
     };
-    let slices = paths.snapshot.in_namespace::<EndpointSlice>(&meta.namespace);
-    let slices = slices.filter(|slice| slice.metadata.labels.get("kubernetes.io/service-name") == Some(&meta.name));
+    let slices = paths.snapshot.slices_of(&meta.namespace, &meta.name);
     let all: Vec<(&Endpoint, Option<u16>)> =
         slices.flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, target_port(slice)))).collect();
     if all.is_empty() {

@@ -1,7 +1,7 @@
 //! The audit log.
 
 use super::ann;
-use crate::fixture::{CONFIG_MAPS, PODS, TestEnv};
+use crate::fixture::{CONFIG_MAPS, PODS, TestEnv, pod};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -37,6 +37,20 @@ fn columns(dir: &TempDir, pointers: &[&str]) -> Value {
     let row =
         |event: &Value| pointers.iter().map(|at| event.pointer(at).cloned().unwrap_or_default()).collect::<Value>();
     events(dir).iter().map(row).collect()
+}
+
+#[tokio::test]
+async fn violations_of_the_audited_level_are_annotated() {
+    let (env, dir) = cluster("").await;
+    let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit": "restricted"}}});
+    env.patch("/api/v1/namespaces/default", "merge", &labels).await.expect(200);
+    env.post(PODS, &pod("a")).await.expect(201);
+    let found = columns(&dir, &["/annotations/pod-security.kubernetes.io~1audit-violations"]);
+    assert_eq!(found[0][0], Value::Null);
+    assert!(
+        found[1][0].as_str().is_some_and(|text| text.starts_with("would violate PodSecurity \"restricted")),
+        "{found}"
+    );
 }
 
 #[tokio::test]

@@ -1,7 +1,10 @@
 //! The groups, versions and resources of a server, in the two formats of discovery.
 
 use crate::handlers::{components, metrics, reported};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 use steersman_apiserver::custom::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
@@ -45,6 +48,8 @@ pub(super) struct Listed {
     verbs: Vec<Str>,
     short_names: Vec<Str>,
     categories: Vec<Str>,
+    /// Changes when objects of a custom kind are stored in another version.
+    storage_hash: Option<String>,
     subresources: Vec<Listed>,
 }
 
@@ -74,6 +79,10 @@ impl Listed {
             let names = kind.accepted.clone();
             (listed.singular, listed.short_names, listed.categories) =
                 (names.singular, names.short_names, names.categories);
+            listed.storage_hash = kind.spec.storage_version().map(|version| {
+                let Gvk { group, kind, .. } = resource.gvk();
+                STANDARD.encode(&Sha256::digest(format!("{group}/{}/{kind}", version.name))[..8])
+            });
             let all = [("status", resource.gvk()), ("scale", steersman_apiserver::write::scale::SCALE)].into_iter();
             let present = all.filter(|(name, _)| resource.has_subresource(name));
             listed.subresources = present.map(|(name, gvk)| Listed::new(name, gvk, GET_PUT_PATCH)).collect();
@@ -96,7 +105,8 @@ impl Listed {
             json!({"name": name, "singularName": listed.singular, "namespaced": self.namespaced, "kind": listed.kind[2],
                 "verbs": listed.verbs})
         };
-        let own = self.with_aliases(entry(self.name.to_string(), self));
+        let mut own = self.with_aliases(entry(self.name.to_string(), self));
+        self.storage_hash.iter().for_each(|hash| own["storageVersionHash"] = json!(hash));
         std::iter::once(own).chain(self.subresources.iter().map(move |subresource| {
             let mut entry = entry(format!("{}/{}", self.name, subresource.name), subresource);
             if subresource.kind[..2] != self.kind[..2] {
@@ -204,6 +214,7 @@ impl Catalog {
             let listed = Listed {
                 name: text("name", ""),
                 singular: text("singularName", ""),
+                storage_hash: None,
                 kind: [text("group", group), text("version", version), text("kind", "")],
                 namespaced: entry["namespaced"] == true,
                 verbs: texts("verbs"),

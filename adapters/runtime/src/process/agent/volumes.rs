@@ -40,7 +40,9 @@ pub(super) fn prepare(
     fs::create_dir_all(&dir).map_err(|e| unavailable(&dir, &e))?;
     let file = match content {
         VolumeContent::Empty { limit_bytes, memory } => {
-            let kind = Kind { mode: 0o777, limit_bytes: *limit_bytes, memory: *memory && inner.privileges.can_mount() };
+            let is_mounted = *memory && inner.privileges.can_mount();
+            let kind =
+                Kind { mode: if is_mounted { 0o1777 } else { 0o777 }, limit_bytes: *limit_bytes, memory: is_mounted };
             create_data_dir(&data, &kind)?;
             set_group(inner, pod, &data, true)?;
             // For memory volumes, the kernel enforces the limit.

@@ -190,6 +190,16 @@ impl Api {
         Ok(violations.map(|violations| format!("would violate {violations}")).into_iter().collect())
     }
 
+    /// Returns the violations of the level `audit` by an object that a user has written.
+    #[doc(hidden)]
+    pub async fn pod_security_audit(&self, new: &Object, user: &str) -> Option<String> {
+        template_pointer(&new.key())?;
+        let namespace = self.get_local(&Key::cluster(Kind::Namespace, &new.meta().namespace)).await.ok()?;
+        let standard =
+            Some(self.pod_security.policy(namespace.object.meta(), user).audit).filter(|it| !it.is_privileged())?;
+        describe(&self.subject(new).await.ok()??, standard).map(|violations| format!("would violate {violations}"))
+    }
+
     /// Names the pods that a stricter level would not admit again.
     async fn label_warnings(&self, new: &ObjectMeta, old: Option<&ObjectMeta>) -> Result<Vec<String>, ApiError> {
         let name = &new.name;

@@ -29,7 +29,8 @@ impl Api {
     }
 
     /// Returns whether pods need a service account.
-    pub(crate) fn admits_service_accounts(&self) -> bool {
+    #[doc(hidden)]
+    pub fn admits_service_accounts(&self) -> bool {
         !self.switches.no_service_accounts.load(Ordering::Relaxed)
     }
 

@@ -3,7 +3,7 @@
 
 use crate::api::Api;
 use crate::api::read::freshness::Freshness;
-use crate::api::write::batch::{MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, WriteResult, stale_leader_error};
+use crate::api::write::batch::{Extras, MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, WriteResult, stale_leader_error};
 use crate::api::write::keys::{key_of_write, unchanged};
 use crate::api::write::perform::plan;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,15 @@ pub(crate) fn needs_own_transaction(write: &Write) -> bool {
 /// Performs writes atomically. Returns one result for each, in order. If one is rejected, the
 /// others return a conflict that refers to it.
 pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
+    perform_with(api, writes, options, Extras::default()).await
+}
+
+pub(super) async fn perform_with(
+    api: &Api,
+    writes: Vec<Write>,
+    options: &WriteOptions,
+    extras: Extras<'_>,
+) -> Vec<WriteResult> {
     let keys: Vec<Key> = writes.iter().map(key_of_write).collect();
     let distinct = keys.iter().filter(|key| !key.name.is_empty()).collect::<BTreeSet<_>>();
     if distinct.len() < keys.iter().filter(|key| !key.name.is_empty()).count() {
@@ -58,7 +67,7 @@ pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOption
         if attempt == 1 {
             retry_guard = Some(api.retry_lock.lock().await);
         }
-        match try_once(api, &writes, options, attempt > 0).await {
+        match try_once(api, &writes, options, extras, attempt > 0).await {
             Attempt::Done(results) => return results,
             Attempt::Rejected(at, error) => {
                 let error = match api.confirm_fresh(&mut freshness).await {
@@ -90,11 +99,17 @@ enum Attempt {
     Conflict,
 }
 
-async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, check_exists: bool) -> Attempt {
+async fn try_once(
+    api: &Api,
+    writes: &[Write],
+    options: &WriteOptions,
+    extras: Extras<'_>,
+    check_exists: bool,
+) -> Attempt {
     let mut batch = if options.dry_run {
         WriteBatch::for_dry_run(api, options)
     } else {
-        WriteBatch::new(api, check_exists).with_options(options)
+        WriteBatch::new(api, check_exists).with_options(options).with_extras(extras)
     };
     // The result of each write: the unchanged object, or the key of the changed one.
     let mut outcomes: Vec<Result<Arc<Stored>, Key>> = Vec::with_capacity(writes.len());

@@ -68,6 +68,8 @@ pub(crate) struct Extras<'a> {
     pub(crate) annotations: Option<&'a Map<Str>>,
     /// A deletion marks the object, even if it could go at once.
     pub(crate) only_marks: bool,
+    /// The dry run of a creation succeeds even if the name is taken.
+    pub(crate) ignores_name: bool,
 }
 
 /// An unfinished transaction.

@@ -90,7 +90,8 @@ impl WriteBatch<'_> {
         if object.meta().resource_version.0 != 0 && !self.dry_run {
             return Err(ApiError::BadRequest("resourceVersion should not be set on objects to be created".into()));
         }
-        if self.check_exists && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
+        let checks_name = self.check_exists && !self.extras.ignores_name;
+        if checks_name && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
             return Err(ApiError::AlreadyExists(key_of(&object)));
         }
         self.check_limits(None, &object).await?;
@@ -223,6 +224,9 @@ fn admit(api: &Api, object: &mut Object) -> Result<(), ApiError> {
             namespace.metadata.labels.insert("kubernetes.io/metadata.name", name);
         }
         Object::Lease(lease) => set_lease_duration(api, Arc::make_mut(lease)),
+        Object::PersistentVolume(volume) => {
+            Arc::make_mut(volume).status.last_phase_transition_time = Some(api.now().truncated());
+        }
         Object::Job(job) => {
             let job = Arc::make_mut(job);
             if job.spec.manual_selector != Some(true) {
@@ -268,7 +272,8 @@ fn generate_job_selector(job: &mut Job) -> Result<(), ApiError> {
 }
 
 /// Merges `stringData` into `data`; `stringData` takes precedence.
-pub(crate) fn merge_string_data(secret: &mut Secret) {
+#[doc(hidden)]
+pub fn merge_string_data(secret: &mut Secret) {
     for (key, text) in std::mem::take(&mut secret.string_data) {
         secret.data.insert(key, Str::from(STANDARD.encode(text.as_bytes())));
     }

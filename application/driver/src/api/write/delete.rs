@@ -105,7 +105,8 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
         Object::Pod(pod) => pod_grace(pod, options.grace_period_seconds),
         _ => 0,
     };
-    let mut finalizers = finalizers(object.meta(), options.propagation);
+    // As in Kubernetes, events own nothing.
+    let mut finalizers = finalizers(object.meta(), options.propagation.filter(|_| object.kind() != Kind::Event));
     let meta = object.meta();
     if CUSTOM_RESOURCE_DEFINITION.contains(&object.key())
         && !meta.is_deleting()
@@ -137,7 +138,8 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
     if let Object::Namespace(namespace) = object
         && namespace.status.phase != "Terminating"
     {
-        Arc::make_mut(namespace).status.phase = "Terminating".into();
+        let namespace = Arc::make_mut(namespace);
+        (namespace.status.phase, namespace.metadata.deletion_grace_period_seconds) = ("Terminating".into(), None);
     }
 }
 

@@ -35,7 +35,7 @@ impl Disruption {
     /// Returns the reason, as in Kubernetes, and the message.
     fn describe(self) -> (&'static str, &'static str) {
         match self {
-            Self::Eviction => ("EvictionByEvictionAPI", "the pod was evicted"),
+            Self::Eviction => ("EvictionByEvictionAPI", "Eviction API: evicting"),
             Self::Preemption => ("PreemptionByScheduler", "a pod of higher priority needs the room"),
             Self::Taint => ("DeletionByTaintManager", "the pod does not tolerate a NoExecute taint of its node"),
             Self::NodeDeleted => ("DeletionByPodGC", "the node of the pod no longer exists"),

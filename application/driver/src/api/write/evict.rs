@@ -3,6 +3,7 @@
 //! `pkg/registry/core/pod/storage/eviction.go`.
 
 use super::atomic_write;
+use super::batch::{Extras, WriteResult};
 use crate::api::Api;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Selection, Write, WriteOptions, only};
@@ -40,9 +41,27 @@ impl Api {
         options: &DeleteOptions,
         write_options: &WriteOptions,
     ) -> Result<Arc<Stored>, ApiError> {
+        self.evict_with(key, options, write_options, Extras::default()).await
+    }
+
+    /// Like [`Api::evict_as`], but watchers see the pod with its deletion time before it is removed.
+    #[doc(hidden)]
+    pub async fn evict_visibly(&self, key: &Key, delete: &DeleteOptions, options: &WriteOptions) -> WriteResult {
+        let only_marks = !options.dry_run && !delete.dry_run;
+        let evicted = self.evict_with(key, delete, options, Extras { only_marks, ..Extras::default() }).await?;
+        if only_marks { self.remove_marked(evicted, options).await } else { Ok(evicted) }
+    }
+
+    async fn evict_with(
+        &self,
+        key: &Key,
+        options: &DeleteOptions,
+        write_options: &WriteOptions,
+        extras: Extras<'_>,
+    ) -> WriteResult {
         let atomic =
             WriteOptions { atomic: true, dry_run: options.dry_run || write_options.dry_run, ..write_options.clone() };
-        let commit = |writes| Box::pin(atomic_write::perform(self, writes, &atomic));
+        let commit = |writes| Box::pin(atomic_write::perform_with(self, writes, &atomic, extras));
         for _ in 0..MAX_ATTEMPTS {
             let stored = self.get(key).await?;
             let Some(pod) = stored.typed::<Pod>() else {

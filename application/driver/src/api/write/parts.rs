@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::dynamic::{Dynamic, builtin};
-use steersman_domain::{Key, Kind, Object, ObjectMeta};
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Time};
 
 /// Returns whether an object has a `generation`.
 pub(crate) fn has_generation(key: &Key) -> bool {
@@ -23,6 +23,7 @@ pub(crate) fn has_generation(key: &Key) -> bool {
             | Kind::PodDisruptionBudget
             | Kind::HorizontalPodAutoscaler
             | Kind::EndpointSlice
+            | Kind::PriorityClass
     )
 }
 
@@ -120,7 +121,7 @@ pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> R
 
 /// Gives a merged update of a status what Kubernetes also takes from the request, or keeps. Controllers and agents
 /// leave the lists out of it, since they write without a precondition.
-pub(crate) fn complete_status_of_user(new: &mut Object, given: &ObjectMeta, old: &Object) {
+pub(crate) fn complete_status_of_user(new: &mut Object, given: &ObjectMeta, old: &Object, now: Time) {
     if Dynamic::of(old).is_some() {
         return;
     }
@@ -137,8 +138,15 @@ pub(crate) fn complete_status_of_user(new: &mut Object, given: &ObjectMeta, old:
         (Object::Pod(new), Object::Pod(old)) if new.status.qos_class.is_empty() => {
             Arc::make_mut(new).status.qos_class = old.status.qos_class.clone();
         }
-        (Object::PersistentVolume(new), _) if new.status.phase.is_empty() => {
-            Arc::make_mut(new).status.phase = "Pending".into()
+        (Object::PersistentVolume(new), Object::PersistentVolume(old)) => {
+            let status = &mut Arc::make_mut(new).status;
+            if status.phase.is_empty() {
+                status.phase = "Pending".into();
+            }
+            let before = old.status.last_phase_transition_time;
+            let given = status.last_phase_transition_time.filter(|given| Some(*given) != before);
+            status.last_phase_transition_time =
+                given.or(if status.phase == old.status.phase { before } else { Some(now) });
         }
         (Object::PersistentVolumeClaim(new), _) if new.status.phase.is_empty() => {
             Arc::make_mut(new).status.phase = "Pending".into();

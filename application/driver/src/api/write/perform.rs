@@ -31,6 +31,12 @@ impl Api {
             .await
     }
 
+    /// Returns a new object as it would be stored if its name were free. `options` must be those of a dry run.
+    #[doc(hidden)]
+    pub async fn try_create(&self, object: Object, options: &WriteOptions) -> WriteResult {
+        self.perform_one(Write::Create(object), options, Extras { ignores_name: true, ..Extras::default() }).await
+    }
+
     /// Performs a binding, which adds annotations to its pod.
     #[doc(hidden)]
     pub async fn bind_annotated(&self, bind: Write, annotations: &Map<Str>, options: &WriteOptions) -> WriteResult {
@@ -45,11 +51,16 @@ impl Api {
         }
         let extras = Extras { only_marks: true, ..Extras::default() };
         let marked = self.perform_one(Write::Delete(key.clone(), delete.clone()), options, extras).await?;
+        self.remove_marked(marked, options).await
+    }
+
+    /// Removes a marked object, unless it has a grace period or finalizers.
+    pub(super) async fn remove_marked(&self, marked: Arc<Stored>, options: &WriteOptions) -> WriteResult {
         if !is_removable(&marked.object) {
             return Ok(marked);
         }
         let rest = DeleteOptions { uid: Some(marked.object.meta().uid.clone()), ..DeleteOptions::default() };
-        match self.delete_as(key, &rest, &WriteOptions { request: None, ..options.clone() }).await {
+        match self.delete_as(&marked.key, &rest, &WriteOptions { request: None, ..options.clone() }).await {
             // Its node or the garbage collector was faster.
             Err(ApiError::NotFound(_) | ApiError::Conflict { .. }) => Ok(marked),
             removed => removed,

@@ -51,9 +51,14 @@ impl WriteBatch<'_> {
         check_preconditions(&old, new.meta())?;
         let given = (part == Part::Status && self.is_by_user()).then(|| new.clone());
         complete(&mut new, &old.object, part, self.fields())?;
-        given.iter().for_each(|given| parts::complete_status_of_user(&mut new, given.meta(), &old.object));
+        given.iter().for_each(|given| {
+            parts::complete_status_of_user(&mut new, given.meta(), &old.object, self.now.truncated())
+        });
         set_revision(&mut new, old.revision);
         let mut errors = merge_meta(new.meta_mut(), old.object.meta());
+        // Where no controllers run, tests write the status of a quota in their place.
+        let keeps_usage = !self.api.admits_to_nodes()
+            && matches!((&new, &old.object), (Object::ResourceQuota(new), Object::ResourceQuota(old)) if new.spec == old.spec);
         match (&mut new, &old.object) {
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
                 let new = Arc::make_mut(new);
@@ -61,7 +66,7 @@ impl WriteBatch<'_> {
                 node_port::preserve(new, old);
             }
             // The server computes the usage. Clients may change `hard`, which a controller restores.
-            (Object::ResourceQuota(new), Object::ResourceQuota(old)) if new.status != old.status => {
+            (Object::ResourceQuota(new), Object::ResourceQuota(old)) if new.status != old.status && !keeps_usage => {
                 let status = &mut Arc::make_mut(new).status;
                 *status = ResourceQuotaStatus { hard: std::mem::take(&mut status.hard), ..old.status.clone() };
             }
@@ -96,7 +101,10 @@ impl WriteBatch<'_> {
             new.meta_mut().generation = old.object.meta().generation + 1;
         }
         let mut preconditions = Vec::new();
-        let quota = self.open_quota_ledger(Some(&old.object), Some(&new), &mut preconditions).await?;
+        let quota = match keeps_usage {
+            true => None,
+            false => self.open_quota_ledger(Some(&old.object), Some(&new), &mut preconditions).await?,
+        };
         if part == Part::Main {
             self.check_limits(Some(&old.object).filter(|_| self.fields() != Fields::Resources), &new).await?;
             self.admit_to_quotas(quota, Some(&old.object), &new)?;

@@ -32,6 +32,14 @@ pub(super) fn check(type_name: &str, map: &Map<String, Value>) -> Vec<Violation>
     found
 }
 
+/// Checks the rule `filled`: a field may be missing, but not empty.
+pub(super) fn check_given(type_name: &str, map: &Map<String, Value>) -> Vec<Violation> {
+    let rules = RULES.get(type_name).into_iter().flatten().filter(|[rule, _]| rule[0] == "filled");
+    let is_given_empty = |field: &&&str| map.get(**field).is_some_and(|value| !value.is_null() && is_empty(value));
+    let empty = rules.flat_map(|[_, fields]| fields).filter(is_given_empty);
+    empty.map(|field| violation(Invalid, field, "must not be empty: omit the field for its default")).collect()
+}
+
 fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
     let text = value.as_str().unwrap_or_default();
     let invalid = |detail: &str| Some(violation(Invalid, field, detail));
@@ -42,6 +50,9 @@ fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
         ["subdomain"] => invalid(&names::subdomain(text).err()?),
         ["qualified"] => invalid(&names::qualified_name(text).err()?),
         ["segment"] => invalid(&names::path_segment(text).err()?),
+        ["header"] if !text.bytes().all(|byte| byte == b'-' || byte.is_ascii_alphanumeric()) => {
+            invalid("a valid HTTP header must consist of alphanumeric characters or '-'")
+        }
         ["relative"] if text.starts_with('/') => invalid("must be a relative path"),
         ["relative" | "descending"] if text.split('/').any(|part| part == "..") => invalid("must not contain '..'"),
         ["range", min, max] if !(min.parse().ok()?..=max.parse().ok()?).contains(&value.as_i64()?) => {

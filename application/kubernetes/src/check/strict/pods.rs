@@ -1,6 +1,6 @@
 //! The rules that relate several fields of a pod or an autoscaler.
 
-use super::{Violation, is_empty, items, violation};
+use super::{Violation, is_empty, items, pod_resources, violation};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use steersman_domain::names;
@@ -37,6 +37,7 @@ pub(super) fn check(type_name: &str, map: &Map<String, Value>) -> Option<Violati
         "ISCSIVolumeSource" if !["iqn.", "eui.", "naa."].iter().any(|start| text("iqn").starts_with(start)) => {
             violation(Invalid, "iqn", "must be valid format starting with iqn, eui, or naa")
         }
+        "Pod" => pod_resources::check_default(field("spec").as_object()?)?,
         "FCVolumeSource" if is_set("targetWWNs") && !is_set("lun") => {
             violation(Required, "lun", "lun is required if targetWWNs is specified")
         }
@@ -70,9 +71,8 @@ fn check_spec(map: &Map<String, Value>) -> Option<Violation> {
     if let Some(name) = shared.filter(|_| field("hostUsers") == false) {
         return Some(violation(Forbidden, name, "when `hostUsers` is false"));
     }
-    let limits = field("resources").as_object().into_iter().flatten().filter_map(|(_, amounts)| amounts.as_object());
-    if limits.flat_map(Map::values).any(|amount| amount.as_str().is_some_and(|text| text.starts_with('-'))) {
-        return Some(violation(Invalid, "resources", "must be greater than or equal to 0"));
+    if let Some(broken) = pod_resources::check(map) {
+        return Some(broken);
     }
     let claims: BTreeSet<_> = items(field("resourceClaims")).map(|claim| claim["name"].as_str()).collect();
     let is_block = |volume: &&Value| !volume["persistentVolumeClaim"].is_null() || !volume["ephemeral"].is_null();

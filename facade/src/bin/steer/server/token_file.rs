@@ -27,9 +27,9 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<TokenTable> {
             bail!("{}, line {number}: expected TOKEN,USER,UID,\"GROUP,GROUP\"", path.display());
         }
         let groups: Vec<&str> = part(3).split(',').map(str::trim).filter(|group| !group.is_empty()).collect();
-        tokens.push((part(0).to_owned(), User::new(part(1), &groups)));
+        tokens.push((part(0).to_owned(), User::new(part(1), &groups), part(2).to_owned()));
     }
-    Ok(TokenTable::new(tokens))
+    Ok(TokenTable::with_uids(tokens))
 }
 
 #[cfg(test)]
