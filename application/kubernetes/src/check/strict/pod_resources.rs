@@ -14,23 +14,26 @@ fn amounts<'a>(spec: &'a Map<String, Value>, part: &str) -> impl Iterator<Item =
     spec.get("resources").and_then(|resources| resources[part].as_object()).into_iter().flatten()
 }
 
-/// Returns the most that the containers request at any time.
-fn requested(spec: &Map<String, Value>, name: &str) -> i128 {
+/// Returns the highest sum of the `requests` or `limits` of containers that run at the same time.
+fn total(spec: &Map<String, Value>, part: &str, name: &str) -> i128 {
     let containers = |list: &str| spec.get(list).into_iter().flat_map(items);
-    let request = |container: &Value| milli(&container["resources"]["requests"][name]);
+    let amount = |container: &Value| milli(&container["resources"][part][name]);
     let mut sidecars = 0;
     let mut peak = 0;
     for container in containers("initContainers") {
-        peak = peak.max(sidecars + request(container));
-        sidecars += if container["restartPolicy"] == "Always" { request(container) } else { 0 };
+        peak = peak.max(sidecars + amount(container));
+        sidecars += if container["restartPolicy"] == "Always" { amount(container) } else { 0 };
     }
-    peak.max(sidecars + containers("containers").map(request).sum::<i128>())
+    peak.max(sidecars + containers("containers").map(amount).sum::<i128>())
 }
 
 /// Returns the first broken rule of a pod or a template.
 pub(super) fn check(spec: &Map<String, Value>) -> Option<Violation> {
     let resources = spec.get("resources")?;
     let invalid = |part: &str, name: &str, detail| violation(Invalid, &format!("resources.{part}[{name}]"), detail);
+    if resources.is_object() && spec.get("os").is_some_and(|os| os["name"] == "windows") {
+        return Some(violation(Forbidden, "resources", "may not be set for a windows pod"));
+    }
     if !is_empty(&resources["claims"]) {
         return Some(violation(Forbidden, "resources.claims", "claims may not be set for Resources at pod-level"));
     }
@@ -46,21 +49,24 @@ pub(super) fn check(spec: &Map<String, Value>) -> Option<Violation> {
         if resources["limits"].get(name).is_some_and(|limit| milli(request) > milli(limit)) {
             return Some(invalid("requests", name, "must be less than or equal to the limit"));
         }
-        if milli(request) < requested(spec, name) {
+        if milli(request) < total(spec, "requests", name) {
             return Some(invalid("requests", name, "must be greater than or equal to aggregate container requests"));
         }
     }
     let containers = || spec.get("containers").into_iter().flat_map(items);
-    let (name, _) = amounts(spec, "limits")
-        .find(|(name, limit)| containers().any(|one| milli(&one["resources"]["limits"][name]) > milli(limit)))?;
-    Some(invalid("limits", name, "must be greater than or equal to the limit of each container"))
+    let needed = |name: &str| match name.starts_with("hugepages-") {
+        true => total(spec, "limits", name),
+        false => containers().map(|one| milli(&one["resources"]["limits"][name])).max().unwrap_or(0),
+    };
+    let (name, _) = amounts(spec, "limits").find(|(name, limit)| milli(limit) < needed(name))?;
+    Some(invalid("limits", name, "must be greater than or equal to the limits of the containers"))
 }
 
 /// Returns the violation of a pod whose limit is below the request that it gets by default. Templates have no such default.
 pub(super) fn check_default(spec: &Map<String, Value>) -> Option<Violation> {
     let is_default = |name: &str| amounts(spec, "requests").all(|(given, _)| given != name);
-    let (name, _) =
-        amounts(spec, "limits").find(|(name, limit)| is_default(name) && milli(limit) < requested(spec, name))?;
+    let (name, _) = amounts(spec, "limits")
+        .find(|(name, limit)| is_default(name) && milli(limit) < total(spec, "requests", name))?;
     let detail = "must be greater than or equal to aggregate container requests";
     Some(violation(Invalid, &format!("spec.resources.limits[{name}]"), detail))
 }
