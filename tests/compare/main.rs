@@ -72,11 +72,12 @@ fn has_extension(file: &Path, extension: &str) -> bool {
 /// Returns the default manifests and scripts.
 fn default_files() -> Vec<PathBuf> {
     let root = tree::root();
-    let folders = ["docs/examples", "tests/compare/manifests", "tests/compare/exchanges", "tests/compare/fields"]
-        .map(|dir| root.join(dir));
-    let entries = folders.iter().flat_map(|dir| std::fs::read_dir(dir).expect("a folder of manifests"));
+    let scripts = root.join("tests/compare/exchanges");
+    let folders = ["docs/examples", "tests/compare/manifests", "tests/compare/fields"].map(|dir| root.join(dir));
+    let entries =
+        folders.iter().chain([&scripts]).flat_map(|dir| std::fs::read_dir(dir).expect("a folder of manifests"));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-    files.retain(|file| has_extension(file, "yaml") || has_extension(file, "txt"));
+    files.retain(|file| has_extension(file, if file.starts_with(&scripts) { "txt" } else { "yaml" }));
     files.sort();
     files
 }
