@@ -355,7 +355,12 @@ class Benchmark:
         compare("idle `steer up` with its helpers (PSS)", "MiB", "", *memory, rounds=1)
         with ExitStack() as stack:
             shim = Site(stack, self.directory / "shim", self.options, "shim")
-            shim.run("pull")
+            shim_client = shim.pod("client")
+            self.outside(shim.host)
+            wait(partial(shim_client.reaches, OUTSIDE), "no response through the shim")
+            for load in ("byte", "connection"):
+                sides = (partial(self.cost, load, pod, OUTSIDE) for pod in (client, shim_client))
+                compare(f"pod to outside: CPU per {load}", LOADS[load][1], "", *sides)
             compare("a pod is created → its program runs", "ms", "+1", site.start_time, shim.start_time, rounds=STARTS)
 
         self.large_cluster(site, client, server)
