@@ -43,6 +43,20 @@ pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
 
 /// Begins the configuration of a client.
 pub fn client(trust: Trust) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    client_checking(trust, None)
+}
+
+/// A check of a server's certificate that replaces the comparison with the server name.
+pub trait NameCheck: std::fmt::Debug + Send + Sync {
+    /// Returns whether the certificate has a wanted name.
+    fn accepts(&self, certificate: &CertificateDer<'_>) -> bool;
+}
+
+/// Like [`client`], with another check of names.
+pub fn client_checking(
+    trust: Trust,
+    names: Option<Box<dyn NameCheck>>,
+) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let mut roots = RootCertStore::empty();
     let trusted = match trust {
         Trust::Any => None,
@@ -51,7 +65,7 @@ pub fn client(trust: Trust) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     };
     roots.add_parsable_certificates(trusted.iter().flatten().cloned());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Verifier { trusted, roots, algorithms: provider.signature_verification_algorithms };
+    let verifier = Verifier { trusted, roots, names, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     builder
         .expect("ring supports the default versions")
@@ -123,6 +137,7 @@ struct Verifier {
     /// `None` accepts any server.
     trusted: Option<Vec<CertificateDer<'static>>>,
     roots: RootCertStore,
+    names: Option<Box<dyn NameCheck>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -148,7 +163,11 @@ impl ServerCertVerifier for Verifier {
             )) if trusted.iter().any(|trusted| trusted == certificate) => {}
             verified => verified?,
         }
-        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
+        match &self.names {
+            Some(names) if names.accepts(certificate) => Ok(ServerCertVerified::assertion()),
+            Some(_) => Err(CertificateError::NotValidForName.into()),
+            None => verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(

@@ -21,7 +21,7 @@ const UNLIMITED: usize = 1 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     free: Arc<Semaphore>,
-    size: usize,
+    pub(super) size: usize,
 }
 
 impl Budget {

@@ -9,7 +9,7 @@ use super::{http, relay, splice};
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -45,6 +45,12 @@ pub(super) async fn serve(client: TcpStream, from: Ipv4Addr, port: Arc<Port>) {
 /// Serves a client, with the endpoint that has accepted it already, if any.
 pub(super) async fn serve_dialed(mut client: TcpStream, from: Ipv4Addr, port: &Port, mut first: Option<Dialed>) {
     let _active = port.counters.open();
+    if port.is_handled() {
+        if let Some(handler) = port.shared.handler.get().and_then(Weak::upgrade) {
+            handler.serve(client, from, &port.binding.service, port.binding.port).await;
+        }
+        return;
+    }
     let is_dialed = first.is_some();
     let mut next = async || match first.take() {
         Some(dialed) => Ok(dialed),
@@ -145,7 +151,7 @@ async fn connect_on(socket: TcpSocket, address: SocketAddrV4) -> io::Result<TcpS
 }
 
 /// Connects to an endpoint on this or another node.
-async fn connect_backend(port: &Port, from: Ipv4Addr, backend: &Backend) -> io::Result<Upstream> {
+pub(super) async fn connect_backend(port: &Port, from: Ipv4Addr, backend: &Backend) -> io::Result<Upstream> {
     let Some(node) = &backend.node else {
         return Ok(Upstream::Local(match port.routed_socket(from, backend) {
             Some(socket) => connect_on(TcpSocket::from_std_stream(socket?.into()), backend.address).await?,

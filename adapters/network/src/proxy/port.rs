@@ -23,6 +23,7 @@ pub(super) struct Port {
     /// The clients that its listener admits.
     pub(super) clients: Mutex<AddressSet>,
     http: AtomicBool,
+    pub(super) handled: AtomicBool,
     state: Mutex<Option<PortState>>,
 }
 
@@ -30,11 +31,17 @@ impl Port {
     pub(super) fn new(binding: BindRequest, counters: Arc<Counters>, shared: Arc<Shared>) -> Self {
         let table = Mutex::new(Table::new(shared.config.affinity_clients_per_port));
         let clients = Mutex::new(AddressSet::all());
-        Self { binding, counters, shared, table, clients, http: AtomicBool::new(false), state: Mutex::new(None) }
+        let [http, handled] = Default::default();
+        Self { binding, counters, shared, table, clients, http, handled, state: Mutex::new(None) }
     }
 
     pub(super) fn is_http(&self) -> bool {
         self.http.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether its connections go to the handler.
+    pub(super) fn is_handled(&self) -> bool {
+        self.handled.load(Ordering::Relaxed)
     }
 
     /// Applies to connections that are accepted from now on.

@@ -181,8 +181,9 @@ impl Proxy {
             Destination::Denied => {}
             Destination::Refused(reason) => refuse(reason),
             Destination::Service(port) if port.is_denied_to(from) => {}
+            Destination::Service(port) if port.is_handled() && !router.allows(from, flow.to, Protocol::Tcp.into()) => {}
             // Clients on the host get a response that explains a failure.
-            Destination::Service(port) if port.is_http() && from.is_loopback() => {
+            Destination::Service(port) if port.is_handled() || port.is_http() && from.is_loopback() => {
                 if let Some(client) = accept().await {
                     serve_dialed(client, from, &port, None).await;
                 }

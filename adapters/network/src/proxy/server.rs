@@ -6,6 +6,8 @@ use super::bind::{BindRequest, Binder, PortReport, PortState, SystemBinder};
 use super::budget::Budget;
 use super::config::ProxyConfig;
 use super::drain::Drain;
+use super::exchange::{EndpointHandle, Exchange};
+use super::handler::Handler;
 use super::listener::{Successor, run, try_listen};
 use super::metrics::{self, Counters, ServiceMetrics};
 use super::pods::Pods;
@@ -19,12 +21,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use steersman_domain::container_network::is_proxied_address;
 use steersman_domain::network_policy::AddressSet;
 use steersman_domain::ports::{Meter, Page};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -75,7 +78,8 @@ impl State {
             let Some(running) = service.ports.get(&(port.protocol, port.port, None)) else { continue };
             let exposed = exposure.hosts.iter().chain(&exposure.routed).map(|ip| (*ip, port.port, &exposure.clients));
             let node_port = port.node_port.map(|number| (Ipv4Addr::UNSPECIFIED, number, &all));
-            for (ip, number, clients) in exposed.chain(node_port).chain([(spec.virtual_ip, port.port, &all)]) {
+            let own = (spec.virtual_ip != ServiceSpec::NO_ADDRESS).then_some((spec.virtual_ip, port.port, &all));
+            for (ip, number, clients) in exposed.chain(node_port).chain(own) {
                 let address = (port.protocol, SocketAddrV4::new(ip, number));
                 self.targets.insert(address, (running.port.clone(), clients.clone()));
                 service.targets.push(address);
@@ -165,6 +169,7 @@ impl Proxy {
             tunnel,
             reports,
             router: Default::default(),
+            handler: Default::default(),
             halt: Default::default(),
             retired: Default::default(),
             reserved: Default::default(),
@@ -267,6 +272,7 @@ impl Proxy {
             });
             *running.port.clients.lock() = clients;
             if id.0 == Protocol::Tcp {
+                running.port.handled.store(exposure.is_handled, Ordering::Relaxed);
                 running.port.table.lock().last_resort.clone_from(&exposure.last_resort);
             }
             pods_removed |= configure(&running.port, required, spec, &mut state.pods);
@@ -306,6 +312,34 @@ impl Proxy {
     /// Connects to containers through a router. Call it before any Service is applied.
     pub fn use_router(&self, router: Arc<Router>) {
         self.shared.router.get_or_init(|| router);
+    }
+
+    /// Sets the handler. Call it before any Service is applied.
+    pub fn use_handler(&self, handler: Weak<dyn Handler>) {
+        self.shared.handler.get_or_init(|| handler);
+    }
+
+    /// Takes an endpoint of a TCP port for a request: that of the `preferred` pod, or the next one outside `tried`.
+    pub fn exchange(
+        &self,
+        service: &ServiceKey,
+        port: u16,
+        client: Ipv4Addr,
+        tried: &[EndpointHandle],
+        preferred: Option<&str>,
+    ) -> Option<Exchange> {
+        let port = self.state.lock().services.get(service)?.ports.get(&(Protocol::Tcp, port, None))?.port.clone();
+        Exchange::begin(port, client, tried, preferred)
+    }
+
+    /// Returns the number of file descriptors that the proxy may use.
+    pub fn descriptors(&self) -> usize {
+        self.shared.budget.size
+    }
+
+    /// Returns a flag that becomes true when the proxy retires.
+    pub fn retirement(&self) -> watch::Receiver<bool> {
+        self.shared.retired.subscribe()
     }
 
     /// Returns the Service port at an address, as the host sees it.

@@ -3,9 +3,10 @@
 use super::bind::{Binder, PortReport};
 use super::budget::Budget;
 use super::config::ProxyConfig;
+use super::handler::Handler;
 use super::tunnel::Tunnel;
 use crate::router::Router;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{mpsc, watch};
 
 /// The state that all ports of a proxy share.
@@ -17,6 +18,7 @@ pub(super) struct Shared {
     pub(super) tunnel: Option<Arc<dyn Tunnel>>,
     /// Connects to containers, if this host routes them.
     pub(super) router: OnceLock<Arc<Router>>,
+    pub(super) handler: OnceLock<Weak<dyn Handler>>,
     pub(super) reports: mpsc::Sender<PortReport>,
     /// Becomes true when everything must end at once.
     pub(super) halt: watch::Sender<bool>,

@@ -154,6 +154,8 @@ pub struct ServiceSpec {
 pub struct Exposure {
     /// If false, only the router serves the virtual IP, and the host keeps its ports.
     pub listens_on_virtual_ip: bool,
+    /// If true, TCP connections go to the proxy's [`Handler`](super::Handler).
+    pub is_handled: bool,
     /// Ports without a listener, since a pod on the host's network needs them.
     pub left_to_pods: Vec<(Protocol, u16)>,
     /// Terminating pods that still serve. They get TCP connections if no other does, even while they drain.
@@ -174,6 +176,7 @@ impl Default for Exposure {
         let clients = AddressSet::all();
         Exposure {
             listens_on_virtual_ip: true,
+            is_handled: false,
             left_to_pods: Vec::new(),
             last_resort: Vec::new(),
             hosts: Vec::new(),
@@ -222,6 +225,9 @@ pub enum ApplyError {
 }
 
 impl ServiceSpec {
+    /// The virtual IP of specs that have none.
+    pub const NO_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 0);
+
     /// Validates the spec.
     ///
     /// # Errors

@@ -1,0 +1,111 @@
+//! The endpoints of the proxy for single requests. The gateway takes one for each, so that it shares the balancing and
+//! the draining of all other traffic.
+
+use super::activity::Activity;
+use super::backend::{Backend, Lease};
+use super::connection::{connect_backend, is_local_exhaustion};
+use super::port::Port;
+use super::spec::PodUid;
+use super::tunnel::{PodStream, Upstream};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout};
+
+/// An endpoint of a Service port. It counts as no connection.
+#[derive(Clone, Debug)]
+pub struct EndpointHandle(Arc<Backend>);
+
+impl EndpointHandle {
+    /// Returns a number that no other endpoint has while this value exists.
+    pub fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    /// Returns the pod.
+    pub fn pod(&self) -> &PodUid {
+        &self.0.pod.uid
+    }
+
+    /// Returns the address.
+    pub fn address(&self) -> SocketAddrV4 {
+        self.0.address
+    }
+
+    /// Returns whether its idle connections should close.
+    pub fn is_draining(&self) -> bool {
+        self.0.is_draining()
+    }
+
+    /// Completes when it is draining.
+    pub async fn draining(&self) {
+        loop {
+            let changed = self.0.pod.changed.notified();
+            if self.is_draining() {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// A request in flight at an endpoint, for which a drain waits.
+pub struct Exchange {
+    lease: Lease,
+    port: Arc<Port>,
+}
+
+impl std::fmt::Debug for Exchange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.lease.fmt(f)
+    }
+}
+
+impl Exchange {
+    pub(super) fn begin(
+        port: Arc<Port>,
+        client: Ipv4Addr,
+        tried: &[EndpointHandle],
+        preferred: Option<&str>,
+    ) -> Option<Self> {
+        let now = Instant::now();
+        let tried: Vec<Arc<Backend>> = tried.iter().map(|endpoint| endpoint.0.clone()).collect();
+        let mut table = port.table.lock();
+        let of_pod = |pod: &str| table.backends().iter().find(|backend| *backend.pod.uid.0 == *pod)?.lease(now);
+        let lease =
+            preferred.filter(|_| tried.is_empty()).and_then(of_pod).or_else(|| table.pick(client, &tried, now))?;
+        drop(table);
+        lease.guard.set(Activity::Request);
+        Some(Exchange { lease, port })
+    }
+
+    /// Returns the endpoint.
+    pub fn endpoint(&self) -> EndpointHandle {
+        EndpointHandle(self.lease.backend.clone())
+    }
+
+    /// Opens a connection from this node. The permit must live as long as that.
+    ///
+    /// # Errors
+    /// When the endpoint does not accept it, or too few descriptors are left.
+    pub async fn connect(&self) -> io::Result<(Box<dyn PodStream>, OwnedSemaphorePermit)> {
+        let shared = &self.port.shared;
+        let permit = shared.budget.try_take(1).ok_or_else(|| io::Error::from_raw_os_error(libc::EMFILE))?;
+        let connecting = connect_backend(&self.port, Ipv4Addr::LOCALHOST, &self.lease.backend);
+        match timeout(shared.config.dial_timeout, connecting).await.map_err(io::Error::from).flatten() {
+            Ok(Upstream::Local(stream)) => Ok((Box::new(stream), permit)),
+            Ok(Upstream::Remote(stream)) => Ok((stream, permit)),
+            Err(error) if is_local_exhaustion(&error) => Err(error),
+            Err(error) => {
+                self.port.suspect(&self.lease.backend);
+                Err(error)
+            }
+        }
+    }
+
+    /// Records that the connection has left HTTP. A drain then treats it like one of an unknown protocol.
+    pub fn upgrade(&self) {
+        self.lease.guard.set(Activity::connected());
+    }
+}
