@@ -6,6 +6,7 @@
 //! | [`scheduling`] | which node a pod gets |
 //! | [`controllers`] | what is written so that objects become what their specs say |
 //! | [`autoscaling`] | how many replicas a workload needs |
+//! | [`gateway`] | which rule of an Ingress or a route serves a request |
 //! | [`healing`] | what happens to failing pods and lost nodes |
 //! | [`network`] | which connections of pods are allowed |
 //! | [`pod`] | what a node agent does next for one of its pods |
@@ -25,6 +26,8 @@ pub mod controllers;
 mod deprecated;
 #[doc(hidden)]
 pub mod eviction;
+#[doc(hidden)]
+pub mod gateway;
 pub mod healing;
 mod lookup;
 #[doc(hidden)]

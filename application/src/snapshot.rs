@@ -3,6 +3,7 @@
 //! snapshot in constant time.
 
 mod dynamic;
+pub(crate) mod links;
 
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
@@ -38,6 +39,8 @@ pub struct Snapshot {
     volumes_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// EndpointSlices by the namespace and name of their Service.
     slices_by_service: OrdMap<(Str, Str), OrdSet<Key>>,
+    /// The objects of the gateway by their [`links`].
+    links: OrdMap<Str, OrdSet<Key>>,
     /// The kinds of the established definitions.
     custom_kinds: Arc<Vec<DynamicKind>>,
     /// Deleted dynamic objects that still have dependents. Their definition may be gone as well.
@@ -96,6 +99,7 @@ impl Snapshot {
     /// Updates the indexes for a changed object. Most changes affect few of them.
     fn update_indexes(&mut self, key: &Key, old: Option<&Object>, new: Option<&Object>) {
         self.update_owner_index(key, old, new);
+        self.update_links(key, old, new);
         if key.is_dynamic() {
             self.update_dynamic_indexes(key, old, new);
         }

@@ -89,3 +89,23 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 16Mi}
             limits: {memory: 64Mi}
+---
+# https://shop.localhost, with a certificate of the cluster's own authority.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: shop
+  labels: {app: shop}
+spec:
+  tls:
+    - hosts: [shop.localhost]
+  rules:
+    - host: shop.localhost
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service:
+                name: shop-web
+                port: {name: http}

@@ -108,7 +108,14 @@ class Cluster:
     """`steer up` with two nodes, or with one and an agent on a second host."""
 
     def __init__(
-        self, stack: ExitStack, directory: Path, options: Namespace, images: Path, *, root: bool = True
+        self,
+        stack: ExitStack,
+        directory: Path,
+        options: Namespace,
+        images: Path,
+        *,
+        root: bool = True,
+        flags: tuple[str, ...] = (),
     ) -> None:
         hosts, steer, tools = options.hosts, options.steer, options.tools
         network = f"--pod-network={options.pod_network}"
@@ -137,7 +144,7 @@ class Cluster:
             *(() if root else self.first.drop_root()),
             *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
             "--runtimes=container,process,task,test-handler=container",
-            *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network),
+            *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network, *flags),
         )
         if hosts == 2:
             token = self.first.run(steer, "token", "create").strip()
@@ -147,6 +154,6 @@ class Cluster:
                 *(() if root else second.drop_root()),
                 *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
                 "--node-runtimes=container,process,test-handler=container",
-                *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network),
+                *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network, *flags),
             )
         wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")

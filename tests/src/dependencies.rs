@@ -24,6 +24,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It replicates the state that all stores serve from; ADR 0022.
     ("steersman-raft", &["steersman-domain", "steersman-store"]),
     ("steersman-network", &["steersman-domain"]),
+    // It serves the routing table on the endpoints of the proxy; ADR 0041.
+    ("steersman-gateway", &["steersman-domain", "steersman-application", "steersman-network"]),
     // Both runtimes probe their pods and forward ports.
     ("steersman-runtime", &["steersman-domain", "steersman-network"]),
     ("steersman-functions", &["steersman-domain", "steersman-network"]),
@@ -55,6 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-dashboard",
             "steersman-driver",
             "steersman-functions",
+            "steersman-gateway",
             "steersman-network",
             "steersman-http",
             "steersman-kubernetes",

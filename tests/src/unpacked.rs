@@ -18,3 +18,15 @@ pub fn set_library_path(command: &mut Command, root: &Path) {
     });
     command.env("LD_LIBRARY_PATH", std::env::join_paths(dirs).expect("no colons"));
 }
+
+/// Returns a command for a program of the package whose directory is in a variable.
+///
+/// # Panics
+/// When the variable is not set.
+#[must_use]
+pub fn program(variable: &str, name: &str) -> Command {
+    let root = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test`"));
+    let mut command = Command::new(Path::new(&root).join("usr/bin").join(name));
+    set_library_path(&mut command, Path::new(&root));
+    command
+}

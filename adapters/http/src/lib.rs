@@ -36,6 +36,8 @@ pub mod tunnel;
 mod webhook;
 pub(crate) mod wire;
 
+#[doc(hidden)]
+pub use crate::audit::RotatingFile;
 pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
 #[doc(hidden)]

@@ -4,6 +4,7 @@
 
 use super::{Moment, Note, Outcome, Reconciler};
 use crate::client::{Part, Write};
+use crate::gateway::{ADDRESSES, NO_GATEWAY, SERVICE_LABEL};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -41,7 +42,7 @@ impl Reconciler for LoadBalancers {
         };
         let address = |stored: Option<&Stored>| {
             let node = stored?.typed::<Node>()?;
-            Some((address_of(node)?, filters_clients(node)))
+            Some((address_of(node)?, filters_clients(node), serves_gateway(node)))
         };
         let is_relevant = match change.key().kind {
             Kind::Service => {
@@ -67,16 +68,22 @@ impl Reconciler for LoadBalancers {
         // A service that answers keeps its ports, also against an older one that changes its type.
         services
             .sort_by_cached_key(|s| (is_pending(s) || s.ingress_addresses().is_empty(), s.metadata.creation_timestamp));
-        // A host is left out if one of its nodes does not filter.
-        let addresses: BTreeSet<Ipv4Addr> = snapshot.all::<Node>().filter_map(|node| address_of(node)).collect();
-        let open = snapshot.all::<Node>().filter(|node| !filters_clients(node));
-        let open: BTreeSet<Ipv4Addr> = open.filter_map(|node| address_of(node)).collect();
-        let filtering: Vec<Ipv4Addr> = addresses.difference(&open).copied().take(MAX_ADDRESSES).collect();
-        let addresses: Vec<Ipv4Addr> = addresses.into_iter().take(MAX_ADDRESSES).collect();
+        // A host is left out if one of its nodes lacks a feature.
+        let hosts_that = |has: fn(&Node) -> bool| -> Vec<Ipv4Addr> {
+            let of =
+                |wanted| snapshot.all::<Node>().filter(move |node| has(node) == wanted).filter_map(|it| address_of(it));
+            BTreeSet::from_iter(of(true)).difference(&of(false).collect()).copied().take(MAX_ADDRESSES).collect()
+        };
+        let [addresses, filtering, gateways] = [|_: &Node| true, filters_clients, serves_gateway].map(hosts_that);
         let mut owners = BTreeMap::new();
         for service in services {
+            let wanted = service.metadata.annotations.get(ADDRESSES);
+            let is_wanted = |ip: &Ipv4Addr| wanted.is_none_or(|all| all.split(',').any(|one| one.parse() == Ok(*ip)));
+            let gateways: Vec<Ipv4Addr> = gateways.iter().copied().filter(is_wanted).collect();
             let decision = if !service.is_balanced_by_hosts() {
                 Ok(&[][..])
+            } else if service.metadata.labels.contains_key(SERVICE_LABEL) {
+                claim(service, &mut owners).map(|()| &gateways[..])
             } else if service.admitted_clients() == AddressSet::all() {
                 claim(service, &mut owners).map(|()| &addresses[..])
             } else if filtering.is_empty() && !addresses.is_empty() {
@@ -101,6 +108,10 @@ fn address_of(node: &Node) -> Option<Ipv4Addr> {
 /// Returns whether a node's proxy enforces source ranges. Agents that predate them lack the condition.
 fn filters_clients(node: &Node) -> bool {
     condition(&node.status.conditions, POD_NETWORK).is_some()
+}
+
+fn serves_gateway(node: &Node) -> bool {
+    filters_clients(node) && !node.metadata.labels.contains_key(NO_GATEWAY)
 }
 
 fn is_pending(service: &Service) -> bool {

@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod disruption;
 pub mod endpoints;
 pub mod garbage;
+mod gateway;
 mod hash;
 pub mod healing;
 pub mod load_balancer;
@@ -91,6 +92,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported)),
         Box::new(endpoints::EndpointsReconciler),
         Box::new(LoadBalancers),
+        Box::new(gateway::Gateways::new(api.clone())),
         Box::new(network_policy::PolicyPeers::default()),
         Box::new(network_policy::UnenforcedPolicies),
         Box::new(healing::HealingController::new(healer.clone(), finder)),

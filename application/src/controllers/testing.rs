@@ -7,6 +7,7 @@ use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::dynamic::Dynamic;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
 use steersman_domain::{
@@ -323,7 +324,10 @@ fn merge(new: Object, old: &Object, part: Part) -> Object {
             merged.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
             Object::Pod(Arc::new(merged))
         }
-        (new, _) => new,
+        (new, old) => match Dynamic::of(&new).zip(Dynamic::of(old)) {
+            Some((new, old)) if part == Part::Main => new.with_status_of(old),
+            _ => new,
+        },
     }
 }
 

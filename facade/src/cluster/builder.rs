@@ -76,6 +76,7 @@ pub struct ClusterBuilder {
     pub(super) tokens: TokenTable,
     pub(super) audit_log: Option<Arc<AuditLog>>,
     pub(super) max_requests: Option<usize>,
+    pub(super) acme: Option<crate::AcmeSettings>,
     pub(super) api_server: ApiServerSettings,
     /// The server to join, and the join token.
     #[cfg(feature = "raft")]
@@ -129,6 +130,7 @@ impl ClusterBuilder {
             tokens: TokenTable::default(),
             audit_log: None,
             max_requests: None,
+            acme: None,
             api_server: ApiServerSettings::default(),
             #[cfg(feature = "raft")]
             join: None,
@@ -383,6 +385,18 @@ impl ClusterBuilder {
     #[must_use]
     pub fn max_requests(mut self, requests: usize) -> Self {
         self.max_requests = Some(requests);
+        self
+    }
+
+    /// Gets the missing certificates of Ingresses and Gateways by ACME, and renews them. By default none are ordered.
+    ///
+    /// ```
+    /// let acme = steersman::AcmeSettings::new("https://acme.example.com/directory");
+    /// let builder = steersman::Cluster::builder().acme(acme);
+    /// ```
+    #[must_use]
+    pub fn acme(mut self, settings: crate::AcmeSettings) -> Self {
+        self.acme = Some(settings);
         self
     }
 

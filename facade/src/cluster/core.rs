@@ -1,6 +1,7 @@
 //! The core that every cluster has, live or simulated, whatever its store, clock and executor: the
 //! API and the loops that run on the leader.
 
+use super::gateway::GatewayCertificates;
 use crate::Scheduling;
 use crate::explain::RecordExplainer;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
+use steersman_gateway::acme;
 use steersman_http::User;
 use steersman_http::auth::pki::Authority;
 
@@ -52,6 +54,7 @@ pub(crate) struct Core {
     pub(crate) settings: Settings,
     /// API addresses and CA certificate for programs in pods.
     pub(crate) api_access: Arc<ApiBoard>,
+    pub(crate) acme: Option<acme::AcmeSettings>,
     /// Limits of the store's history.
     pub(crate) retention: Retention,
     /// True if only the controllers of the API server run, and no scheduler.
@@ -94,6 +97,8 @@ impl Core {
         let controller_meter = Arc::new(ControllerMeter::new(clock.clone()));
         meters.add(controller_meter.clone());
         meters.add(scheduler_meter.clone());
+        let api_access = Arc::new(ApiBoard::default());
+        api_access.set_certificates(Arc::new(GatewayCertificates(authority.clone())));
         Core {
             server: steersman_http::api_server(api.clone(), authority, has_network),
             api,
@@ -104,7 +109,8 @@ impl Core {
             logs,
             config,
             settings,
-            api_access: Arc::default(),
+            api_access,
+            acme: None,
             retention: Retention::default(),
             is_api_server_only: false,
             meters,
@@ -143,11 +149,16 @@ impl Core {
             if self.is_api_server_only {
                 return vec![("controllers", self.controllers(Some(term))), ("housekeeping", self.housekeeping(term))];
             }
-            vec![
+            let mut tasks = vec![
                 ("controllers", self.controllers(Some(term))),
                 ("scheduler", self.scheduler(Some(term), self.entropy.clone())),
                 ("housekeeping", self.housekeeping(term)),
-            ]
+            ];
+            if let Some(settings) = self.acme.clone() {
+                let client = self.control_client(CONTROLLER_USER, Some(term));
+                tasks.push(("acme", Box::pin(acme::run(settings, client, self.clock.clone()))));
+            }
+            tasks
         })
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;
 mod error;
+mod gateway;
 pub(crate) mod host_ports;
 mod kubeconfig;
 mod lease;

@@ -76,6 +76,7 @@ impl ClusterBuilder {
         core.settings.autoscaler_sync = self.autoscaling.sync;
         core.settings.rebalancing = self.rebalancing;
         core.retention = self.retention;
+        core.acme.clone_from(&self.acme);
         core.is_api_server_only = self.api_server.is_alone;
         Arc::new(core)
     }

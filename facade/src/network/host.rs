@@ -56,7 +56,7 @@ impl HostNetwork {
             let path = DataPath::start(config, ports, String::new()).await?;
             let ports = path.nodes.iter().cloned().collect();
             let traffic = path.pods.clone();
-            let meter = path.proxy.clone();
+            let meter = path.meter();
             HostNetwork { traffic, meter, ports, path: Some(path), data_dir, tasks: Vec::new(), refusal }
         };
         network.tasks.push(spawn(async move {

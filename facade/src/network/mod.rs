@@ -3,6 +3,7 @@
 //! The loop of this module watches Services, EndpointSlices and Nodes, updates the proxy, and reports ports that cannot
 //! be bound. It does not decide which pods are ready: the slices do.
 
+mod gateway;
 mod handover;
 mod health_ports;
 mod host;
@@ -203,8 +204,12 @@ impl Network {
             self.names.add_dns_endpoint(&mut spec, service);
             Some(spec)
         });
-        if spec.is_none() {
-            self.proxy.remove(key);
+        match spec.is_none().then(|| specs::headless_spec(key, service?, &slices, &self.local)).flatten() {
+            Some(headless) => {
+                drop(self.proxy.apply_on(&headless, &Exposure { listens_on_virtual_ip: false, ..Exposure::default() }))
+            }
+            None if spec.is_none() => _ = self.proxy.remove(key),
+            None => {}
         }
         // The proxy serves an address before DNS returns it.
         let changes = self.names.update(key, service, &slices, &self.local);
@@ -230,7 +235,8 @@ impl Network {
         let endpoints = if health_port == 0 { 0 } else { specs::local_endpoints(&slices, &self.local) };
         self.health_ports.set(key, health_port, endpoints);
         let Some(router) = &self.local.1 else { return };
-        let ports = spec.as_ref().map(|spec| specs::routed_ports(spec, &slices)).unwrap_or_default();
+        let ports =
+            spec.as_ref().map(|spec| specs::routed_ports(spec, &slices, exposure.is_handled)).unwrap_or_default();
         if let Err(error) = router.set_service(&key.to_string(), ports) {
             tracing::warn!(%error, service = %key, "cannot route a Service");
         }

@@ -8,7 +8,7 @@ use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
 use super::routing::Routing;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, PathConfig, PathPorts, links};
+use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links};
 use crate::live::spawn;
 use parking_lot::Mutex;
 use std::io;
@@ -17,8 +17,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_domain::container_network::NODE_LOOPBACK;
-use steersman_domain::ports::Clock;
+use steersman_domain::ports::{Clock, Meter, Page};
 use steersman_domain::{CLUSTER_DOMAIN, Str};
+use steersman_gateway::{Gateway, Limits};
 use steersman_http::tunnel::serve_port;
 use steersman_network::AddressRange;
 use steersman_network::dns::{DnsServer, Zone};
@@ -44,8 +45,8 @@ pub enum PathError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The proxy could not start its threads.
-    #[error("threads for the service proxy: {0}")]
+    /// The proxy could not start its threads, its process or its access log.
+    #[error("cannot start the service proxy: {0}")]
     Threads(io::Error),
     /// The DNS server for Service names could not start.
     #[error("cannot bind a port on 127.0.0.1 for the DNS server: {0}")]
@@ -55,6 +56,7 @@ pub enum PathError {
 /// A running data path. Dropping it ends it at once.
 pub(super) struct DataPath {
     pub(super) proxy: Arc<Proxy>,
+    pub(super) gateway: Arc<Gateway>,
     pub(super) pods: Arc<LocalPods>,
     /// The nodes with the ports that they got.
     pub(super) nodes: Vec<(Str, u16)>,
@@ -87,7 +89,12 @@ impl DataPath {
         proxy.reserve(config.settings.reserved_ports.clone());
         let router = routing.as_ref().ok().map(|routing| routing.router.clone());
         router.iter().for_each(|router| proxy.use_router(router.clone()));
+        let log = config.settings.access_log.as_deref().map(|file| {
+            let failed = |error| io::Error::other(format!("cannot open the access log {}: {error}", file.display()));
+            gateway::access_log(file).map_err(failed)
+        });
         let mut path = DataPath {
+            gateway: Gateway::new(proxy.clone(), Limits::default(), log.transpose().map_err(PathError::Threads)?),
             pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone())),
             proxy: proxy.clone(),
             nodes: Vec::new(),
@@ -104,6 +111,12 @@ impl DataPath {
         path.loops = loops;
         let (listed, services_listed) = oneshot::channel();
         lists.push(services_listed);
+        let (entries, entries_listed) = oneshot::channel();
+        lists.push(entries_listed);
+        path.loops.push(spawn(gateway::follow(path.gateway.clone(), ports.clone(), entries)));
+        path.loops.extend(
+            names.first().map(|node| spawn(gateway::report(path.gateway.clone(), ports.clone(), node.clone()))),
+        );
         if let Ok(routing) = routing {
             path.route(routing, config.address, &ports, peers.clone());
         }
@@ -218,6 +231,18 @@ impl DataPath {
             *lock.lock() = Some(held);
             proxy.take_over(inherited.ports);
         }));
+    }
+
+    /// Returns the metrics of the proxy and the gateway.
+    pub(super) fn meter(&self) -> Arc<dyn Meter> {
+        struct Both(Arc<Proxy>, Arc<Gateway>);
+        impl Meter for Both {
+            fn read(&self, page: &mut dyn Page) {
+                self.0.read(page);
+                self.1.read(page);
+            }
+        }
+        Arc::new(Both(self.proxy.clone(), self.gateway.clone()))
     }
 
     /// Leaves new connections and the router to a successor. Open connections go on.

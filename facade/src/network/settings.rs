@@ -34,6 +34,8 @@ pub struct NetworkSettings {
     /// The Services whose ClusterIPs a routed host without root listens on, as `NAMESPACE` or `NAMESPACE/NAME`, besides
     /// those of the API and of DNS. `None`: all.
     pub host_services: Option<Vec<String>>,
+    /// The file in which the gateway records each request, as a line of JSON.
+    pub access_log: Option<PathBuf>,
     /// Runs the network in a process that outlives this one. The program must call [`crate::serve_network`].
     #[doc(hidden)]
     pub has_process: bool,

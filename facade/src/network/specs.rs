@@ -4,6 +4,7 @@ use super::LocalNodeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
+use steersman_application::gateway::SERVICE_LABEL;
 use steersman_domain::container_network::{NODE_LOOPBACK, is_container_address};
 use steersman_domain::{EndpointPort, EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
 use steersman_network::proxy::{
@@ -31,6 +32,22 @@ pub(super) fn service_spec(
     Some(ServiceSpec { key: key.clone(), virtual_ip, ports, session_affinity })
 }
 
+/// Returns the endpoints of a headless Service, which only the gateway takes.
+pub(super) fn headless_spec(
+    key: &ServiceKey,
+    service: &Service,
+    slices: &[&Arc<EndpointSlice>],
+    local: &LocalNodeNames,
+) -> Option<ServiceSpec> {
+    let ports = service.is_headless().then(|| port_specs(service, slices, local, false))?;
+    Some(ServiceSpec {
+        key: key.clone(),
+        virtual_ip: ServiceSpec::NO_ADDRESS,
+        ports,
+        session_affinity: SessionAffinity::None,
+    })
+}
+
 /// Returns the addresses of a Service besides its cluster IP, and what their clients reach.
 pub(super) fn exposure(
     service: &Service,
@@ -44,7 +61,10 @@ pub(super) fn exposure(
     let is_own = |ip: &Ipv4Addr| own().any(|own| own.kind == "InternalIP" && own.address.parse() == Ok(*ip));
     let (mut hosts, routed): (Vec<_>, _) =
         balanced.into_iter().chain(external).collect::<BTreeSet<_>>().into_iter().partition(is_own);
-    if hosts.contains(&NODE_LOOPBACK) {
+    let is_handled = service.metadata.labels.contains_key(SERVICE_LABEL);
+    // Names below `localhost` lead there.
+    let is_web = is_handled && service.spec.ports.iter().all(|port| matches!(port.port, 80 | 443));
+    if hosts.contains(&NODE_LOOPBACK) || is_web && !hosts.is_empty() && !hosts.contains(&Ipv4Addr::LOCALHOST) {
         hosts.push(Ipv4Addr::LOCALHOST);
     }
     // Such a pod cannot start while the proxy has its port, so it need not be ready.
@@ -62,6 +82,7 @@ pub(super) fn exposure(
     let last_resort = terminating.filter_map(|found| Some(endpoint(found, 1, local)?.pod)).collect();
     let differs = service.is_local_externally() != service.is_local_internally();
     Exposure {
+        is_handled,
         hosts,
         routed,
         left_to_pods,
@@ -73,7 +94,7 @@ pub(super) fn exposure(
 }
 
 /// Returns the ports for the router. Its kernel can serve those of routed containers, without needs that only the proxy meets.
-pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -> Vec<RoutedPort> {
+pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>], is_handled: bool) -> Vec<RoutedPort> {
     let listed = || slices.iter().flat_map(|slice| &slice.endpoints);
     let serving = listed().filter(|endpoint| endpoint.conditions.serving.unwrap_or(true));
     let serving: BTreeSet<Ipv4Addr> = serving.filter_map(|endpoint| endpoint.addresses.first()?.parse().ok()).collect();
@@ -86,7 +107,7 @@ pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>]) -
     let routed = |port: &PortSpec| {
         let in_state = |state| port.endpoints.iter().filter(move |e| e.state == state).map(|e| e.address);
         RoutedPort {
-            is_translated: is_plain(port),
+            is_translated: is_plain(port) && !is_handled,
             protocol: port.protocol.into(),
             address: SocketAddrV4::new(spec.virtual_ip, port.port),
             ready: in_state(EndpointState::Ready).collect(),
@@ -126,7 +147,7 @@ pub(super) fn host_ports(
         };
         let name = format!("/{}/{host}/{number}/{}", pod.metadata.name, port.protocol);
         let key = ServiceKey::new(pod.metadata.namespace.as_str(), name);
-        let virtual_ip = Ipv4Addr::new(127, 0, 0, 0);
+        let virtual_ip = ServiceSpec::NO_ADDRESS;
         let exposure = Exposure { listens_on_virtual_ip: false, hosts: Vec::from_iter(hosts), ..Exposure::default() };
         Some((ServiceSpec { key, virtual_ip, ports: vec![spec], session_affinity: SessionAffinity::None }, exposure))
     })

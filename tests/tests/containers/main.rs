@@ -10,6 +10,7 @@ mod catalog;
 mod collectors;
 mod draining;
 mod fields;
+mod gateway;
 mod image;
 mod isolation;
 mod monitoring;

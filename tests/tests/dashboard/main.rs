@@ -2,6 +2,7 @@
 
 mod access;
 mod browser;
+mod gateway;
 mod interaction;
 mod kube9;
 mod large_cluster;

@@ -8,7 +8,7 @@ use steersman_tests::wait::until;
 
 const ROLE: &str = "apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {name: a, labels: {set: a}}\n";
 const INGRESS: &str = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: a, labels: {set: a}}
-spec: {rules: [{host: a.example}], tls: [{secretName: a}]}\n";
+spec: {ingressClassName: other, rules: [{host: a.example}], tls: [{secretName: a}]}\n";
 const CONTROLLER: &str = "apiVersion: v1\nkind: ReplicationController\nmetadata: {name: a, labels: {set: a}}
 spec: {replicas: 0, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: a, command: [sleep, '600']}]}}}\n";
 
@@ -17,7 +17,7 @@ fn apply_prunes_with_its_default_list_of_kinds() {
     each("default-prune", |k| {
         let args = ["apply", "--prune", "--selector=set=a", "--filename", "-"];
         let applied = k.run_with(&args, &[ROLE, INGRESS, CONTROLLER].join("---\n"), &[]);
-        assert_eq!(applied.stderr.matches("Ingress \"a\" is only stored").count(), 1, "{}", applied.stderr);
+        assert!(applied.stdout.matches("/a created").count() == 3 && !applied.stderr.contains("Warning"), "{applied}");
         has(&k.ok(&["get", "ing"]), "80, 443");
         k.ok(&["scale", "rc/a", "--replicas=1"]);
         k.wait_for(TIMEOUT, "rc/a", "{.status.readyReplicas}", "1");

@@ -12,6 +12,7 @@ mod fencing;
 mod fixture;
 mod functions;
 mod garbage;
+mod gateway;
 mod history;
 mod jobs;
 mod leaders;

@@ -1,5 +1,5 @@
 //! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
-//! fuzz | layers | conformance | applications | vm | released | semver | schema | dist`.
+//! fuzz | layers | conformance | applications | gateway | vm | released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
@@ -11,6 +11,7 @@
 //! - `layers` compares unpacked images with those of containerd.
 //! - `conformance` runs Kubernetes' conformance tests.
 //! - `applications` runs real applications on two hosts.
+//! - `gateway` runs the conformance tests of the Gateway API.
 //! - `vm` runs some of the tests in an emulated machine.
 //! - `released` runs the earlier releases beside this tree, `semver` compares their public API.
 //! - `schema` generates the field tables.
@@ -32,6 +33,7 @@ mod conformance;
 mod dist;
 mod features;
 mod fuzz;
+mod gateway;
 mod guides;
 mod kubectl;
 mod layers;
@@ -72,6 +74,8 @@ usage: cargo xtask TASK
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
                     as root, run Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed network
+  gateway [--test NAME]
+                    as root, run the conformance tests of the Gateway API on two hosts
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
@@ -97,6 +101,7 @@ fn main() -> ExitCode {
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
+        ["gateway", options @ ..] => gateway::gateway(options),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),

@@ -170,6 +170,8 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
     let nftables = with_libraries("nftables").context("networks cannot be cut; install Debian's package `nftables`")?;
     let postgres = postgres().context("PostgreSQL is not available; install Debian's package `postgresql`")?;
     let chromium = with_libraries("chromium").context("there is no browser; install Debian's package `chromium`")?;
+    let curl = with_libraries("curl").context("there is no HTTP client; install Debian's package `curl`")?;
+    let pebble = with_libraries("pebble").context("there is no ACME server; install Debian's package `pebble`")?;
     let axe = npm::files(AXE)
         .context("the accessibility checker axe-core is not available; give this machine npm and its registry")?;
     let python = python::modules().context("the tests in Python need python3 with pip")?;
@@ -193,6 +195,8 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
         ("STEERSMAN_PYTHONPATH", python.into_os_string()),
         ("STEERSMAN_NFTABLES", nftables.into_os_string()),
         ("STEERSMAN_FAKETIME", clock.join("libfaketime.so.1").into_os_string()),
+        ("STEERSMAN_CURL", curl.into()),
+        ("STEERSMAN_PEBBLE", pebble.into()),
         ("STEERSMAN_CHROMIUM", chromium.into_os_string()),
         ("STEERSMAN_IMAGE_PACKAGES", images),
         ("STEERSMAN_AXE", axe.join("axe.min.js").into_os_string()),

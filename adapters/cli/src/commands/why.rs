@@ -2,6 +2,7 @@
 //! other kinds it shows conditions, events and the pods that are not ready.
 
 mod connection;
+mod route;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
 use crate::commands::past::PointInTime;
@@ -9,6 +10,7 @@ use crate::commands::{describe, events, logs};
 use crate::out;
 use clap::Args;
 use connection::ConnectionFlags;
+pub use route::print_addresses;
 use serde_json::{Map, Value};
 use steersman_domain::{Key, Kind};
 
@@ -20,7 +22,7 @@ const MAX_EVENTS: usize = 10;
 /// The arguments of `why`.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// TYPE/NAME or TYPE NAME
+    /// TYPE/NAME, TYPE NAME, or a URL that an Ingress or a route serves
     #[arg(required = true, value_name = "RESOURCE", num_args = 1..=2)]
     what: Vec<String>,
     /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
@@ -55,6 +57,12 @@ impl ReadPoint<'_> {
 /// When the server rejects the request.
 pub async fn run(args: Why) -> anyhow::Result<()> {
     let api = Api::new(&args.target.client)?;
+    if let [url] = &args.what[..]
+        && url.contains("://")
+    {
+        anyhow::ensure!(args.at.is_none() && !args.connection.is_set(), "a URL takes neither --at nor --to");
+        return route::explain_url(&api, url).await;
+    }
     let namespace = args.target.namespace(&api.namespace);
     let discovery = Discovery::load(&api).await?;
     let (resource, name) = client::resolve_one(&args.what, &discovery)?;
@@ -183,6 +191,11 @@ async fn explain_object(
     let mut text = format!("{}\n", resource.object_ref(name));
     if let Some(conditions) = object["status"]["conditions"].as_array().filter(|list| !list.is_empty()) {
         text.push_str(&section("Conditions", &describe::condition_table(conditions, now.now)));
+    }
+    let kind = object["kind"].as_str().unwrap_or_default();
+    if matches!(kind, "Ingress" | "HTTPRoute" | "GRPCRoute" | "TLSRoute") && now.revision.is_empty() {
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+        text.push_str(&route::explain_object(api, kind, namespace, name).await?);
     }
     let decisions = history(explained, now.now);
     if decisions.len() > 1 {

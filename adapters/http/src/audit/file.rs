@@ -5,8 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+/// The file.
 #[derive(Debug)]
-pub(super) struct RotatingFile {
+pub struct RotatingFile {
     path: PathBuf,
     max_bytes: u64,
     max_backups: u16,
@@ -20,7 +21,8 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 impl RotatingFile {
-    pub(super) fn open(path: PathBuf, max_bytes: u64, max_backups: u16) -> io::Result<Self> {
+    /// Opens it for appending, with its directory.
+    pub fn open(path: PathBuf, max_bytes: u64, max_backups: u16) -> io::Result<Self> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let file = open(&path)?;
         // Pipes, devices and links to them, such as /dev/stderr, must not be renamed.
@@ -29,13 +31,13 @@ impl RotatingFile {
     }
 
     /// Appends a line. If the rotation fails, it goes to the current file.
-    pub(super) fn append(&mut self, line: &[u8]) -> io::Result<()> {
+    pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
         let length = line.len() as u64;
         if self.written_bytes > 0
             && self.written_bytes.saturating_add(length) > self.max_bytes
             && let Err(error) = self.rotate()
         {
-            tracing::warn!(%error, path = %self.path.display(), "cannot rotate the audit log");
+            tracing::warn!(%error, path = %self.path.display(), "cannot rotate a log");
         }
         self.file.write_all(line)?;
         self.written_bytes += length;

@@ -8,6 +8,7 @@ mod log;
 mod policy;
 mod record;
 
+pub use file::RotatingFile;
 pub use log::{AuditError, AuditLog, AuditOptions};
 pub(crate) use policy::Target;
 pub(crate) use record::Record;

@@ -40,10 +40,11 @@ use std::time::Duration;
 use steersman_application::client::{
     ApiError, Client, DeleteOptions, Part, Propagation, Selection, Write, WriteOptions,
 };
+use steersman_application::gateway::Source;
 use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{ListPage, LogStream, WatchStream};
-use steersman_domain::{Key, Kind, Object, Revision, Stored};
+use steersman_domain::{Key, Kind, MetricReport, Object, Revision, Stored, Str};
 use steersman_driver::api::logs::LogSource;
 
 /// Timeout for requests other than watches.
@@ -355,6 +356,24 @@ impl Client for RemoteClient {
         let body = token::encode(request);
         let response = self.exchange(Method::POST, &format!("{}/token", paths::object(key)), body.into(), key).await?;
         token::decode(&response, self.0.authority.clone())
+    }
+
+    /// Reports metrics of Ingresses and routes. The paths of other kinds need discovery.
+    async fn report(&self, reports: Vec<MetricReport>) -> Result<(), ApiError> {
+        for MetricReport { series, milli, window } in reports {
+            let is_routed = |(kind, _): &(Str, Str)| matches!(&**kind, "Ingress" | "HTTPRoute" | "GRPCRoute");
+            let Some((kind, name)) = series.about.filter(is_routed) else {
+                let message =
+                    "this client cannot report this metric: report it to the server over HTTP, or in its own process";
+                return Err(ApiError::NotSupported(message.into()));
+            };
+            let key = Source { kind, namespace: series.namespace, name }.key();
+            let object = [key.object_namespace(), key.kind_names().plural, key.object_name(), &series.metric].join("/");
+            let body = serde_json::json!({"value": format!("{milli}m"), "metricLabels": series.labels, "windowSeconds": window.as_secs()});
+            let path = format!("/apis/custom.metrics.k8s.io/v1beta2/namespaces/{object}");
+            self.exchange(Method::POST, &path, body.to_string().into(), &key).await?;
+        }
+        Ok(())
     }
 
     async fn leave_server(&self) {

@@ -28,5 +28,6 @@ pub(crate) mod reported;
 pub(crate) mod review;
 pub(crate) mod subresource;
 mod token;
+mod trace;
 pub(crate) mod watch;
 pub(crate) mod write;

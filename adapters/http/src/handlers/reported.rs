@@ -48,7 +48,9 @@ impl ReportedPath {
     pub(crate) fn custom(version: &'static str, path: &PathParams) -> Self {
         let object = match path.find("resource") {
             Some(resource) => {
-                let kind = described_kind(resource).map_or("", |kind| kind.kind);
+                let route =
+                    ["HTTPRoute", "GRPCRoute"].into_iter().find(|kind| resource.starts_with(&kind.to_lowercase()));
+                let kind = described_kind(resource).map(|kind| kind.kind).or(route).unwrap_or_default();
                 (resource.into(), kind.into(), path.get("name").into())
             }
             None => ("namespaces".into(), "Namespace".into(), path.get("namespace").into()),

@@ -239,6 +239,13 @@ static ENDPOINTS: &[Endpoint] = &[
         },
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/trace"],
+        methods: READ,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "trace", ""],
+        handler: |call, _, _| Box::pin(call.trace()),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/join"],
         methods: POST,
         access: Access::ANYONE,

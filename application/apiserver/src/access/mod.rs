@@ -20,6 +20,7 @@ use crate::status::Failure;
 use node::Verdict;
 use rbac::Permission;
 use steersman_application::client::{ApiError, Client as _};
+use steersman_application::gateway::NO_GATEWAY;
 use steersman_domain::{Key, Kind, PersistentVolume, Pod};
 
 /// Reason of a decision by RBAC. Reviews replace it with the binding.
@@ -101,6 +102,14 @@ impl ApiServer {
                 }
                 // The request itself then returns "not found".
                 Err(ApiError::NotFound(_)) => Decision::Allowed("the volume does not exist"),
+                Err(error) => return Err(error.into()),
+            },
+            Verdict::IfGateway => match self.api().get(&Key::cluster(Kind::Node, node)).await {
+                Ok(stored) if stored.object.meta().labels.contains_key(NO_GATEWAY) => {
+                    Decision::Denied(format!("node {node} has the label {NO_GATEWAY}"))
+                }
+                // A node lists the entries before it registers.
+                Ok(_) | Err(ApiError::NotFound(_)) => Decision::Allowed("the node serves the gateway"),
                 Err(error) => return Err(error.into()),
             },
             Verdict::IfBound(key) => match self.api().get(&key).await {

@@ -4,6 +4,7 @@
 
 use crate::access::attributes::Attributes;
 use std::collections::BTreeSet;
+use steersman_application::gateway::{ENTRY_NAMESPACE, ENTRY_TYPE, METRICS};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::recovery::{INSTANCE, RECOVERY};
 use steersman_domain::{DIRECTORY, Key, Kind, Node, Object, PersistentVolume, Service, VOLUME_NODE};
@@ -40,6 +41,8 @@ pub enum Verdict {
     IfBound(Key),
     /// Allowed if the node created the volume, or if a pod on the node refers to its claim.
     IfVolume(Key),
+    /// Allowed if the node serves the gateway.
+    IfGateway,
 }
 
 fn denied(reason: impl Into<String>) -> Verdict {
@@ -51,6 +54,12 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
     let is_read = matches!(attrs.verb, "get" | "list" | "watch");
     let is_self = attrs.name == node;
     let is_network_policy = NETWORK_POLICY.group == attrs.group && NETWORK_POLICY.plural == attrs.resource;
+    let is_of_entries = matches!(attrs.verb, "list" | "watch")
+        && attrs.namespace == ENTRY_NAMESPACE
+        && attrs.required_field("type") == Some(ENTRY_TYPE);
+    let is_traffic_report = (attrs.verb, attrs.group) == ("create", "custom.metrics.k8s.io")
+        && ["ingresses", "httproutes", "grpcroutes"].contains(&attrs.resource)
+        && METRICS.contains(&attrs.subresource);
     match attrs.kind() {
         Some(Kind::Pod) => authorize_pod(node, attrs),
         Some(Kind::ServiceAccount) if (attrs.verb, attrs.subresource) == ("create", "token") => {
@@ -61,6 +70,8 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::ConfigMap) if is_read && attrs.namespace == LEASE_NAMESPACE && attrs.subresource.is_empty() => {
             Verdict::Allowed
         }
+        Some(Kind::Secret) if is_of_entries => Verdict::IfGateway,
+        None if is_traffic_report => Verdict::IfGateway,
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
             authorize_referenced(attrs, is_read)
         }

@@ -7,6 +7,7 @@
 use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::controllers::endpoints::SERVICE_NAME;
 use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::gateway::Certificates;
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,7 @@ pub struct ApiAccess {
 pub struct ApiBoard {
     access: Mutex<Arc<ApiAccess>>,
     signer: OnceLock<Arc<dyn TokenSigner>>,
+    certificates: OnceLock<Arc<dyn Certificates>>,
     service_cidr: OnceLock<String>,
 }
 
@@ -65,6 +67,16 @@ impl ApiBoard {
 
     pub(super) fn signer(&self) -> Option<&Arc<dyn TokenSigner>> {
         self.signer.get()
+    }
+
+    /// Sets the reader and issuer of the gateway's certificates. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn set_certificates(&self, certificates: Arc<dyn Certificates>) {
+        self.certificates.get_or_init(|| certificates);
+    }
+
+    pub(crate) fn certificates(&self) -> Option<Arc<dyn Certificates>> {
+        self.certificates.get().cloned()
     }
 
     /// Sets the range of cluster IPs. Later calls have no effect.

@@ -2,6 +2,7 @@
 
 use crate::client::{Part, Write};
 use crate::controllers::endpoints::delete_slice;
+use crate::controllers::nodes::pod_ranges::assigned_range;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::network::policy::{Members, PeerSlice, Policy, Query, SLICE_NAMESPACE};
 use crate::snapshot::Snapshot;
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::Change;
-use steersman_domain::{EndpointSlice, Key, Kind, Namespace, Object, Pod, Resource as _, Str};
+use steersman_domain::{EndpointSlice, Key, Kind, Namespace, Node, Object, Pod, Resource as _, Str};
 
 /// The most endpoints that the API accepts in one slice.
 const SLICE_LIMIT: usize = 1000;
@@ -64,6 +65,10 @@ impl Reconciler for PolicyPeers {
                 self.affected(|query| {
                     old.is_some_and(|old| query.covers(old)) != new.is_some_and(|new| query.covers(new))
                 })
+            }
+            Kind::Node => {
+                let [old, new] = [before, after].map(|state| assigned_range(state?.typed::<Node>()?));
+                self.affected(|query| old != new && query.selects_gateway())
             }
             Kind::EndpointSlice => {
                 let slices = [before, after].into_iter().filter_map(|state| state?.typed::<EndpointSlice>());

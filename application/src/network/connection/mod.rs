@@ -5,6 +5,7 @@ mod path;
 mod tests;
 
 use super::policy::Policies;
+use crate::gateway::ServiceRef;
 use crate::snapshot::Snapshot;
 use path::{Paths, Peer};
 use serde::Serialize;
@@ -61,18 +62,48 @@ pub fn explain(snapshot: &Snapshot, connection: &Connection) -> Vec<Finding> {
 }
 
 fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Vec<Finding>, Finding> {
+    let endpoints = usable(paths.snapshot, service, paths.protocol, port, |node| paths.is_local(node))?;
+    let findings = endpoints.into_iter().map(|(endpoint, port)| match peer_of(paths.snapshot, endpoint) {
+        Ok(peer) if service.is_headless() => paths.direct(&peer, port),
+        Ok(peer) => paths.filtered(&peer, port),
+        Err(obstacle) => obstacle,
+    });
+    Ok(findings.collect())
+}
+
+/// Names the endpoints to which the gateway sends the requests for a port.
+pub(crate) fn ready_endpoints(snapshot: &Snapshot, to: &ServiceRef) -> Result<String, Finding> {
+    const MAX_NAMES: usize = 5;
+    let missing = || Finding::stop("NotFound", format!("service {}/{} does not exist", to.namespace, to.name));
+    let service = snapshot.get::<Service>(&to.namespace, &to.name).ok_or_else(missing)?;
+    let all = usable(snapshot, service, Protocol::Tcp, to.port, |_| true)?;
+    let names: Vec<Str> = all.iter().take(MAX_NAMES).map(|(endpoint, _)| name_of(endpoint)).collect();
+    Ok(match all.len().saturating_sub(MAX_NAMES) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    })
+}
+
+/// Returns the endpoints that get the connections to a port of a Service, each with its own port.
+fn usable<'a>(
+    snapshot: &'a Snapshot,
+    service: &Service,
+    protocol: Protocol,
+    port: u16,
+    is_local: impl Fn(&str) -> bool,
+) -> Result<Vec<(&'a Endpoint, u16)>, Finding> {
     let meta = &service.metadata;
     let name = format!("service {}/{}", meta.namespace, meta.name);
     if let Some(target) = service.external_name() {
         return Err(Finding::stop("ExternalName", format!("{name} is an alias of {target}, which is not checked")));
     }
     let ports = &service.spec.ports;
-    let served = ports.iter().find(|known| known.port == i32::from(port) && known.protocol == paths.protocol);
+    let served = ports.iter().find(|known| known.port == i32::from(port) && known.protocol == protocol);
     // The name of a headless Service resolves to its pods, so all their ports are reachable.
     let served = served.filter(|_| !service.is_headless());
     if served.is_none() && !service.is_headless() {
         let known: Vec<String> = ports.iter().map(|known| format!("{}/{}", known.port, known.protocol)).collect();
-        let message = format!("{name} has no port {port}/{}, only {}", paths.protocol, known.join(", "));
+        let message = format!("{name} has no port {port}/{protocol}, only {}", known.join(", "));
         return Err(Finding::stop("PortMissing", message));
     }
     let target_port = |slice: &EndpointSlice| {
@@ -80,7 +111,7 @@ fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Ve
         let found = slice.ports.iter().find(|known| known.name.clone().unwrap_or_default() == served.name)?;
         u16::try_from(found.port?).ok()
     };
-    let slices = paths.snapshot.slices_of(&meta.namespace, &meta.name);
+    let slices = snapshot.slices_of(&meta.namespace, &meta.name);
     let all: Vec<(&Endpoint, Option<u16>)> =
         slices.flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, target_port(slice)))).collect();
     if all.is_empty() {
@@ -97,7 +128,7 @@ fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Ve
         return Err(Finding::stop("PortMissing", message));
     }
     if service.is_local_internally() && !service.is_headless() {
-        endpoints.retain(|(endpoint, _)| paths.is_local(endpoint.node_name.as_deref().unwrap_or_default()));
+        endpoints.retain(|(endpoint, _)| is_local(endpoint.node_name.as_deref().unwrap_or_default()));
         if endpoints.is_empty() {
             let message = format!("{name} has internalTrafficPolicy Local, and no endpoint on the client's node");
             return Err(Finding::stop("NoLocalEndpoints", message));
@@ -110,18 +141,13 @@ fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Ve
     };
     let has_ready = endpoints.iter().any(|(endpoint, _)| is_ready(endpoint));
     let usable = endpoints.iter().filter(|(one, _)| if has_ready { is_ready(one) } else { is_draining(one) });
-    let findings = usable.map(|(endpoint, port)| match peer_of(paths.snapshot, endpoint) {
-        Ok(peer) if service.is_headless() => paths.direct(&peer, *port),
-        Ok(peer) => paths.filtered(&peer, *port),
-        Err(obstacle) => obstacle,
-    });
-    let findings: Vec<Finding> = findings.collect();
-    if findings.is_empty() {
+    let usable: Vec<_> = usable.copied().collect();
+    if usable.is_empty() {
         let names: Vec<Str> = endpoints.iter().map(|(endpoint, _)| name_of(endpoint)).collect();
         let message = format!("no endpoint of {name} is ready: {}", names.join(", "));
         return Err(Finding::stop("EndpointsNotReady", message));
     }
-    Ok(findings)
+    Ok(usable)
 }
 
 fn name_of(endpoint: &Endpoint) -> Str {

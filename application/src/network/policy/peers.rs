@@ -1,5 +1,7 @@
 //! The pods that a rule names, and the EndpointSlices that carry their addresses to the nodes.
 
+use crate::controllers::nodes::pod_ranges::assigned_range;
+use crate::gateway::SERVICE_LABEL;
 use crate::snapshot::Snapshot;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -8,7 +10,7 @@ use std::net::Ipv4Addr;
 use steersman_domain::object::from_value;
 use steersman_domain::selector::Selector;
 use steersman_domain::{
-    Endpoint, EndpointPort, EndpointSlice, LabelSelector, Map, Namespace, Pod, Protocol, Resource as _, Str,
+    Endpoint, EndpointPort, EndpointSlice, LabelSelector, Map, Namespace, Node, Pod, Protocol, Resource as _, Str,
 };
 
 /// The namespace of the slices. The authors of policies cannot write to it.
@@ -84,8 +86,17 @@ impl Query {
         Some((port, pod.status.pod_ip.parse().ok()?))
     }
 
+    /// Returns whether the query names the label of the gateway, whose connections come from the nodes.
+    pub(crate) fn selects_gateway(&self) -> bool {
+        let labels = [(SERVICE_LABEL, Str::new_static("true"))].into_iter().collect();
+        self.port.is_none() && self.pods.matches(&labels) && !self.pods.matches(&Default::default())
+    }
+
     pub(crate) fn resolve(&self, snapshot: &Snapshot) -> Members {
         let mut members = Members::new();
+        if self.selects_gateway() {
+            members.insert(None, snapshot.all::<Node>().filter_map(|node| assigned_range(node)).collect());
+        }
         for namespace in snapshot.all::<Namespace>().filter(|namespace| self.covers(namespace)) {
             let pods = snapshot.in_namespace::<Pod>(&namespace.metadata.name);
             for (port, address) in pods.filter_map(|pod| self.member(pod)) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};
 use steersman_domain::ports::{Change, ListPage, Scope, StoreError, WatchStream};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Str};
+use steersman_domain::{Key, Kind, Map, MetricReport, Object, Revision, Series, Stored, Str};
 use steersman_http::auth::pki::Peer;
 use steersman_http::tunnel::Pages;
 
@@ -26,6 +26,8 @@ enum Request {
     Watch(Selected, Revision),
     Create(Encoded, Str),
     UpdateStatus(Encoded, Str),
+    /// Metrics of objects: namespace, kind, name and metric; labels; the value in thousandths, and its window.
+    Report(Vec<([Str; 4], Map<Str>, i64, Duration)>),
     /// The rest of the connection is that of a monitor of this node, with the user and groups of its certificate.
     Monitor(Str, Option<(String, Vec<String>)>),
 }
@@ -115,6 +117,12 @@ pub(super) async fn handle(mut wire: Wire, ports: PathPorts) -> io::Result<()> {
         Request::UpdateStatus(object, manager) => {
             wire.respond(write(object.object().map(|object| Write::Update(object, Part::Status)), manager)).await
         }
+        Request::Report(all) => {
+            let reports = all.into_iter().map(|([namespace, kind, name, metric], labels, milli, window)| {
+                MetricReport { series: Series { namespace, metric, about: Some((kind, name)), labels }, milli, window }
+            });
+            wire.respond(async { client.report(reports.collect()).await.map_err(failure) }).await
+        }
         Request::Monitor(node, peer) => {
             let pages = ports.pages.get(&node).ok_or(io::ErrorKind::NotFound)?;
             pages(Box::new(wire.stream), peer.map(|(user, groups)| Peer { user, groups })).await;
@@ -170,6 +178,14 @@ impl ParentApi {
 impl Client for ParentApi {
     async fn get(&self, _: &Key) -> Result<Arc<Stored>, ApiError> {
         unsupported()
+    }
+
+    async fn report(&self, reports: Vec<MetricReport>) -> Result<(), ApiError> {
+        let encoded = reports.into_iter().filter_map(|MetricReport { series, milli, window }| {
+            let (kind, name) = series.about?;
+            Some(([series.namespace, kind, name, series.metric], series.labels, milli, window))
+        });
+        self.ask(Request::Report(encoded.collect())).await
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::meter::MetricsSnapshot;
-use steersman_domain::ports::Meter;
 use steersman_driver::node_agent::TrafficDrain as _;
 use steersman_http::auth::pki::Identity;
 use steersman_http::tunnel::TunnelKeys;
@@ -121,7 +120,7 @@ async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>
         Call::Attach(pod, address) => {
             wire.respond(async { pods.attach(&pod, address).await.map_err(|error| error.to_string()) }).await
         }
-        Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.proxy as &dyn Meter])).await,
+        Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.meter()])).await,
         Call::Retire => {
             phase.send_replace(Phase::Retired);
             path.retire().await.send(&wire.stream.into_inner().into_std()?)

@@ -32,6 +32,10 @@ pub(super) struct ConnectionFlags {
 }
 
 impl ConnectionFlags {
+    pub(super) fn is_set(&self) -> bool {
+        self.to.is_some()
+    }
+
     /// Returns the connection from a pod; `None`: the flags name none.
     pub(super) fn connection(&self, from: Option<Key>, discovery: &Discovery) -> anyhow::Result<Option<Connection>> {
         let Some((to, port)) = self.to.clone().zip(self.port) else { return Ok(None) };

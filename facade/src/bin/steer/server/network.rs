@@ -4,6 +4,7 @@ use super::stop;
 use clap::Args;
 use std::ffi::OsString;
 use std::fs::File;
+use std::path::PathBuf;
 use steersman::NetworkSettings;
 use steersman_domain::names;
 
@@ -20,6 +21,9 @@ pub(crate) struct NetworkFlags {
     /// NAMESPACE/NAME, separated by commas. Default: all
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = service_name)]
     host_services: Vec<String>,
+    /// File in which the gateway records the requests of Ingresses and routes, as lines of JSON
+    #[arg(long, value_name = "FILE")]
+    gateway_access_log: Option<PathBuf>,
 }
 
 fn service_name(text: &str) -> Result<String, &'static str> {
@@ -35,6 +39,7 @@ impl NetworkFlags {
         settings.is_routed = settings.has_process && self.pod_network == "routed";
         settings.reserved_ports.clone_from(&self.reserved_ports);
         settings.host_services = Some(self.host_services.clone()).filter(|names| !names.is_empty());
+        settings.access_log.clone_from(&self.gateway_access_log);
         settings
     }
 
@@ -42,7 +47,8 @@ impl NetworkFlags {
     pub(crate) fn to_flags(&self) -> impl Iterator<Item = OsString> {
         let ports = self.reserved_ports.iter().map(|port| format!("--reserved-ports={port}"));
         let services = self.host_services.iter().map(|name| format!("--host-services={name}"));
-        ports.chain(services).chain([format!("--pod-network={}", self.pod_network)]).map(OsString::from)
+        let log = self.gateway_access_log.iter().flat_map(|path| ["--gateway-access-log".into(), path.into()]);
+        ports.chain(services).chain([format!("--pod-network={}", self.pod_network)]).map(OsString::from).chain(log)
     }
 }
 

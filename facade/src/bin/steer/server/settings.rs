@@ -11,7 +11,8 @@ use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
 use steersman::{
-    Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Settings, Storage,
+    AcmeSettings, Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Settings,
+    Storage,
 };
 
 /// Storage and network options of a server.
@@ -90,6 +91,13 @@ pub(crate) struct Serve {
     /// Requests that run at once; a list counts as 10. One user gets at most half, nodes are not limited
     #[arg(long, value_name = "N", default_value_t = 600, value_parser = clap::value_parser!(u16).range(2..))]
     max_requests_inflight: u16,
+    /// Get missing certificates of Ingresses and Gateways from this ACME directory, and accept its terms. `letsencrypt`
+    /// stands for that of Let's Encrypt
+    #[arg(long, value_name = "URL", value_parser = acme_directory)]
+    acme_directory: Option<String>,
+    /// Contact address of a new ACME account
+    #[arg(long, value_name = "ADDRESS", requires = "acme_directory")]
+    acme_email: Option<String>,
     /// Move pods to balance the load of the nodes, a few at a time and within disruption budgets
     #[arg(long)]
     rebalance: bool,
@@ -120,6 +128,14 @@ pub(crate) struct Serve {
     /// Directory of backups. Default: `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
+}
+
+fn acme_directory(text: &str) -> Result<String, &'static str> {
+    match text {
+        "letsencrypt" => Ok("https://acme-v02.api.letsencrypt.org/directory".into()),
+        url if url.starts_with("https://") => Ok(url.into()),
+        _ => Err("use a URL that starts with https://, or `letsencrypt`"),
+    }
 }
 
 fn join_token(text: &str) -> Result<JoinToken, InvalidToken> {
@@ -206,6 +222,7 @@ pub(crate) struct ServeOptions {
     /// File with the settings of Pod Security admission.
     admission: Option<PathBuf>,
     host_loopback: bool,
+    acme: Option<AcmeSettings>,
     /// The audit log; `None` disables it.
     pub(crate) audit: Option<AuditOptions>,
     /// Maximum requests that run at once.
@@ -264,6 +281,7 @@ impl ServeOptions {
         let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
         let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
         let builder = audit_log.into_iter().fold(builder, ClusterBuilder::audit_log);
+        let builder = self.acme.iter().cloned().fold(builder, ClusterBuilder::acme);
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
         let rebalancing = self.rebalance.map(|min_age| {
             let default = Rebalancing::default();
@@ -354,6 +372,7 @@ impl Serve {
             authentication: self.authentication,
             admission,
             host_loopback: !self.no_host_loopback,
+            acme: self.acme_directory.map(|directory| AcmeSettings::new(directory).email(self.acme_email)),
             audit,
             max_requests: self.max_requests_inflight,
             rebalance,

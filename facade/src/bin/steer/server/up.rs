@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
-use steersman_cli::commands::apply;
+use steersman_cli::commands::{apply, why};
 use steersman_cli::files;
 use steersman_cli::follow::{self, FollowOptions, Source, progress};
 use steersman_cli::local;
@@ -270,6 +270,9 @@ async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], opti
                 out::eprintln(steersman_cli::errors::format_error(&error));
             }
             out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
+        }
+        if let Err(error) = ignore_closed_output(why::print_addresses(&api, documents).await) {
+            out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
         }
         only = Some(progress::workloads(documents, &api.namespace));
     }

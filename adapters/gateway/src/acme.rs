@@ -1,0 +1,268 @@
+//! Gets certificates by ACME (RFC 8555) with HTTP-01, for the orders in the routing table.
+//!
+//! The controller decides which are needed. A gateway responds to every challenge for the hosts of a pending order with
+//! the thumbprint of the account, so no challenge has to reach the hosts before the authority asks for it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderValue, Request, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_util::rt::TokioIo;
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient, Identifier, NewAccount,
+    NewOrder, OrderStatus, RetryPolicy,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client, Part, WriteOptions};
+use steersman_application::gateway::{ENTRY_NAMESPACE, Entry, ISSUED_BY, Source, all_entries};
+use steersman_domain::ports::{Change, Clock};
+use steersman_domain::{Backoff, Event, Key, Kind, Object, ObjectReference, Resource as _, Secret, Stored, Str};
+use steersman_network::tls::{self, Trust};
+use tokio::net::TcpStream;
+
+/// The path of the challenges.
+pub(crate) const CHALLENGES: &str = "/.well-known/acme-challenge/";
+/// The time for one order.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The delays between orders for one Secret. Let's Encrypt admits five failures for a name in an hour.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
+/// The time for the hosts to learn of a new order, and to open their ports.
+const SETTLE: Duration = Duration::from_secs(1);
+/// The size of a response of the authority.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The authority, and the contact of the account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AcmeSettings {
+    directory: String,
+    email: Option<String>,
+}
+
+impl AcmeSettings {
+    /// Returns the settings for the URL of a directory. Using them accepts the authority's terms of service.
+    pub fn new(directory: impl Into<String>) -> Self {
+        AcmeSettings { directory: directory.into(), email: None }
+    }
+
+    /// Sets the address to which the authority writes.
+    #[must_use]
+    pub fn email(self, email: Option<String>) -> Self {
+        AcmeSettings { email, ..self }
+    }
+}
+
+/// A client with a connection for each request.
+struct Https(tokio_rustls::TlsConnector);
+
+impl HttpClient for Https {
+    fn request(
+        &self,
+        mut request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
+        let connector = self.0.clone();
+        let exchange = async move {
+            let url = std::mem::take(request.uri_mut());
+            let authority =
+                url.authority().filter(|_| url.scheme_str() == Some("https")).ok_or("the URL needs https")?;
+            *request.uri_mut() = url.path_and_query().cloned().map(Into::into).unwrap_or_default();
+            request.headers_mut().insert(HOST, authority.as_str().try_into()?);
+            request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("steersman"));
+            let stream = TcpStream::connect((authority.host(), authority.port_u16().unwrap_or(443))).await?;
+            let stream = connector.connect(authority.host().to_owned().try_into()?, stream).await?;
+            let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+            tokio::spawn(connection);
+            let (head, body) = sender.send_request(request).await?.into_parts();
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+            Ok::<_, Error>(Response::from_parts(head, Full::new(body)).into())
+        };
+        Box::pin(async { exchange.await.map_err(instant_acme::Error::Other) })
+    }
+}
+
+/// The names for one Secret, and an object that asks for it.
+type Wanted = BTreeMap<Key, (BTreeSet<Str>, Source)>;
+
+struct Issuer {
+    settings: AcmeSettings,
+    client: Arc<dyn Client>,
+    clock: Arc<dyn Clock>,
+    /// For each Secret that was ordered: the earliest time of its next order, and the delay after that.
+    attempts: BTreeMap<Key, (Duration, Duration)>,
+}
+
+/// Serves the orders until its future is dropped. One server of a cluster runs it.
+pub async fn run(settings: AcmeSettings, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+    let mut issuer = Issuer { settings, client, clock, attempts: BTreeMap::new() };
+    loop {
+        let Err(error) = issuer.follow().await;
+        tracing::debug!(%error, "the ACME client lists its orders again");
+        issuer.clock.sleep(SETTLE).await;
+    }
+}
+
+fn with_orders(stored: &Stored) -> Option<(Key, Entry)> {
+    let entry = Entry::decode(stored.typed::<Secret>()?).ok().filter(|entry| !entry.orders.is_empty())?;
+    Some((stored.key.clone(), entry))
+}
+
+impl Issuer {
+    async fn follow(&mut self) -> Result<std::convert::Infallible, ApiError> {
+        let page = self.client.list(&all_entries()).await?;
+        let mut entries: BTreeMap<Key, Entry> = page.items.iter().filter_map(|stored| with_orders(stored)).collect();
+        let mut changes = self.client.watch(&all_entries(), page.revision).await?;
+        drop(page);
+        loop {
+            let mut wanted = Wanted::new();
+            for (source, order) in entries.values().flat_map(|it| it.orders.iter().map(|order| (&it.source, order))) {
+                let key = Key::new(Kind::Secret, &source.namespace, &order.secret);
+                wanted.entry(key).or_insert((BTreeSet::new(), source.clone())).0.extend(order.hosts.iter().cloned());
+            }
+            let now = self.clock.monotonic();
+            self.attempts.retain(|key, (next, delay)| wanted.contains_key(key) || now < *next + *delay);
+            let due = |key: &Key| self.attempts.get(key).map_or(now + SETTLE, |(next, _)| *next);
+            let first = wanted.into_iter().min_by_key(|(key, _)| due(key));
+            let wait = first.as_ref().map_or(RETRY.max, |(key, _)| due(key).saturating_sub(now));
+            first.iter().for_each(|(key, _)| _ = self.attempts.entry(key.clone()).or_insert((now + wait, RETRY.first)));
+            tokio::select! {
+                biased;
+                changed = changes.next() => for change in changed? {
+                    entries.remove(change.key());
+                    if let Change::Put { after, .. } = change {
+                        entries.extend(with_orders(&after));
+                    }
+                },
+                () = self.clock.sleep(wait) => if let Some((key, (hosts, source))) = first {
+                    Box::pin(self.attempt(&key, &hosts, &source)).await;
+                },
+            }
+        }
+    }
+
+    async fn attempt(&mut self, key: &Key, hosts: &BTreeSet<Str>, source: &Source) {
+        let result =
+            tokio::time::timeout(TIMEOUT, self.order(key, hosts)).await.unwrap_or_else(|late| Err(late.into()));
+        if let Some((next, delay)) = self.attempts.get_mut(key) {
+            *next = self.clock.monotonic() + *delay;
+            *delay = RETRY.after(RETRY.after(*delay));
+        }
+        let names = Vec::from_iter(hosts.iter().map(Str::as_str)).join(", ");
+        let (kind, reason, message) = match result {
+            Ok(()) => ("Normal", "CertificateIssued", format!("Secret {} has a new certificate for {names}", key.name)),
+            Err(error) => ("Warning", "CertificateFailed", format!("no certificate for {names}: {error}")),
+        };
+        let about = source.key();
+        let uid = self.client.get(&about).await.map(|stored| stored.object.meta().uid.clone()).unwrap_or_default();
+        let Source { kind: source_kind, namespace, name } = source.clone();
+        let now = Some(self.clock.now().truncated());
+        let mut event =
+            Event { kind: kind.into(), reason: reason.into(), message: message.into(), count: 1, ..Event::default() };
+        (event.metadata.namespace, event.metadata.generate_name) = (namespace.clone(), "certificate.".into());
+        (event.first_timestamp, event.last_timestamp) = (now, now);
+        event.source.component = "acme".into();
+        event.involved_object =
+            ObjectReference { kind: source_kind, namespace, name, uid, ..ObjectReference::default() };
+        if let Err(error) = self.client.create(Object::Event(Arc::new(event)), &WriteOptions::default()).await {
+            tracing::warn!(%error, %source, "cannot record the result of an order");
+        }
+    }
+
+    /// Returns a Secret, if it exists.
+    async fn secret(&self, key: &Key) -> Result<Option<Arc<Secret>>, ApiError> {
+        match self.client.get(key).await {
+            Err(ApiError::NotFound(_)) => Ok(None),
+            found => found.map(|stored| stored.typed::<Secret>().cloned()),
+        }
+    }
+
+    /// Creates a Secret, or replaces the data of one that was issued here.
+    async fn store(&self, mut new: Secret) -> Result<(), Error> {
+        let options = WriteOptions { field_manager: "acme".into(), ..WriteOptions::default() };
+        let old = self.secret(&new.key()).await?;
+        if let Some(old) = &old {
+            old.metadata.annotations.get(ISSUED_BY).ok_or("another program has created the Secret")?;
+            new = Secret { data: new.data, ..Secret::clone(old) };
+        }
+        new.metadata.annotations.insert(ISSUED_BY, self.settings.directory.as_str().into());
+        let new = Object::Secret(Arc::new(new));
+        match old {
+            Some(_) => self.client.update(new, Part::Main, &options).await?,
+            None => self.client.create(new, &options).await?,
+        };
+        Ok(())
+    }
+
+    async fn store_data(&self, key: &Key, kind: &str, data: &[(&str, String)]) -> Result<(), Error> {
+        let mut secret = Secret { kind: kind.into(), ..Secret::default() };
+        (secret.metadata.namespace, secret.metadata.name) = (key.namespace.clone(), key.name.clone());
+        secret.data = data.iter().map(|(name, text)| (*name, Str::from(STANDARD.encode(text)))).collect();
+        self.store(secret).await
+    }
+
+    /// Returns the stored account or a new one, and publishes its thumbprint. Each namespace has its own, since an
+    /// authority sets no challenge for a name that the account has proved before.
+    async fn account(&self, namespace: &str) -> Result<Account, Error> {
+        let AcmeSettings { directory, email } = &self.settings;
+        let config = tls::client(Trust::SystemAnd(Vec::new())).with_no_client_auth();
+        let builder = Account::builder_with_http(Box::new(Https(Arc::new(config).into())));
+        let key = Key::new(Kind::Secret, ENTRY_NAMESPACE, &format!("steersman-acme-account.{namespace}"));
+        let stored = self
+            .secret(&key)
+            .await?
+            .filter(|it| it.metadata.annotations.get(ISSUED_BY).is_some_and(|by| by == directory));
+        let account = match stored.as_ref().and_then(|secret| secret.data.get("account")) {
+            Some(json) => builder.from_credentials(serde_json::from_slice(&STANDARD.decode(json.as_bytes())?)?).await?,
+            None => {
+                let contact = email.as_ref().map(|email| format!("mailto:{email}"));
+                let contact = Vec::from_iter(contact.as_deref());
+                let new = NewAccount { contact: &contact, terms_of_service_agreed: true, only_return_existing: false };
+                let (account, credentials) = builder.create(&new, directory.clone(), None).await?;
+                self.store_data(&key, "Opaque", &[("account", serde_json::to_string(&credentials)?)]).await?;
+                account
+            }
+        };
+        let source = Source::of_account(namespace);
+        let entry = Entry { source, thumbprint: Some(account.key_thumbprint().into()), ..Entry::default() }.encode(&[]);
+        if self.secret(&entry.key()).await?.is_none_or(|old| old.data != entry.data) {
+            self.store(entry).await?;
+            self.clock.sleep(SETTLE).await;
+        }
+        Ok(account)
+    }
+
+    async fn order(&self, key: &Key, hosts: &BTreeSet<Str>) -> Result<(), Error> {
+        let names: Vec<Identifier> = hosts.iter().map(|host| Identifier::Dns(host.to_string())).collect();
+        let mut order = self.account(&key.namespace).await?.new_order(&NewOrder::new(&names)).await?;
+        let mut authorizations = order.authorizations();
+        while let Some(mut authorization) = authorizations.next().await.transpose()? {
+            if authorization.status == AuthorizationStatus::Pending {
+                authorization
+                    .challenge(ChallengeType::Http01)
+                    .ok_or("the authority offers no HTTP-01")?
+                    .set_ready()
+                    .await?;
+            }
+        }
+        let patience = RetryPolicy::new().timeout(TIMEOUT);
+        let status = order.poll_ready(&patience).await;
+        if !matches!(status, Ok(OrderStatus::Ready)) {
+            let mut authorizations = order.authorizations();
+            while let Some(mut authorization) = authorizations.next().await.transpose()? {
+                let state = authorization.refresh().await?;
+                if let Some(problem) = state.challenges.iter().find_map(|challenge| challenge.error.as_ref()) {
+                    return Err(format!("{problem}; the name must lead to port 80 of a node").into());
+                }
+            }
+            return Err(format!("the order is {:?}", status?).into());
+        }
+        let private_key = order.finalize().await?;
+        let chain = order.poll_certificate(&patience).await?;
+        self.store_data(key, "kubernetes.io/tls", &[("tls.crt", chain), ("tls.key", private_key)]).await
+    }
+}

@@ -1,0 +1,186 @@
+//! A connection of a client, from its first bytes to its end.
+
+use crate::client::Client;
+use crate::gateway::Gateway;
+use crate::request::handle;
+use crate::upstream::pick;
+use async_trait::async_trait;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::server::{Accepted, Acceptor};
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::net::Ipv4Addr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use steersman_application::gateway::{Listener, Protocol, Query, ServiceRef};
+use steersman_network::proxy::{Handler, PodStream, ServiceKey};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
+use tokio_rustls::server::StartHandshake;
+
+/// The size of the head of a request. A larger one gets the status 431.
+const MAX_HEAD_BYTES: u32 = 64 * 1024;
+/// The concurrent requests of one connection with HTTP/2, as in nginx.
+const MAX_STREAMS: u32 = 128;
+/// A fatal TLS alert `unrecognized_name`.
+const UNRECOGNIZED_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
+
+#[async_trait]
+impl Handler for Gateway {
+    async fn serve(self: Arc<Self>, stream: TcpStream, from: Ipv4Addr, service: &ServiceKey, port: u16) {
+        let Some(_seat) = self.seat(from, 2) else { return drop(stream.set_zero_linger()) };
+        // They end the connections of clients that have vanished or do not read. The connection works without either.
+        let socket = SockRef::from(&stream);
+        let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(self.limits.silence));
+        #[cfg(target_os = "linux")]
+        let _ = socket.set_tcp_user_timeout(Some(self.limits.silence));
+        let at = ServiceRef { namespace: (*service.namespace).into(), name: (*service.name).into(), port };
+        let Some(protocol) = self.table.read().listeners().get(&at).and_then(|all| Some(all.first()?.protocol)) else {
+            return;
+        };
+        let client = Client::new(self.clone(), from, at);
+        let deadline = Instant::now() + self.limits.handshake;
+        let served = match protocol {
+            Protocol::Http => Box::pin(serve_plain(stream, client, deadline)).await,
+            _ => Box::pin(serve_tls(stream, client, deadline)).await,
+        };
+        served.unwrap_or_else(|error| tracing::trace!(%error, %from, "a connection to the gateway has failed"));
+    }
+}
+
+async fn serve_plain(stream: TcpStream, client: Client, deadline: Instant) -> io::Result<()> {
+    let is_http2 = async {
+        let mut start = [0; 4];
+        loop {
+            let length = stream.peek(&mut start).await?;
+            if length == 0 || length == start.len() || !b"PRI ".starts_with(&start[..length]) {
+                return io::Result::Ok(start == *b"PRI ");
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let is_http2 = timeout_at(deadline, is_http2).await??;
+    serve_http(Box::new(stream), client, is_http2).await
+}
+
+/// Reads the first message of a client. Returns it with all bytes that were read.
+async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
+    let mut acceptor = Acceptor::default();
+    let mut bytes = Vec::with_capacity(2048);
+    loop {
+        let start = bytes.len();
+        if stream.read_buf(&mut bytes).await? == 0 || bytes.len() > MAX_HEAD_BYTES as usize {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let mut new = &bytes[start..];
+        while !new.is_empty() && acceptor.read_tls(&mut new)? > 0 {}
+        match acceptor.accept() {
+            Ok(Some(accepted)) => return Ok((accepted, bytes)),
+            Ok(None) => {}
+            Err((error, _)) if bytes[0].is_ascii_uppercase() => {
+                let response = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\nthis port needs HTTPS\n";
+                return stream.write_all(response.as_bytes()).await.and(Err(io::Error::other(error)));
+            }
+            Err((error, mut alert)) => {
+                bytes.clear();
+                alert.write_all(&mut bytes)?;
+                return stream.write_all(&bytes).await.and(Err(io::Error::other(error)));
+            }
+        }
+    }
+}
+
+async fn serve_tls(mut stream: TcpStream, mut client: Client, deadline: Instant) -> io::Result<()> {
+    let (hello, bytes) = timeout_at(deadline, read_hello(&mut stream)).await??;
+    let name = hello.client_hello().server_name().unwrap_or_default().to_ascii_lowercase();
+    let gateway = client.gateway.clone();
+    let Some(listener) = gateway.table.read().listener(&client.at, &name).cloned() else { return Ok(()) };
+    if listener.protocol == Protocol::Passthrough {
+        return relay(Box::new(stream), &bytes, &client, &listener, &name).await;
+    }
+    let of_ingress = gateway.table.read().certificate(&name).and_then(|certificate| certificate.pair.clone());
+    let of_ingress = of_ingress.filter(|_| listener.id == Listener::INGRESS);
+    let Some(config) = gateway.tls.server(&listener, of_ingress.as_slice(), &name) else {
+        return stream.write_all(&UNRECOGNIZED_NAME).await;
+    };
+    let stream = timeout_at(deadline, StartHandshake::from_parts(hello, stream).into_stream(config)).await??;
+    if listener.protocol == Protocol::Terminate {
+        return relay(Box::new(stream), &[], &client, &listener, &name).await;
+    }
+    let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    client.secured_by = Some(listener.id.clone());
+    serve_http(Box::new(stream), client, is_http2).await
+}
+
+/// Relays a connection to a backend of the TLSRoute for a server name. `first` was read from it already.
+async fn relay(
+    mut stream: Box<dyn PodStream>,
+    first: &[u8],
+    client: &Client,
+    listener: &Listener,
+    host: &str,
+) -> io::Result<()> {
+    let gateway = &client.gateway;
+    let query = || Query { host, path: b"/", method: "", query: "", header: &|_| None };
+    let (found, _) = gateway.table.read().find(listener, &query()).ok_or(io::ErrorKind::NotFound)?;
+    let target = pick(&found.rule().backends).and_then(|backend| backend.target.as_ref().ok());
+    let target = target.ok_or(io::ErrorKind::NotFound)?;
+    let mut tried = Vec::new();
+    while let Some(exchange) = gateway.exchange(&target.service, client.from, &tried, None) {
+        if let Ok((mut backend, _permit)) = exchange.connect().await {
+            exchange.upgrade();
+            if let Some(tls) = target.tls.as_ref().filter(|_| listener.protocol == Protocol::Terminate) {
+                let config = crate::tls::client(tls, listener.identity.as_deref(), None)?;
+                backend = crate::tls::connect(config, tls, &target.service, backend).await?;
+            }
+            backend.write_all(first).await?;
+            return tokio::io::copy_bidirectional(&mut stream, &mut backend).await.map(drop);
+        }
+        tried.push(exchange.endpoint());
+    }
+    Err(io::ErrorKind::ConnectionRefused.into())
+}
+
+async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) -> io::Result<()> {
+    let client = Arc::new(client);
+    let silence = client.gateway.limits.silence;
+    let service = {
+        let client = client.clone();
+        service_fn(move |request| handle(client.clone(), request))
+    };
+    if !is_http2 {
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
+        builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.map_err(io::Error::other)?;
+        let tunnel = client.tunnel.lock().take();
+        return match tunnel {
+            Some(tunnel) => tunnel.await,
+            None => Ok(()),
+        };
+    }
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder.timer(TokioTimer::new()).keep_alive_interval(silence);
+    builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD_BYTES);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let mut retired = client.gateway.retired.clone();
+    let idle = async || {
+        tokio::time::sleep(silence).await;
+        !client.was_used.swap(false, Ordering::Relaxed) && Arc::strong_count(&client) <= 2
+    };
+    tokio::select! {
+        result = &mut connection => return result.map_err(io::Error::other),
+        () = async { while !idle().await {} } => {}
+        _ = async { retired.wait_for(|is_retired| *is_retired).await.is_ok() } => {}
+    }
+    // Requests in flight go on, and the client sends further ones on a new connection.
+    connection.as_mut().graceful_shutdown();
+    tokio::select! {
+        result = connection => result.map_err(io::Error::other),
+        () = async { while !idle().await {} } => Ok(()),
+    }
+}

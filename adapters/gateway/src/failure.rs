@@ -1,0 +1,40 @@
+//! The reasons why a request is not served.
+
+use http::StatusCode;
+use std::borrow::Cow;
+
+/// A response of the gateway itself, for a request that it cannot serve.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: StatusCode,
+    /// The text for the client.
+    pub(crate) reason: Cow<'static, str>,
+    /// The text for the access log, which may have internal names.
+    pub(crate) detail: Option<String>,
+}
+
+impl Failure {
+    pub(crate) fn new(status: StatusCode, reason: impl Into<Cow<'static, str>>) -> Self {
+        Failure { status, reason: reason.into(), detail: None }
+    }
+
+    pub(crate) fn of_rule(status: u16, reason: &str) -> Self {
+        Failure::new(StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), reason.to_owned())
+    }
+
+    pub(crate) fn of_backend(error: impl std::fmt::Display) -> Self {
+        Failure { detail: Some(error.to_string()), ..Failure::new(StatusCode::BAD_GATEWAY, "the backend has failed") }
+    }
+
+    pub(crate) fn of_filter<E>(_: E) -> Self {
+        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "a filter of the rule has made an invalid request")
+    }
+
+    pub(crate) fn stalled() -> Self {
+        Failure::new(StatusCode::REQUEST_TIMEOUT, "the body of the request did not arrive in time")
+    }
+
+    pub(crate) fn too_large() -> Self {
+        Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "the body of the request is too large")
+    }
+}

@@ -1,0 +1,147 @@
+//! The filters of rules. [`apply`] runs one on a request, and [`finish`] on the response if the request has passed it.
+
+mod cors;
+mod external_auth;
+pub(crate) mod headers;
+mod redirect;
+
+use crate::client::Client;
+use crate::download::ResponseBody;
+use crate::failure::Failure;
+use crate::record::Counters;
+use crate::upload::RequestBody;
+use crate::upstream::{Destination, chance, copy_of};
+use http::header::{HOST, UPGRADE};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+use std::pin::Pin;
+use std::time::Duration;
+use steersman_application::gateway::{Filter, Found, Listener, PathChange, Target, Timeouts, path};
+
+/// The time for the whole exchange with a mirror or an authentication server.
+const SIDE_TIMEOUTS: Timeouts = Timeouts { total: Some(Duration::from_secs(30)), silence: None };
+
+/// Serves a request of the gateway itself by the table.
+pub(crate) type Reroute = for<'a> fn(&'a Client, Request<RequestBody>) -> Rerouted<'a>;
+pub(crate) type Rerouted<'a> = Pin<Box<dyn Future<Output = Result<Response<ResponseBody>, Failure>> + Send + 'a>>;
+
+/// A request as its client has sent it, and its rule.
+pub(crate) struct Context<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) listener: &'a Listener,
+    pub(crate) authority: &'a Authority,
+    pub(crate) host: &'a str,
+    pub(crate) uri: &'a Uri,
+    pub(crate) found: &'a Found<Counters>,
+    /// `None` if the gateway has made this request itself.
+    pub(crate) reroute: Option<Reroute>,
+}
+
+impl Context<'_> {
+    /// Returns the path, changed or not, with the query.
+    fn target(&self, change: Option<&PathChange>) -> String {
+        let own = self.uri.path();
+        let path =
+            change.map_or_else(|| own.to_owned(), |change| path::changed(own, &self.found.matched().path, change));
+        let separator = if path.contains('?') { '&' } else { '?' };
+        self.uri.query().map(|query| format!("{path}{separator}{query}")).unwrap_or(path)
+    }
+
+    /// Replaces the variables of nginx in a URL.
+    fn expand(&self, template: &str) -> String {
+        let target = self.target(None);
+        let mut escaped = String::new();
+        path::escape(target.as_bytes(), b"", &mut escaped);
+        let authority = self.authority.as_str();
+        let variables = [
+            ("scheme", self.client.scheme()),
+            ("host", self.host),
+            ("http_host", authority),
+            ("best_http_host", authority),
+            ("request_uri", &target),
+            ("escaped_request_uri", &escaped),
+            ("uri", self.uri.path()),
+        ];
+        let mut parts = template.split('$');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let known = variables.iter().find_map(|(name, value)| Some([*value, part.strip_prefix(name)?]));
+            text.extend(known.unwrap_or(["$", part]));
+        }
+        text
+    }
+}
+
+/// Runs a filter. Returns its response, if it has one.
+pub(crate) async fn apply(
+    filter: &Filter,
+    request: &mut Request<RequestBody>,
+    context: &Context<'_>,
+) -> Result<Option<Response<ResponseBody>>, Failure> {
+    let client = context.client;
+    match filter {
+        Filter::Fail(status, reason) => return Err(Failure::of_rule(*status, reason)),
+        Filter::Clients(admits, ranges) if *admits != ranges.iter().any(|range| range.contains(&client.from)) => {
+            return Err(Failure::new(StatusCode::FORBIDDEN, "this address may not use the route"));
+        }
+        Filter::RequireTls(always) => return redirect::to_https(*always, context).transpose(),
+        Filter::BasicAuth(realm, users) => {
+            return Box::pin(client.gateway.passwords.check(realm, users, request.headers())).await;
+        }
+        Filter::ExternalAuth(auth) => return Box::pin(external_auth::check(auth, request, context)).await,
+        Filter::Redirect(redirect) => return redirect::changed(redirect, context).map(Some),
+        Filter::RedirectTo(status, url) => return redirect::to(*status, context.expand(url)).map(Some),
+        Filter::Cors(cors) => return Ok(cors::preflight(cors, request)),
+        Filter::BodyLimit(bytes) => request.body_mut().limit(*bytes)?,
+        Filter::RequestHeaders(changes) => headers::change(changes, request.headers_mut()),
+        Filter::RewriteHost(host) => {
+            _ = request.headers_mut().insert(HOST, context.expand(host).try_into().map_err(Failure::of_filter)?)
+        }
+        Filter::RewritePath(change) => {
+            let uri: Uri = context.target(Some(change)).try_into().map_err(Failure::of_filter)?;
+            // A group of a pattern can begin within a segment, as in `/api../admin`.
+            if path::has_dot_segment(&path::canonical(uri.path())) {
+                return Err(Failure::new(StatusCode::BAD_REQUEST, "the rewritten path has a segment . or .."));
+            }
+            *request.uri_mut() = uri;
+        }
+        Filter::Mirror(target, share) if chance(*share) => mirror(target, request, context),
+        Filter::Clients(..) | Filter::Mirror(..) | Filter::ResponseHeaders(_) => {}
+    }
+    Ok(None)
+}
+
+/// Runs the part of a filter that changes the response.
+pub(crate) fn finish(filter: &Filter, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+    match filter {
+        Filter::ResponseHeaders(changes) => headers::change(changes, response),
+        Filter::Cors(cors) => _ = cors::allow(cors, origin, response),
+        _ => {}
+    }
+}
+
+/// Sends a copy of a request, and discards its response.
+fn mirror(target: &Target, request: &mut Request<RequestBody>, context: &Context<'_>) {
+    let gateway = context.client.gateway.clone();
+    let Ok(permit) = gateway.copies.clone().try_acquire_owned() else { return };
+    let body = request.body_mut().copy();
+    let mut copy = copy_of(request, body);
+    copy.headers_mut().remove(UPGRADE);
+    let target = target.clone();
+    let identity = context.listener.identity.clone();
+    let client = context.client.from;
+    tokio::spawn(async move {
+        let to = Destination {
+            target: &target,
+            identity: identity.as_ref(),
+            client,
+            preferred: None,
+            timeouts: SIDE_TIMEOUTS,
+        };
+        if let Ok(mut response) = gateway.send(&to, copy).await {
+            while let Some(Ok(_)) = response.body_mut().frame().await {}
+        }
+        drop(permit);
+    });
+}

@@ -1,0 +1,42 @@
+//! Redirects.
+
+use super::Context;
+use crate::acme::CHALLENGES;
+use crate::download::ResponseBody;
+use crate::failure::Failure;
+use http::header::LOCATION;
+use http::{Response, StatusCode};
+use steersman_application::gateway::Redirect;
+use steersman_domain::container_network::LOW_PORT_OFFSET;
+
+pub(super) fn to(status: u16, location: String) -> Result<Response<ResponseBody>, Failure> {
+    let mut response = ResponseBody::text(StatusCode::from_u16(status).map_err(Failure::of_filter)?, String::new());
+    response.headers_mut().insert(LOCATION, location.try_into().map_err(Failure::of_filter)?);
+    Ok(response)
+}
+
+pub(super) fn changed(redirect: &Redirect, context: &Context<'_>) -> Result<Response<ResponseBody>, Failure> {
+    let scheme = redirect.scheme.as_deref().unwrap_or(context.client.scheme());
+    let default = if scheme == "https" { 443 } else { 80 };
+    let own = context.client.at.port;
+    let port = redirect.port.unwrap_or(if redirect.scheme.is_some() { default } else { own });
+    // Without root, the client has come to a higher port, and the other low ports are moved as well.
+    let is_moved = own.checked_add(LOW_PORT_OFFSET) == context.authority.port_u16() && own < 1024;
+    let port = if is_moved && port < 1024 && redirect.host.is_none() { port + LOW_PORT_OFFSET } else { port };
+    let port = if port == default { String::new() } else { format!(":{port}") };
+    let host = redirect.host.as_deref().unwrap_or(context.host);
+    to(redirect.status, format!("{scheme}://{host}{port}{}", context.target(redirect.path.as_ref())))
+}
+
+/// Redirects a request without TLS: `always`, or if an Ingress asks for TLS for its host.
+pub(super) fn to_https(always: bool, context: &Context<'_>) -> Option<Result<Response<ResponseBody>, Failure>> {
+    let client = context.client;
+    // The certificate may not exist yet.
+    if context.uri.path().starts_with(CHALLENGES) {
+        return None;
+    }
+    let is_declared = || client.gateway.table.read().asks_for_tls(context.host, context.found);
+    let redirect = Redirect { status: 308, scheme: Some("https".into()), host: None, port: None, path: None };
+    (client.secured_by.is_none() && context.reroute.is_some() && (always || is_declared()))
+        .then(|| changed(&redirect, context))
+}

@@ -1,0 +1,75 @@
+//! The traffic of routes, for monitors and autoscalers.
+
+use crate::gateway::Gateway;
+use crate::record::Counters;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use steersman_application::gateway::{METRICS, Source};
+use steersman_domain::MetricReport;
+use steersman_domain::ports::{Family, Meter, Page, Value};
+
+const REQUESTS: Family<'_> =
+    Family::counter("steersman_gateway_requests", "Requests of a route, by the class of their status.");
+const IN_FLIGHT: Family<'_> =
+    Family::gauge("steersman_gateway_requests_in_flight", "Requests of a route that have not ended.");
+const DURATION: Family<'_> =
+    Family::histogram("steersman_gateway_request_duration_seconds", "Time from a request to the end of its response.");
+const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+
+impl Gateway {
+    /// Samples the requests in flight of the routes that autoscalers read. Returns whether there are such routes.
+    pub fn sample(&self) -> bool {
+        let table = self.table.read();
+        let mut has_some = false;
+        for route in table.routes().values().filter(|route| route.entry.is_measured) {
+            route.data.unreported[1].fetch_add(route.data.in_flight.load(Relaxed), Relaxed);
+            has_some = true;
+        }
+        has_some
+    }
+
+    /// Returns the traffic of those routes since the last call, which was `window` and some `samples` ago.
+    pub fn take_reports(&self, window: Duration, samples: u32) -> Vec<MetricReport> {
+        let mut reports = Vec::new();
+        for route in self.table.read().routes().values() {
+            let [requests, in_flight] = route.data.unreported.each_ref().map(|sum| sum.swap(0, Relaxed) as f64);
+            let Source { kind, namespace, name } = &route.entry.source;
+            let values = [requests / window.as_secs_f64(), in_flight / f64::from(samples)];
+            for (metric, value) in METRICS.into_iter().zip(values).filter(|_| route.entry.is_measured) {
+                reports.push(MetricReport {
+                    window,
+                    ..MetricReport::object(namespace, (kind, name), metric, (value * 1e3) as i64)
+                });
+            }
+        }
+        reports
+    }
+}
+
+impl Meter for Gateway {
+    fn read(&self, page: &mut dyn Page) {
+        let routes: Vec<_> = self.table.read().routes().values().cloned().collect();
+        let none = Source::default();
+        let all =
+            routes.iter().map(|route| (&route.entry.source, &route.data)).chain([(&none, &self.recorder.unrouted)]);
+        let is_used = |it: &Counters| it.by_class.iter().chain([&it.in_flight]).any(|count| count.load(Relaxed) > 0);
+        let used = all.filter(|(_, counters)| is_used(counters));
+        let used: Vec<_> = used
+            .map(|(it, counters)| ([("kind", &*it.kind), ("namespace", &it.namespace), ("name", &it.name)], counters))
+            .collect();
+        page.family(&REQUESTS, &mut |series| {
+            for ([kind, namespace, name], counters) in &used {
+                let counts = CLASSES.into_iter().zip(counters.by_class.iter().map(|count| count.load(Relaxed)));
+                for (class, count) in counts.filter(|(_, count)| *count > 0) {
+                    series.put(&[*kind, *namespace, *name, ("code", class)], Value::Count(count));
+                }
+            }
+        });
+        page.family(&IN_FLIGHT, &mut |series| {
+            used.iter().for_each(|(labels, it)| series.put(labels, Value::Count(it.in_flight.load(Relaxed))));
+        });
+        page.family(&DURATION, &mut |series| {
+            used.iter().for_each(|(labels, it)| series.put(labels, Value::Spread(&it.duration.spread())));
+        });
+    }
+}

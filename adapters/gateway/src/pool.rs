@@ -1,0 +1,178 @@
+//! The idle connections to each endpoint. They close when it drains, and no drain waits for them.
+
+use crate::upload::RequestBody;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::gateway::{BackendTls, KeyPair, ServiceRef};
+use steersman_network::proxy::{EndpointHandle, Exchange};
+use tokio::sync::Semaphore;
+
+/// A connection closes after one to two of these periods without a request. Most servers close theirs after five seconds
+/// or more, and a request that meets that moment fails unless it can be repeated.
+const IDLE_PERIOD: Duration = Duration::from_secs(2);
+/// The interval of pings, which find the connections of HTTP/2 whose pods have vanished.
+const PING_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The streams of one connection. Servers admit at least this many (RFC 9113, 6.5.2).
+const MAX_STREAMS: u32 = 100;
+/// The bytes that wait for a slow client. The connection has room for those of all streams, so none blocks another.
+const STREAM_WINDOW: u32 = 512 * 1024;
+
+/// The kind of the connections in a pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Transport {
+    pub(crate) is_http2: bool,
+    pub(crate) tls: Option<Arc<BackendTls>>,
+    pub(crate) identity: Option<Arc<KeyPair>>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Sender {
+    Http1(http1::SendRequest<RequestBody>),
+    /// Each stream has a reference to it.
+    Http2(Arc<http2::SendRequest<RequestBody>>),
+}
+
+impl Sender {
+    pub(crate) async fn send(
+        &mut self,
+        request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
+        match self {
+            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => http2::SendRequest::clone(sender).try_send_request(request).await,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Pool {
+    endpoint: EndpointHandle,
+    transport: Transport,
+    config: Option<Arc<ClientConfig>>,
+    /// The connections, each with whether it was used in this period. The last one is used first.
+    idle: Mutex<Vec<(Sender, bool)>>,
+}
+
+/// The pools by the ID of their endpoint.
+#[derive(Debug, Default)]
+pub(crate) struct Pools(Arc<Mutex<HashMap<usize, Vec<Arc<Pool>>>>>);
+
+impl Pools {
+    pub(crate) fn get(&self, endpoint: EndpointHandle, transport: &Transport) -> io::Result<Arc<Pool>> {
+        let id = endpoint.id();
+        if let Some(pool) = self.0.lock().get(&id).into_iter().flatten().find(|pool| pool.transport == *transport) {
+            return Ok(pool.clone());
+        }
+        let protocol = if transport.is_http2 { "h2" } else { "http/1.1" };
+        let config =
+            transport.tls.as_ref().map(|tls| crate::tls::client(tls, transport.identity.as_deref(), Some(protocol)));
+        let pool = Arc::new(Pool {
+            endpoint,
+            transport: transport.clone(),
+            config: config.transpose()?,
+            idle: Mutex::default(),
+        });
+        self.0.lock().entry(id).or_default().push(pool.clone());
+        let all = self.0.clone();
+        let swept = pool.clone();
+        tokio::spawn(async move {
+            swept.sweep().await;
+            swept.idle.lock().clear();
+            let mut all = all.lock();
+            let others: Vec<_> =
+                all.remove(&id).into_iter().flatten().filter(|pool| !Arc::ptr_eq(pool, &swept)).collect();
+            all.extend((!others.is_empty()).then_some((id, others)));
+        });
+        Ok(pool)
+    }
+}
+
+impl Pool {
+    /// Closes idle connections, until the endpoint drains or the pool is unused.
+    async fn sweep(self: &Arc<Self>) {
+        while tokio::time::timeout(IDLE_PERIOD, self.endpoint.draining()).await.is_err() {
+            let mut idle = self.idle.lock();
+            idle.retain_mut(|(_, was_used)| std::mem::take(was_used));
+            if idle.is_empty() && Arc::strong_count(self) <= 2 {
+                return;
+            }
+        }
+    }
+
+    /// Returns a connection that can take a request.
+    pub(crate) fn take(&self) -> Option<Sender> {
+        let mut idle = self.idle.lock();
+        let at = idle.iter().rposition(|(sender, _)| match sender {
+            Sender::Http1(sender) => sender.is_ready(),
+            Sender::Http2(sender) => !sender.is_closed() && Arc::strong_count(sender) <= MAX_STREAMS as usize,
+        })?;
+        match &mut idle[at] {
+            (Sender::Http2(shared), was_used) => {
+                *was_used = true;
+                Some(Sender::Http2(shared.clone()))
+            }
+            (Sender::Http1(_), _) => Some(idle.remove(at).0),
+        }
+    }
+
+    /// Keeps a connection for further requests.
+    pub(crate) fn put(&self, sender: Sender) {
+        if !self.endpoint.is_draining() {
+            self.idle.lock().push((sender, true));
+        }
+    }
+
+    /// Opens a connection.
+    pub(crate) async fn open(
+        &self,
+        descriptors: &Arc<Semaphore>,
+        exchange: &Exchange,
+        service: &ServiceRef,
+    ) -> io::Result<Sender> {
+        let full = |_| io::Error::other("the gateway has too many connections");
+        let share = descriptors.clone().try_acquire_owned().map_err(full)?;
+        let (mut stream, permit) = exchange.connect().await?;
+        if let Some((config, tls)) = self.config.clone().zip(self.transport.tls.as_ref()) {
+            stream = crate::tls::connect(config, tls, service, stream).await?;
+        }
+        let permits = (share, permit);
+        if !self.transport.is_http2 {
+            let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+            tokio::spawn(async move { drop((connection.with_upgrades().await, permits)) });
+            return Ok(Sender::Http1(sender));
+        }
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
+        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(STREAM_WINDOW * MAX_STREAMS);
+        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        tokio::spawn(async move { drop((connection.await, permits)) });
+        let sender = Arc::new(sender);
+        self.put(Sender::Http2(sender.clone()));
+        Ok(Sender::Http2(sender))
+    }
+}
+
+/// The connection of a response, and its place in the count of the endpoint.
+pub(crate) struct Lent {
+    pub(crate) exchange: Exchange,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) sender: Sender,
+}
+
+impl Lent {
+    /// Returns the connection to its pool, after a complete response.
+    pub(crate) fn release(self) {
+        if matches!(self.sender, Sender::Http1(_)) {
+            self.pool.put(self.sender);
+        }
+    }
+}

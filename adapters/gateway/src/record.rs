@@ -1,0 +1,112 @@
+//! The record of a request, for the metrics, the autoscalers and the access log.
+
+use http::Request;
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::SyncSender;
+use std::time::{Instant, SystemTime};
+use steersman_application::gateway::Route;
+use steersman_domain::Time;
+use steersman_domain::meter::Histogram;
+
+/// The status of a request whose client has left before its response, as in nginx.
+const ABANDONED: u16 = 499;
+
+/// The traffic of a route.
+#[derive(Debug)]
+pub(crate) struct Counters {
+    pub(crate) in_flight: AtomicU64,
+    pub(crate) by_class: [AtomicU64; 5],
+    pub(crate) duration: Histogram,
+    /// The requests since the last report, and the sum of the samples of those in flight.
+    pub(crate) unreported: [AtomicU64; 2],
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        let duration =
+            Histogram::of_durations(&[1_000, 5_000, 25_000, 100_000, 250_000, 1_000_000, 2_500_000, 10_000_000]);
+        Counters {
+            in_flight: AtomicU64::new(0),
+            by_class: Default::default(),
+            duration,
+            unreported: Default::default(),
+        }
+    }
+}
+
+/// The destinations of records besides their routes.
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    /// The counters of requests without a rule.
+    pub(crate) unrouted: Arc<Counters>,
+    pub(crate) log: Option<SyncSender<Vec<u8>>>,
+}
+
+/// A request, which ends when this is dropped.
+pub(crate) struct Record {
+    recorder: Arc<Recorder>,
+    /// Holding it keeps the connection from counting as idle.
+    _connection: Arc<dyn Send + Sync>,
+    start: Instant,
+    counters: Option<Arc<Counters>>,
+    /// The line for the access log, if there is one.
+    line: Option<Json>,
+    pub(crate) status: u16,
+    pub(crate) bytes: u64,
+    pub(crate) failure: Option<String>,
+}
+
+impl Record {
+    pub(crate) fn begin<B>(recorder: &Arc<Recorder>, connection: Arc<dyn Send + Sync>, request: &Request<B>) -> Self {
+        let line = recorder.log.is_some().then(|| {
+            let header = |name| request.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+            let host = request.uri().authority().map(|it| it.as_str().into()).or_else(|| header("host"));
+            let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
+            // The query is left out, since it may have secrets.
+            json!({"time": Time::from_secs(now.try_into().unwrap_or(0)), "host": host,
+                "method": request.method().as_str(), "path": request.uri().path(), "userAgent": header("user-agent"),
+                "protocol": format!("{:?}", request.version())})
+        });
+        Record {
+            recorder: recorder.clone(),
+            _connection: connection,
+            start: Instant::now(),
+            counters: None,
+            line,
+            status: ABANDONED,
+            bytes: 0,
+            failure: None,
+        }
+    }
+
+    pub(crate) fn set_route(&mut self, route: &Route<Counters>) {
+        route.data.in_flight.fetch_add(1, Relaxed);
+        route.data.unreported[0].fetch_add(1, Relaxed);
+        self.counters = Some(route.data.clone());
+        self.note("route", &route.entry.source);
+    }
+
+    pub(crate) fn note(&mut self, field: &str, value: &dyn std::fmt::Display) {
+        self.line.iter_mut().for_each(|line| line[field] = value.to_string().into());
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        let took = self.start.elapsed();
+        self.counters.iter().for_each(|counters| _ = counters.in_flight.fetch_sub(1, Relaxed));
+        let counters = self.counters.as_ref().unwrap_or(&self.recorder.unrouted);
+        counters.by_class[usize::from(self.status / 100).clamp(1, 5) - 1].fetch_add(1, Relaxed);
+        counters.duration.took(took);
+        if let Some((mut line, log)) = self.line.take().zip(self.recorder.log.as_ref()) {
+            line["status"] = self.status.into();
+            line["bytes"] = self.bytes.into();
+            line["seconds"] = (took.as_micros() as f64 / 1e6).into();
+            self.failure.take().into_iter().for_each(|failure| line["error"] = failure.into());
+            // A slow disk loses lines, and delays no request.
+            let _full = log.try_send(format!("{line}\n").into_bytes());
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Backends that stream, fail and drain.
+
+use crate::{SHORT, Site, get, read_until, response, target, within};
+use std::collections::BTreeSet;
+use steersman_application::gateway::{Cookie, Filter};
+use tokio::io::AsyncWriteExt as _;
+
+#[tokio::test]
+async fn a_backend_that_hangs_gets_a_status_and_disturbs_no_other_request() {
+    let site = Site::with_pods(11, &[2]).await;
+    let _waiting = site.send(&get("/hang")).await;
+    assert_eq!(site.status(&get("/")).await, 200);
+    site.set_rule(|rule| rule.timeouts.silence = Some(SHORT));
+    assert_eq!(site.status(&get("/hang")).await, 504);
+    let half = read_until(&mut site.send(&get("/half")).await, "the end").await;
+    assert!(!half.ends_with("0\r\n\r\n"), "a cut response must not look complete: {half}");
+}
+
+#[tokio::test]
+async fn only_requests_that_are_safe_are_repeated() {
+    let site = Site::with_pods(12, &[2, 4]).await;
+    assert_eq!(site.status("POST /reset HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n").await, 502);
+    assert_eq!(site.heads().len(), 1);
+    assert_eq!(site.status(&get("/reset")).await, 502);
+    assert_eq!(site.heads().len(), 3, "once at each pod");
+
+    let site = Site::with_pods(13, &[3, 2, 5]).await;
+    for _ in 0..4 {
+        assert_eq!(
+            site.status("POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n").await,
+            200
+        );
+    }
+    assert_eq!(Site::with_pods(14, &[3]).await.status(&get("/")).await, 502);
+    assert_eq!(Site::with_pods(15, &[]).await.status(&get("/")).await, 503);
+}
+
+#[tokio::test]
+async fn connections_are_shared_and_a_drain_waits_only_for_requests() {
+    let site = Site::with_pods(16, &[2]).await;
+    for _ in 0..20 {
+        assert_eq!(site.status(&get("/")).await, 200);
+    }
+    let connections: BTreeSet<usize> = site.seen.lock().iter().map(|(_, connection, _)| *connection).collect();
+    assert!(connections.len() < 10, "{connections:?}");
+    let mut streaming = site.send(&get("/half")).await;
+    read_until(&mut streaming, "a\r\n").await;
+    let drain = site.proxy.drain(&"2".into());
+    assert_eq!((drain.active(), site.status(&get("/")).await), (1, 503));
+    drop(streaming);
+    within(drain.idle()).await;
+}
+
+#[tokio::test]
+async fn bodies_and_upgrades_flow_in_both_directions() {
+    let site = Site::with_pods(17, &[2]).await;
+    let mut stream = site.send("POST /chunks HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n").await;
+    for part in ["3\r\none\r\n", "3\r\ntwo\r\n", "0\r\n\r\n"] {
+        stream.write_all(part.as_bytes()).await.unwrap();
+        assert!(read_until(&mut stream, part).await.ends_with(part));
+    }
+    let mut stream =
+        site.send("GET /socket HTTP/1.1\r\nhost: a\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\r\n").await;
+    let head = response(&mut stream).await;
+    assert!(head.starts_with("HTTP/1.1 101") && head.contains("upgrade: websocket"), "{head}");
+    stream.write_all(b"frame").await.unwrap();
+    assert_eq!(read_until(&mut stream, "frame").await, "frame");
+    assert_eq!(site.status(&get("/socket")).await, 502, "the client has asked for no upgrade");
+}
+
+#[tokio::test]
+async fn a_cookie_keeps_the_pod_until_it_drains() {
+    let site = Site::with_pods(18, &[2, 4]).await;
+    site.set_rule(|rule| rule.cookie = Some(Box::new(Cookie { name: "pod".into(), attributes: String::new() })));
+    let ask = async || response(&mut site.send("GET / HTTP/1.1\r\nhost: a\r\ncookie: x=y; pod=4\r\n\r\n").await).await;
+    for _ in 0..3 {
+        assert!(!ask().await.contains("set-cookie"));
+    }
+    assert!(site.seen.lock().iter().all(|(pod, ..)| *pod == 4));
+    site.proxy.drain(&"4".into());
+    assert!(ask().await.contains("set-cookie: pod=2"));
+}
+
+#[tokio::test]
+async fn a_mirror_gets_the_body_and_a_retired_gateway_sends_its_clients_away() {
+    let site = Site::with_pods(19, &[2]).await;
+    site.set_rule(|rule| rule.filters = vec![Filter::Mirror(Box::new(target()), [1, 1])]);
+    let mut stream =
+        site.send("POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n").await;
+    assert!(!response(&mut stream).await.contains("connection: close"));
+    within(async {
+        while site.heads().len() < 2 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    assert!(site.heads().iter().all(|head| head.contains("chunked")));
+    site.proxy.retire().await;
+    stream.write_all(get("/").as_bytes()).await.unwrap();
+    let last = response(&mut stream).await;
+    assert!(last.contains("connection: close") && last.ends_with("ok"), "{last}");
+}

@@ -1,0 +1,49 @@
+//! The routing table of the gateway, which serves Ingresses and the Gateway API.
+//!
+//! ```text
+//! Ingress, Gateway, route ─ controller ─► Entry ─ a Secret in kube-system ─► Table on each host ─► pod
+//! ```
+//!
+//! The controller (`controllers/gateway`) compiles each object to one [`Entry`], in which all references are resolved
+//! and all permissions checked. Entries have private keys, so they are stored as Secrets, and nodes may read no other
+//! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. [`trace`] uses the same
+//! table to explain one.
+//!
+//! To add a feature, add a [`Filter`], produce it in the controller, and apply it in `adapters/gateway/src/filters`.
+//! A host ignores an entry that it cannot decode, so an agent of an earlier release never serves half of a rule.
+
+mod entry;
+pub mod hosts;
+pub mod path;
+mod rule;
+mod stored;
+mod table;
+mod trace;
+
+pub use entry::{
+    Attachment, Certificates, ENTRY_NAMESPACE, Entry, HostCertificate, KeyPair, Listener, Order, Problem, Protocol,
+    ServiceRef, Source, Validity,
+};
+pub use rule::{
+    Backend, BackendTls, Canary, Condition, Cookie, Cors, ExternalAuth, Filter, HeaderChanges, Match, PathChange,
+    PathMatch, Pattern, Redirect, Rule, Target, Timeouts,
+};
+pub use stored::{ENTRY_TYPE, GATEWAY_GROUP, all_entries};
+pub(crate) use stored::{kind_of, owned_hosts, source_of};
+pub use table::{Found, Query, Route, Table};
+pub use trace::{Step, Subject, Trace, trace};
+
+/// The name of the controller in IngressClasses, GatewayClasses and statuses.
+pub const CONTROLLER: &str = "steersman.io/gateway";
+/// The label of the Services whose connections go to the gateway.
+pub const SERVICE_LABEL: &str = "steersman.io/gateway";
+/// The annotation of such a Service with the only addresses of hosts that it wants, separated by commas.
+pub const ADDRESSES: &str = "steersman.io/addresses";
+/// The label of nodes that neither serve the gateway nor get its keys. Agents cannot change it.
+pub const NO_GATEWAY: &str = "node-restriction.kubernetes.io/no-gateway";
+/// The Service in [`ENTRY_NAMESPACE`] that serves all Ingresses.
+pub const INGRESS_SERVICE: &str = "steersman-ingress";
+/// The annotation of the Secrets that were issued by ACME, and are renewed.
+pub const ISSUED_BY: &str = "steersman.io/acme-directory";
+/// The metrics of a route for autoscalers: its rate of requests, and those in flight.
+pub const METRICS: [&str; 2] = ["requests-per-second", "requests-in-flight"];

@@ -1,0 +1,292 @@
+//! A rule: the requests that it matches, their changes, and their backends.
+
+use super::entry::ServiceRef;
+use regex::bytes::{Regex, RegexBuilder};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::Str;
+
+/// The size of a compiled pattern. Every host keeps it, and matching takes time in proportion.
+const MAX_PATTERN_BYTES: usize = 64 * 1024;
+
+/// A rule of a route, or a path of an Ingress.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rule {
+    /// The host of an Ingress. Without it, those of the attachments apply.
+    pub host: Option<Str>,
+    /// The alternatives of which one must match.
+    pub matches: Vec<Match>,
+    /// The filters, in their order.
+    pub filters: Vec<Filter>,
+    /// The backends, of which one is chosen by weight.
+    pub backends: Vec<Backend>,
+    /// The time limits.
+    pub timeouts: Timeouts,
+    /// The cookie that keeps a client with its pod.
+    pub cookie: Option<Box<Cookie>>,
+    /// If set, the rule only lends its backends to another one with the same path.
+    pub canary: Option<Box<Canary>>,
+    /// True for a default backend, which comes after all other rules.
+    pub is_default: bool,
+}
+
+/// The conditions that a request must all meet.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Match {
+    /// The path.
+    pub path: PathMatch,
+    /// The method.
+    pub method: Option<Str>,
+    /// The headers, with names in lower case.
+    pub headers: Vec<Condition>,
+    /// The parameters of the query.
+    pub query: Vec<Condition>,
+}
+
+/// A condition for the path.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PathMatch {
+    /// The whole path.
+    Exact(Str),
+    /// Its first segments.
+    Prefix(Str),
+    /// A pattern. It wins over a prefix that is shorter than the number.
+    Pattern(Pattern, usize),
+}
+
+impl PathMatch {
+    /// Returns a condition for all paths that an invalid pattern may mean: those with its literal start.
+    pub fn around(pattern: &str) -> Self {
+        let text = pattern.trim_start_matches('^');
+        let (mut start, rest) = text.split_at(text.find(|it| "\\.+*?()|[]{}^$".contains(it)).unwrap_or(text.len()));
+        if rest.starts_with(['?', '*', '{']) {
+            start = &start[..start.floor_char_boundary(start.len().saturating_sub(1))];
+        }
+        let literal = format!("(?i)^{}", regex::escape(start)).try_into();
+        literal.map_or_else(|_| PathMatch::default(), |literal| PathMatch::Pattern(literal, pattern.len()))
+    }
+}
+
+impl Default for PathMatch {
+    fn default() -> Self {
+        PathMatch::Prefix("/".into())
+    }
+}
+
+/// A condition for a header or a parameter.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Condition {
+    /// The name, and the value.
+    Exact(Str, Str),
+    /// The name, and a pattern for the value.
+    Pattern(Str, Pattern),
+}
+
+impl Condition {
+    /// Returns whether the condition holds for the value that `find` returns for its name.
+    pub fn holds<V: AsRef<[u8]>>(&self, find: impl Fn(&str) -> Option<V>) -> bool {
+        match self {
+            Condition::Exact(name, value) => find(name).is_some_and(|found| found.as_ref() == value.as_bytes()),
+            Condition::Pattern(name, pattern) => find(name).is_some_and(|found| pattern.0.is_match(found.as_ref())),
+        }
+    }
+}
+
+/// A regular expression over bytes, which matches in linear time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Pattern(pub Regex);
+
+impl TryFrom<String> for Pattern {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let built =
+            RegexBuilder::new(&text).unicode(false).dot_matches_new_line(true).size_limit(MAX_PATTERN_BYTES).build();
+        built.map(Pattern).map_err(|error| error.to_string().lines().last().unwrap_or_default().replace("error: ", ""))
+    }
+}
+
+impl From<Pattern> for String {
+    fn from(pattern: Pattern) -> String {
+        pattern.0.as_str().to_owned()
+    }
+}
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+/// A step that changes a request or its response, or responds itself.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Filter {
+    /// Responds with a status and a reason.
+    Fail(u16, String),
+    /// Admits only the clients in these ranges, or with `false` all others.
+    Clients(bool, Vec<RangeInclusive<Ipv4Addr>>),
+    /// Redirects HTTP to HTTPS: always, or if an Ingress asks for TLS for the host.
+    RequireTls(bool),
+    /// Asks for a password: the realm, and the hash of each user.
+    BasicAuth(Str, BTreeMap<Str, Str>),
+    /// Asks a server whether the request may pass.
+    ExternalAuth(Box<ExternalAuth>),
+    /// Limits the bytes of the request's body.
+    BodyLimit(u64),
+    /// Changes the headers of the request.
+    RequestHeaders(HeaderChanges),
+    /// Changes the headers of the response.
+    ResponseHeaders(HeaderChanges),
+    /// Redirects to a changed form of the URL.
+    Redirect(Box<Redirect>),
+    /// Redirects with a status to a URL, which may have nginx's variables.
+    RedirectTo(u16, String),
+    /// Changes the host of the request.
+    RewriteHost(Str),
+    /// Changes the path of the request.
+    RewritePath(PathChange),
+    /// Sends a copy of a fraction of the requests to a backend.
+    Mirror(Box<Target>, [u32; 2]),
+    /// Responds to preflight requests, and adds the headers of CORS.
+    Cors(Box<Cors>),
+}
+
+/// Changes of headers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct HeaderChanges {
+    /// The headers that replace those of their name.
+    pub set: Vec<(Str, Str)>,
+    /// The headers to append.
+    pub add: Vec<(Str, Str)>,
+    /// The names to remove.
+    pub remove: Vec<Str>,
+}
+
+/// A change of a path.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PathChange {
+    /// Replaces the whole path.
+    Full(Str),
+    /// Replaces the prefix that has matched.
+    Prefix(Str),
+    /// Replaces the whole path, with `$1` to `$9` for the groups of the pattern that has matched.
+    Template(Str),
+}
+
+/// A redirect. Parts that are not set stay.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Redirect {
+    /// The status.
+    pub status: u16,
+    /// `http` or `https`.
+    pub scheme: Option<Str>,
+    /// The host name.
+    pub host: Option<Str>,
+    /// The port. With a scheme, the default is the port of that.
+    pub port: Option<u16>,
+    /// The change of the path.
+    pub path: Option<PathChange>,
+}
+
+/// The requests that pages of other origins may make. `*` stands for all.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Cors {
+    /// The origins, whose hosts may start with a wildcard.
+    pub origins: Vec<Str>,
+    /// The methods, separated by commas.
+    pub methods: Str,
+    /// The headers of requests.
+    pub headers: Str,
+    /// The headers of responses that scripts may read.
+    pub exposed: Str,
+    /// True if requests may have cookies.
+    pub allows_credentials: bool,
+    /// The seconds for which browsers keep the result.
+    pub max_age: u64,
+}
+
+/// A server that decides about each request, by a status of 2xx, 401 or 403.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExternalAuth {
+    /// Its URL, which may have nginx's variables.
+    pub url: String,
+    /// Its Service. Without one, the URL is that of a route.
+    pub target: Option<Target>,
+    /// The method.
+    pub method: Str,
+    /// The URL to which a 401 redirects.
+    pub sign_in: Option<String>,
+    /// The headers of its response that go to the backend.
+    pub headers: Vec<Str>,
+}
+
+/// A backend of a rule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Backend {
+    /// Its share of the requests.
+    pub weight: u32,
+    /// The Service, or the status and the reason with which its requests fail.
+    pub target: Result<Target, (u16, String)>,
+    /// The filters for its requests, after those of the rule.
+    pub filters: Vec<Filter>,
+}
+
+/// A port of a Service, and the protocol of its pods.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Target {
+    /// The port.
+    pub service: ServiceRef,
+    /// True for HTTP/2.
+    pub is_http2: bool,
+    /// The settings for TLS, if the pods need it.
+    pub tls: Option<Arc<BackendTls>>,
+}
+
+/// The verification of a backend.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackendTls {
+    /// The server name. If it is empty, nothing is verified.
+    pub host: Str,
+    /// The authorities in PEM. `None`: those of the system.
+    pub authorities: Option<String>,
+    /// The DNS names or URIs of which the certificate needs one, in place of the server name.
+    pub names: Vec<Str>,
+}
+
+/// The time limits of a rule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Timeouts {
+    /// The time until the response is complete.
+    pub total: Option<Duration>,
+    /// The longest silence of the backend.
+    pub silence: Option<Duration>,
+}
+
+/// A cookie that names a pod.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Cookie {
+    /// Its name.
+    pub name: Str,
+    /// Its attributes, each after a semicolon.
+    pub attributes: String,
+}
+
+/// The requests that a canary gets. The first of its conditions that applies decides.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Canary {
+    /// A condition for a header.
+    pub condition: Option<Condition>,
+    /// A header with the value `always` or `never`.
+    pub header: Option<Str>,
+    /// A cookie with one of those values.
+    pub cookie: Option<Str>,
+    /// The fraction of the other requests.
+    pub share: [u32; 2],
+}

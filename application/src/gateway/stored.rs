@@ -1,0 +1,109 @@
+//! The Secret of an entry. Agents of other releases read it, so its format only gains fields.
+
+use super::entry::{ENTRY_NAMESPACE, Entry, Source};
+use crate::client::Selection;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use sha2::{Digest as _, Sha256};
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::dynamic::builtin::{INGRESS, INGRESS_CLASS};
+use steersman_domain::ports::Scope;
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{Key, Kind, Secret, Str};
+
+/// The API group of the Gateway API.
+pub const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
+/// The type of the Secrets.
+pub const ENTRY_TYPE: &str = "steersman.io/gateway-entry";
+const DATA_KEY: &str = "entry";
+/// The annotation with the source.
+const SOURCE: &str = "steersman.io/source";
+/// The annotation with the host names that an Ingress keeps from other namespaces.
+const HOSTS: &str = "steersman.io/hosts";
+/// A longer name of a source would leave no room for its namespace and kind.
+const MAX_NAME: usize = 150;
+
+/// Selects the Secrets of all entries.
+pub fn all_entries() -> Selection {
+    let of_type = FieldRequirement { path: "type".into(), value: ENTRY_TYPE.into(), equal: true };
+    let scope = Scope::namespaced(Kind::Secret, ENTRY_NAMESPACE);
+    Selection { scope, fields: FieldSelector(vec![of_type]), ..Selection::default() }
+}
+
+/// Returns a kind of Ingresses or of the Gateway API.
+pub(crate) fn kind_of(kind: &str) -> DynamicKind {
+    let plural = match kind {
+        "Ingress" => return INGRESS.clone(),
+        "IngressClass" => return INGRESS_CLASS.clone(),
+        "GatewayClass" => "gatewayclasses".to_owned(),
+        "BackendTLSPolicy" => "backendtlspolicies".to_owned(),
+        _ => kind.to_lowercase() + "s",
+    };
+    DynamicKind {
+        group: GATEWAY_GROUP.into(),
+        kind: kind.into(),
+        plural: plural.into(),
+        namespaced: kind != "GatewayClass",
+    }
+}
+
+impl Source {
+    /// Returns the key of the object.
+    pub fn key(&self) -> Key {
+        kind_of(&self.kind).key(&self.namespace, &self.name)
+    }
+
+    /// Returns the key of the Secret with its entry. The keys of one namespace are adjacent.
+    pub fn entry_key(&self) -> Key {
+        let name = match self.name.len() > MAX_NAME {
+            true => format!("{:x}", Sha256::digest(self.name.as_bytes())),
+            false => self.name.to_string(),
+        };
+        let name = format!("gateway.{}.{}.{name}", self.namespace, self.kind.to_lowercase());
+        Key::new(Kind::Secret, ENTRY_NAMESPACE, &name)
+    }
+
+    /// Parses the form `KIND/NAMESPACE/NAME`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, rest) = text.split_once('/')?;
+        let (namespace, name) = rest.split_once('/')?;
+        Some(Source { kind: kind.into(), namespace: namespace.into(), name: name.into() })
+    }
+}
+
+/// Returns the source of the entry in a Secret, if it has one.
+pub(crate) fn source_of(secret: &Secret) -> Option<Source> {
+    let is_entry = secret.kind == ENTRY_TYPE && secret.metadata.namespace == ENTRY_NAMESPACE;
+    Source::parse(secret.metadata.annotations.get(SOURCE).filter(|_| is_entry)?)
+}
+
+/// Returns the host names that the source of an entry owns.
+pub(crate) fn owned_hosts(secret: &Secret) -> impl Iterator<Item = &str> {
+    secret.metadata.annotations.get(HOSTS).into_iter().flat_map(|hosts| hosts.split(','))
+}
+
+impl Entry {
+    /// Decodes the entry in a Secret.
+    ///
+    /// # Errors
+    /// When it has none, or one with features of a later release.
+    pub fn decode(secret: &Secret) -> Result<Self, String> {
+        let encoded = secret.data.get(DATA_KEY).ok_or("the Secret has no entry")?;
+        let json = STANDARD.decode(encoded.as_bytes()).map_err(|error| error.to_string())?;
+        serde_json::from_slice(&json).map_err(|error| error.to_string())
+    }
+
+    /// Returns the Secret of the entry.
+    pub fn encode(&self, owned_hosts: &[Str]) -> Secret {
+        let mut secret = Secret { kind: ENTRY_TYPE.into(), ..Secret::default() };
+        let key = self.source.entry_key();
+        (secret.metadata.namespace, secret.metadata.name) = (key.namespace, key.name);
+        secret.metadata.annotations.insert(SOURCE, self.source.to_string().into());
+        if !owned_hosts.is_empty() {
+            secret.metadata.annotations.insert(HOSTS, owned_hosts.join(",").into());
+        }
+        let json = serde_json::to_vec(self).expect("an entry has only text keys");
+        secret.data.insert(DATA_KEY, STANDARD.encode(json).into());
+        secret
+    }
+}
