@@ -15,8 +15,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 
-/// Startup timeout, for a debug build on a machine that is busy with other tests.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Startup timeout, for a debug build on a machine that is busy with other tests. Replaying the
+/// log of a crashed server takes such a build several seconds of CPU time.
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout of a graceful shutdown: the longest grace period of pods in these tests, plus a margin.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
