@@ -6,7 +6,7 @@
 //!
 //! The controller (`controllers/gateway`) compiles each object to one [`Entry`], in which all references are resolved
 //! and all permissions checked. Entries have private keys, so they are stored as Secrets, and nodes may read no other
-//! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. [`trace`] uses the same
+//! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. `trace` uses the same
 //! table to explain one.
 //!
 //! To add a feature, add a [`Filter`], produce it in the controller, and apply it in `adapters/gateway/src/filters`.
