@@ -121,13 +121,13 @@ fn is_solver(found: &Found<Counters>, uri: &http::Uri) -> bool {
 
 fn goes_to_canary(canary: &Canary, all: &HeaderMap) -> bool {
     let header = |name: &str| all.get(name).and_then(|value| value.to_str().ok());
-    let told = [
+    let choices = [
         canary.header.as_ref().and_then(|name| header(name)),
         canary.cookie.as_ref().and_then(|name| headers::cookie(all, name)),
     ];
-    let told = told.into_iter().flatten().find(|value| matches!(*value, "always" | "never"));
+    let choice = choices.into_iter().flatten().find(|value| matches!(*value, "always" | "never"));
     canary.condition.as_ref().is_some_and(|condition| condition.holds(header))
-        || told.map_or_else(|| chance(canary.share), |value| value == "always")
+        || choice.map_or_else(|| chance(canary.share), |value| value == "always")
 }
 
 fn reroute(client: &Client, request: Request<RequestBody>) -> Rerouted<'_> {

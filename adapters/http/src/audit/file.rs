@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file.
+/// A log file that is rotated at a size, with a number of backups.
 #[derive(Debug)]
 pub struct RotatingFile {
     path: PathBuf,

@@ -143,7 +143,7 @@ impl Compiler<'_, '_> {
             let target = self.target(backend).ok_or_else(|| (status, "the backend is invalid".to_owned()));
             rule.backends.push(Backend { weight, target, filters: self.filters(&backend["filters"])? });
         }
-        // Only requests that were not processed are retried, so both limits begin at the same time.
+        // Attempts have no limit of their own, so both limits begin at the same time.
         let limits = ["request", "backendRequest"].map(|name| duration(&spec["timeouts"][name]));
         let is_default = self.from.kind == "HTTPRoute" && spec["timeouts"].is_null();
         rule.timeouts =
