@@ -12,12 +12,14 @@
 //! | `/cluster` | all objects that the pages show, then their changes, in one stream |
 //! | `/logs` | the logs of several pods in one stream |
 //! | `/machines/…` | adds or deletes a node, if the server has [`Machines`] |
-//! | `/api/…`, `/apis/…` | the API |
+//! | `/api/…`, `/apis/…` | the API. Of its streams to pods, only `exec` as a WebSocket |
+//! | `/yaml/api/…`, `/yaml/apis/…` | the same, with the object as YAML for the editor |
 
 #![warn(missing_docs)]
 
 mod cluster;
 mod files;
+mod forward;
 mod listener;
 mod logs;
 mod machines;
@@ -26,6 +28,7 @@ mod rejection;
 mod sessions;
 mod site;
 mod tls;
+mod yaml;
 
 pub use files::Files;
 pub use listener::serve;

@@ -77,5 +77,5 @@ async fn serve_http(
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(Some(HEADER_TIMEOUT));
-    builder.serve_connection(TokioIo::new(stream), service).await
+    builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await
 }

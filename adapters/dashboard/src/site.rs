@@ -3,6 +3,7 @@
 
 use crate::cluster::{self, HEARTBEAT_INTERVAL};
 use crate::files::Files;
+use crate::forward;
 use crate::logs;
 use crate::machines::{self, Machines};
 use crate::members;
@@ -15,8 +16,7 @@ use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
-use steersman_http::{Body, BoxError, HttpApi, User, WithoutStreams};
-use tower_service::Service as _;
+use steersman_http::{Body, BoxError, HttpApi, User};
 
 /// Content-Security-Policy: pages load and run content only from their own origin.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
@@ -31,9 +31,6 @@ const HEADERS: [(HeaderName, &str); 6] = [
     (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
-
-/// Request headers that are forwarded to the API. Cookies and headers that name a user are not.
-const FORWARDED_HEADERS: [HeaderName; 2] = [header::ACCEPT, header::CONTENT_TYPE];
 
 /// Maximum size of a sign-in request, in bytes.
 const MAX_SIGN_IN_BYTES: usize = 16 * 1024;
@@ -93,7 +90,7 @@ impl Site {
             self.check_origin(&request)?;
             return self.session(request).await;
         }
-        let is_api = ["/api/", "/apis/"].iter().any(|root| path.starts_with(root)) || path == "/version";
+        let is_api = forward::is_api(&path);
         let machine = self.1.clone().zip(path.strip_prefix("/machines/"));
         if !is_api && path != "/cluster" && path != "/logs" && machine.is_none() {
             return self.file(&request);
@@ -104,37 +101,25 @@ impl Site {
         if let Some((machines, subject)) = machine {
             return machines::respond(machines, &user, request.method().clone(), subject.to_owned()).await;
         }
-        let mut api = self.0.api.clone().as_user(user.clone());
-        if !is_api {
-            let query = request.uri().query().unwrap_or_default();
-            return match (request.method(), &*path) {
-                (&Method::GET, "/logs") => logs::stream(&api, query).await,
-                (&Method::GET, _) => {
-                    let namespaces = match user.can_read() {
-                        true => None,
-                        false => Some(members::namespaces(&self.0.api, &user, "list").await?),
-                    };
-                    let heartbeats = stream::unfold((self.clone(), cookie), async |(site, cookie)| {
-                        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-                        site.user(&cookie).await.map(|_| ((), (site, cookie)))
-                    });
-                    cluster::stream(&api, query, namespaces.as_deref(), heartbeats.boxed()).await
-                }
-                _ => Err(Rejection::method_not_allowed()),
-            };
+        let api = self.0.api.clone().as_user(user.clone());
+        if is_api {
+            return forward::respond(api, request).await;
         }
-        let (mut parts, body) = request.into_parts();
-        let mut headers = HeaderMap::new();
-        for name in FORWARDED_HEADERS {
-            if let Some(value) = parts.headers.get(&name) {
-                headers.insert(name, value.clone());
+        let query = request.uri().query().unwrap_or_default();
+        match (request.method(), &*path) {
+            (&Method::GET, "/logs") => logs::stream(&api, query).await,
+            (&Method::GET, _) => {
+                let namespaces = match user.can_read() {
+                    true => None,
+                    false => Some(members::namespaces(&self.0.api, &user, "list").await?),
+                };
+                let heartbeats = stream::unfold((self.clone(), cookie), async |(site, cookie)| {
+                    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                    site.user(&cookie).await.map(|_| ((), (site, cookie)))
+                });
+                cluster::stream(&api, query, namespaces.as_deref(), heartbeats.boxed()).await
             }
-        }
-        (parts.headers, parts.extensions) = (headers, http::Extensions::new());
-        parts.extensions.insert(WithoutStreams);
-        match api.call(Request::from_parts(parts, body)).await {
-            Ok(response) => Ok(response),
-            Err(never) => match never {},
+            _ => Err(Rejection::method_not_allowed()),
         }
     }
 
@@ -227,7 +212,7 @@ impl Site {
         let message = if token.is_none() || members::namespaces(&self.0.api, &user, "list").await?.is_empty() {
             "may not list pods: give the user a role, or the group system:masters or steersman:viewers"
         } else if request["view"] == true {
-            "may change what its roles allow: sign in without \"Look only\""
+            "may change what its roles allow: sign in without \"Read-only\""
         } else {
             return Ok((user, token));
         };
@@ -240,6 +225,10 @@ impl Site {
             async || members::namespaces(&self.0.api, user, "delete").await.is_ok_and(|all| !all.is_empty());
         let mut json =
             json!({"user": &*user.name, "canWrite": user.can_write() || !user.can_read() && may_delete().await});
+        if !user.can_read() {
+            // Pages list other kinds in each of these namespaces.
+            json["namespaces"] = members::namespaces(&self.0.api, user, "list").await.unwrap_or_default().into();
+        }
         if self.1.is_some() {
             json["hasMachines"] = true.into();
         }

@@ -98,6 +98,7 @@ fn only_same_origin_requests_are_accepted() {
         assert_eq!(request(site, "GET /api/v1/pods", &[foreign, &cookie], "").0, 403, "{foreign}");
         assert_eq!(request(site, "GET /cluster", &[foreign, &cookie], "").0, 403, "{foreign}");
     }
+    check_handshakes(site, &cookie);
     let api = format!("{}/api/v1/pods", up.url());
     let curl =
         ["--silent", "--insecure", "--output", "/dev/null", "--write-out", "%{http_code}", "--header", &cookie, &api];
@@ -119,6 +120,9 @@ fn only_same_origin_requests_are_accepted() {
     for cookie in [&by_link, &by_token] {
         assert_eq!(request(site, "GET /api/v1/nodes", &[SAME_ORIGIN, cookie], "").0, 200);
         assert_eq!(request(site, "GET /api/v1/secrets", &[SAME_ORIGIN, cookie], "").0, 403);
+        assert_eq!(request(site, "GET /yaml/api/v1/namespaces/default/secrets/a", &[SAME_ORIGIN, cookie], "").0, 403);
+        let (code, message) = handshake(site, "exec", &format!("Origin: {site}"), cookie);
+        assert!(code == 403 && message.contains("pods/exec"), "{message}");
         assert_eq!(request(site, "GET /apis/steersman.io/v1/state", &[SAME_ORIGIN, cookie], "").0, 403);
         let (code, _, message) = request(site, "DELETE /api/v1/namespaces/default/pods/a", &[SAME_ORIGIN, cookie], "");
         assert!(code == 403 && message.contains("cannot delete"), "{message}");
@@ -132,6 +136,29 @@ fn only_same_origin_requests_are_accepted() {
     // After signing out, the cookie is invalid.
     assert_eq!(request(site, "DELETE /session", &[SAME_ORIGIN, &cookie], "").0, 200);
     assert_eq!(request(site, "GET /api/v1/pods", &[SAME_ORIGIN, &cookie], "").0, 401);
+}
+
+/// Asks for a WebSocket to a pod that does not exist, and returns the status and the body.
+fn handshake(site: &str, subresource: &str, origin: &str, cookie: &str) -> (u16, String) {
+    let line = format!("GET /api/v1/namespaces/default/pods/p/{subresource}?command=sh&stdout=true");
+    let key = "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
+    let head = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", key, origin, cookie];
+    let (code, _, body) = request(site, &line, &head, "");
+    (code, body)
+}
+
+/// Checks that only `exec` opens a WebSocket, and only for the dashboard's own pages with a session.
+fn check_handshakes(site: &str, cookie: &str) {
+    let own = format!("Origin: {site}");
+    assert_eq!(handshake(site, "exec", &own, cookie).0, 404, "the API looks for the pod");
+    assert_eq!(handshake(site, "exec", &own, "Cookie: none=1").0, 401);
+    // Pages on another port of this host get the cookie attached, too.
+    for origin in ["Origin: http://127.0.0.1:1", "Origin: null", SAME_ORIGIN] {
+        assert_eq!(handshake(site, "exec", origin, cookie).0, 403, "{origin}");
+    }
+    for subresource in ["attach", "portforward", "proxy/", "proxy/exec"] {
+        assert_eq!(handshake(site, subresource, &own, cookie).0, 403, "{subresource}");
+    }
 }
 
 /// Signs in and returns the `Cookie` header for a browser.
