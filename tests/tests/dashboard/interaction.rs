@@ -57,7 +57,7 @@ const PAGES: [(&str, &str); 7] = [
 const CHANGE: &str = "(async () => {
     const began = performance.now(), headers = {'Content-Type': 'application/merge-patch+json'};
     await fetch('/api/v1/nodes/simulated-0002', {method: 'PATCH', headers, body: '{\"spec\":{\"unschedulable\":CLOSED}}'});
-    while (document.querySelector('main').textContent.includes('takes no new pods') !== CLOSED) await new Promise(requestAnimationFrame);
+    while (document.querySelector('main').textContent.includes('is cordoned') !== CLOSED) await new Promise(requestAnimationFrame);
     return performance.now() - began;
 })()";
 
@@ -87,10 +87,10 @@ async fn users_view_and_control_a_cluster() {
 
     // The link signs in and disappears from the URL; the overview shows the problem and a fix.
     page.open(&link).await;
-    page.wait_text("One thing needs you.").await;
+    page.wait_text("One problem needs attention.").await;
     assert!(!page.eval("location.href").await.to_string().contains("sign-in"));
     assert_eq!(page.eval("document.cookie").await, "", "scripts cannot read it");
-    page.wait_text("vision: its pod pending").await;
+    page.wait_text("vision: its pod is pending").await;
     page.wait_text("is closest: it lacks").await;
 
     // Names and logs are shown as text, including markup and characters that change the text
@@ -98,17 +98,17 @@ async fn users_view_and_control_a_cluster() {
     page.navigate("#/pod/default/printer").await;
     page.wait_text("<b onclick=alert(3)>bold</b> red ␁\\u202etxt").await;
     page.navigate("#/workload/Deployment/default/vision").await;
-    page.wait_text("of <img src=x onerror=alert(1)>").await;
+    page.wait_text("the image <img src=x onerror=alert(1)>").await;
     assert_eq!(page.eval("document.querySelectorAll('main img, main b[onclick]').length").await, 0);
 
     // Actions have a preview, the server validates them, and the result appears without a reload.
     page.navigate("#/workload/Deployment/default/checkout").await;
     page.click("Scale").await;
-    page.wait_text("It has 6 pods already.").await;
+    page.wait_text("It already has 6 replicas.").await;
     page.eval("document.querySelector('dialog input').select()").await;
     page.type_text("8").await;
-    page.wait_text("2 pods more: 6 → 8.").await;
-    page.wait_text("A dry run went well.").await;
+    page.wait_text("Replicas: 6 → 8.").await;
+    page.wait_text("The dry run succeeded.").await;
     page.screenshot("scale").await;
     page.press("Enter").await;
     page.wait_text("8 of 8 pods are ready.").await;
@@ -127,7 +127,10 @@ async fn users_view_and_control_a_cluster() {
     create(&mut page).await;
     check_keyboard(&mut page).await;
     assert_clean(&mut page, "after all of it").await;
-    take_screenshots(&mut page).await;
+    for (name, hash) in PAGES {
+        page.navigate(hash).await;
+        check_appearance(&mut page, name).await;
+    }
 }
 
 /// Shows a past state of the cluster and returns to the present.
@@ -140,16 +143,16 @@ async fn check_history(page: &mut Page) {
     page.click("Delete").await;
     page.until("location.hash === '#/workloads'").await;
     page.navigate("#/").await;
-    page.wait_text("All is well.").await;
+    page.wait_text("No problems found.").await;
     page.navigate(&format!("#/?at={}", before.as_str().expect("a time"))).await;
-    page.wait_text("One thing needs you.").await;
-    page.wait_text("What came next").await;
+    page.wait_text("One problem needs attention.").await;
+    page.wait_text("Later events").await;
     assert_eq!(page.eval("document.documentElement.dataset.when").await, "past");
     page.screenshot("past").await;
     // Before the start of the history.
     page.navigate("#/?at=2001-01-01T00:00:00Z").await;
     page.click("Back to now").await;
-    page.wait_text("All is well.").await;
+    page.wait_text("No problems found.").await;
 }
 
 /// Creates a workload with the form; the server validates the input.
@@ -187,24 +190,18 @@ async fn check_keyboard(page: &mut Page) {
     page.until("location.hash.startsWith('#/pod/')").await;
 }
 
-/// Opens every page in three screen sizes, and in dark mode on a phone, and checks accessibility. A
+/// Shows the page in dark mode on a phone, then in three screen sizes, and checks accessibility. A
 /// theme only changes contrasts.
-async fn take_screenshots(page: &mut Page) {
-    let mut violations = Vec::new();
-    for (name, hash) in PAGES {
-        page.navigate(hash).await;
-        for (theme, rules, sizes) in [("light", WCAG, &SIZES[..]), ("dark", CONTRAST, &SIZES[..1])] {
-            page.set_theme(theme).await;
-            for &(width, height) in sizes {
-                page.resize(width, height).await;
-                page.until("document.querySelector('h1')?.textContent").await;
-                page.screenshot(&format!("{name}-{width}-{theme}")).await;
-                assert_clean(page, &format!("{name} at {width}")).await;
-            }
-            violations.extend(
-                page.axe_violations(rules).await.into_iter().map(|barrier| format!("{name}, {theme}: {barrier}")),
-            );
+pub(crate) async fn check_appearance(page: &mut Page, name: &str) {
+    for (theme, rules, sizes) in [("dark", CONTRAST, &SIZES[..1]), ("light", WCAG, &SIZES[..])] {
+        page.set_theme(theme).await;
+        for &(width, height) in sizes {
+            page.resize(width, height).await;
+            page.until("document.querySelector('h1')?.textContent").await;
+            page.screenshot(&format!("{name}-{width}-{theme}")).await;
+            assert_clean(page, &format!("{name} at {width}")).await;
         }
+        let violations = page.axe_violations(rules).await;
+        assert!(violations.is_empty(), "{name}, {theme}:\n{}", violations.join("\n"));
     }
-    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }

@@ -14,19 +14,19 @@ async fn the_dashboard_resumes_after_a_server_restart() {
     let browser = Browser::start();
     let mut page = browser.page(1280, 860).await;
     page.open(&link).await;
-    page.wait_text("Nothing runs yet.").await;
+    page.wait_text("No pods yet.").await;
     page.wait_text("Live").await;
 
     let data = up.data();
     up.stop(Signal::KILL);
     page.wait_text("Last update").await;
-    page.wait_text("Nothing runs yet.").await;
+    page.wait_text("No pods yet.").await;
 
     // The session and the history survive a restart of the server.
     let mut options = Options::with(&["--simulated-nodes", "2", "--nodes", "0", "--dashboard", &site]);
     (options.data, options.listen) = (Some(data), listen);
     let up = SteerUp::start_with(options);
-    page.wait_text("2 nodes wait for pods.").await;
+    page.wait_text("2 nodes are ready.").await;
     page.wait_text("Live").await;
 
     // After signing out in another tab, the page requests a sign-in and keeps its URL.

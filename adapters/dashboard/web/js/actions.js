@@ -1,13 +1,15 @@
 // User actions. Each describes its effect, is validated by a dry run, and runs after confirmation.
 import {forget, get, Refused, send} from './api.js';
 import {now} from './cluster.js';
-import {h, own, plural} from './dom.js';
+import {h, own, plural, sentence} from './dom.js';
 import {pathOf} from './history.js';
-import {alive} from './parts.js';
+import {address, alive} from './parts.js';
+import {user} from './sign-in.js';
 
 const MERGE = 'application/merge-patch+json';
 const MANAGER = 'fieldManager=dashboard';
 const OFF = {key: 'node.kubernetes.io/out-of-service', value: 'simulated', effect: 'NoExecute'};
+const RECREATION = 60e3; // ms in which a recreated node must be ready
 const patch = (path, body, dry, type = MERGE) =>
   send(`${path}?${MANAGER}${dry ? '&dryRun=All' : ''}`, {method: 'PATCH', body, type});
 const remove = (path, dry) => send(`${path}?propagationPolicy=Background${dry ? '&dryRun=All' : ''}`, {method: 'DELETE'});
@@ -24,7 +26,7 @@ async function former(ns, name) {
   const revision = ({metadata}) => +metadata.annotations?.['deployment.kubernetes.io/revision'] || 0;
   const own = sets.items.filter(({metadata}) => metadata.ownerReferences?.some(({uid}) => uid === deployment.metadata.uid));
   const set = own.sort((a, b) => revision(b) - revision(a))[1];
-  if (!set) throw new Refused(404, 'There is no revision before this one.');
+  if (!set) throw new Refused(404, 'There is no previous revision.');
   const template = structuredClone(set.spec.template);
   const labels = template.metadata?.labels ?? {};
   delete labels['pod-template-hash'];
@@ -33,25 +35,82 @@ async function former(ns, name) {
 
 const imageOf = ({spec}) => spec.containers.map(({image, command}) => image || command?.join(' ')).join(', ');
 
+/** Describes what a new pod template does to the pods of a workload. */
+function rollout({paused, onDelete, pods}) {
+  if (paused) return 'The Deployment is paused: no pod is replaced until it is resumed.';
+  if (onDelete) return 'Its update strategy is OnDelete: no pod is replaced until you delete it.';
+  return `${own(alive(pods).length, 'is', 'are')} replaced according to its update strategy.`;
+}
+
+/** Describes what follows the deletion of a pod. */
+function afterPod({owner, workload, phase}) {
+  if (!owner) return 'It has no controller and is not recreated.';
+  if (/^(Replica|Stateful|Daemon)Set$/.test(owner.kind)) return `${workload.kind} ${workload.name} creates a replacement.`;
+  if (owner.kind !== 'Job') return `${owner.kind} ${owner.name} decides whether it is replaced.`;
+  return /Succeeded|Failed/.test(phase) ? 'It has finished, and its log is lost.' : `Job ${owner.name} may count it as failed.`;
+}
+
+/** Describes whether a node gets pods once it is no longer cordoned or out of service. */
+const prospect = ({lost, closed, off}) =>
+  lost
+    ? 'It is not ready, and gets no pods until its agent reports again.'
+    : closed || off
+      ? `It gets no pods while it is ${closed ? 'cordoned' : 'out of service'}.`
+      : 'Pods can be scheduled on it again.';
+
+const LOSSES = {
+  Namespace: 'Everything in the namespace is deleted, too.',
+  'CustomResourceDefinition.apiextensions.k8s.io': 'All objects of this kind are deleted, too.',
+  PersistentVolumeClaim: 'Its data is deleted, too, unless its volume has the reclaim policy Retain.',
+};
+
+const deletion = (path, name, text, after) => ({
+  title: `Delete ${name}`,
+  yes: 'Delete',
+  // Finalizers and grace periods can keep the object for a long time.
+  done: `Deletion requested: ${name}`,
+  text: () => text,
+  send: dry => remove(path, dry),
+  after,
+});
+
+/** A permanently failed node gets its taint back at once. Its provisioner creates it again when it is deleted. */
+const recreation = ({name, uid, told}) => ({
+  title: `Recreate ${name}`,
+  yes: 'Recreate',
+  done: `Ready again: ${name}`,
+  text: () =>
+    `${sentence(`It has failed permanently: ${told}`)} The Node is deleted with its labels and taints, ` +
+    'and its provisioner creates a new one. Correct the cause first, or it fails again.',
+  send: async (dry, _, __, say) => {
+    await remove(pathOf('Node', '', name), dry);
+    if (dry) return;
+    say('The Node is deleted. Waiting for the new one…');
+    const isBack = node => node && node.uid !== uid && !node.lost;
+    for (const until = Date.now() + RECREATION; !isBack(nodeOf(name)); await wait(200)) {
+      if (Date.now() > until) throw Error(`The Node was deleted, but no new one is ready. Run: steer why node/${name}`);
+    }
+  },
+});
+
 /**
- * The actions: {title, text, yes, send(dry, value)}. `text` may depend on a numeric input (`value`).
- * `look` runs first, to fetch details from the server.
+ * The actions: {title, text, yes, done, send(dry, value)}. `text` may depend on a numeric input (`value`).
+ * `look` runs first, to fetch details from the server. `done` says only what `send` has achieved.
  */
 const ACTIONS = {
   scale(kind, ns, name, wanted) {
     const {replicas} = workload(kind, ns, name);
     const scaler = now().autoscalers.find(({target, ns: of}) => of === ns && target.name === name);
     const change = value =>
-      value > replicas
-        ? `${plural(value - replicas, 'pod')} more: ${replicas} → ${value}.`
-        : value < replicas
-          ? `${plural(replicas - value, 'pod')} fewer: ${replicas} → ${value}.${value ? '' : ' Nothing of it runs then.'}`
-          : `It has ${plural(replicas, 'pod')} already.`;
+      value === replicas
+        ? `It already has ${plural(replicas, 'replica')}.`
+        : `Replicas: ${replicas} → ${value}.${value ? '' : ' All of its pods are deleted.'}`;
     return {
       title: `Scale ${name}`,
       yes: 'Scale',
+      done: `Replicas set: ${name}`,
       value: wanted ?? replicas,
-      text: value => `${change(value)}${scaler ? ` Its autoscaler ${scaler.name} decides again soon.` : ''}`,
+      text: value => `${change(value)}${scaler ? ` The autoscaler ${scaler.name} may override this.` : ''}`,
       send: (dry, value) => patch(`${pathOf(kind, ns, name)}/scale`, {spec: {replicas: value}}, dry),
     };
   },
@@ -60,7 +119,8 @@ const ACTIONS = {
     return {
       title: `Restart ${name}`,
       yes: 'Restart',
-      text: () => `${own(alive(workload(kind, ns, name).pods).length, 'is', 'are')} replaced, as its strategy says.`,
+      done: `Restart requested: ${name}`,
+      text: () => rollout(workload(kind, ns, name)),
       send: dry => patch(pathOf(kind, ns, name), {spec: {template: {metadata: {annotations}}}}, dry),
     };
   },
@@ -68,10 +128,12 @@ const ACTIONS = {
     return {
       title: `Roll back ${name}`,
       yes: 'Roll back',
+      done: `Rollback requested: ${name}`,
       look: () => former(ns, name),
       text: (_, {revision, template, now}) => {
         const [from, to] = [now, template].map(imageOf);
-        return `Its pods get the template of revision ${revision}${from === to ? '' : `: ${from} → ${to}`}.`;
+        const images = from === to ? '' : `: ${from} → ${to}`;
+        return `It gets the pod template of revision ${revision}${images}. ${rollout(workload(kind, ns, name))}`;
       },
       send: (dry, _, {template}) =>
         patch(
@@ -83,26 +145,17 @@ const ACTIONS = {
     };
   },
   delete(kind, ns, name) {
-    const found = kind === 'Pod' ? now().pods.find(pod => pod.ns === ns && pod.name === name) : workload(kind, ns, name);
-    const text =
-      kind === 'Service'
-        ? 'Nothing finds its pods by this name any more. The pods stay.'
-        : kind === 'Pod'
-          ? found?.workload.kind === 'Pod'
-            ? 'Nothing makes it again.'
-            : `${found?.workload.name} makes a new one at once.`
-          : `${own(found?.pods.length ?? 0, 'is', 'are')} deleted, too. Nothing makes ${found?.pods.length === 1 ? 'it' : 'them'} again.`;
-    return {
-      title: `Delete ${name}`,
-      yes: 'Delete',
-      text: () => text,
-      send: dry => remove(pathOf(kind, ns, name), dry),
-      after: kind === 'Pod' ? undefined : '#/workloads',
-    };
+    const path = pathOf(kind, ns, name);
+    if (kind === 'Service') return deletion(path, name, 'Its address and DNS name stop working. Its pods stay.', '#/services');
+    if (kind === 'Pod') return deletion(path, name, afterPod(now().pods.find(pod => pod.ns === ns && pod.name === name)));
+    return deletion(path, name, `${own(workload(kind, ns, name).pods.length, 'is', 'are')} deleted, too.`, '#/workloads');
   },
+  deleteObject: (id, path, name) =>
+    deletion(path, name, LOSSES[id] ?? 'Objects that it owns are deleted, too.', address('kind', id)),
   addNode: () => ({
     title: 'Add a node',
     yes: 'Add',
+    done: 'Node added',
     value: 4,
     unit: 'Cores',
     noDryRun: true,
@@ -112,21 +165,24 @@ const ACTIONS = {
   deleteNode: name => ({
     title: `Delete ${name}`,
     yes: 'Delete',
+    done: `Deleted: ${name}`,
     noDryRun: true,
-    text: () => 'Its process ends. It must have no pods, unless it has failed for good.',
+    text: () => 'Its process ends. It must have no pods, unless it has failed permanently.',
     send: () => send(`/machines/${encodeURIComponent(name)}`, {method: 'DELETE'}),
     after: '#/map',
   }),
   cordon: name => ({
     title: `Cordon ${name}`,
     yes: 'Cordon',
-    text: () => `It gets no new pods. ${own(alive(nodeOf(name).pods).length, 'stays', 'stay')}.`,
+    done: `Cordoned: ${name}`,
+    text: () => `No new pods are scheduled on it. ${own(alive(nodeOf(name).pods).length, 'stays', 'stay')}.`,
     send: dry => patch(pathOf('Node', '', name), {spec: {unschedulable: true}}, dry),
   }),
   uncordon: name => ({
     title: `Uncordon ${name}`,
     yes: 'Uncordon',
-    text: () => 'It gets new pods again.',
+    done: `Uncordoned: ${name}`,
+    text: () => prospect({...nodeOf(name), closed: false}),
     send: dry => patch(pathOf('Node', '', name), {spec: {unschedulable: null}}, dry),
   }),
   drain(name) {
@@ -135,13 +191,14 @@ const ACTIONS = {
     const go = pods.filter(pod => !stay.includes(pod));
     const alone = go.filter(({workload}) => workload.kind === 'Pod');
     const words = [
-      `It gets no new pods. ${own(go.length, 'is', 'are')} replaced elsewhere, as disruption budgets allow.`,
-      alone.length && `Nothing makes ${alone.map(({name}) => name).join(', ')} again.`,
+      `It is cordoned, and ${plural(go.length, 'pod')} ${go.length === 1 ? 'is' : 'are'} evicted as disruption budgets allow.`,
+      alone.length && `Pods without a controller are not recreated: ${alone.map(({name}) => name).join(', ')}.`,
       stay.length && `Pods of DaemonSets stay: ${stay.length}.`,
     ];
     return {
       title: `Drain ${name}`,
       yes: 'Drain',
+      done: `Evictions accepted: ${name}`,
       text: () => words.filter(Boolean).join(' '),
       send: async (dry, _, __, say) => {
         await patch(pathOf('Node', '', name), {spec: {unschedulable: true}}, dry);
@@ -152,9 +209,10 @@ const ACTIONS = {
   fail(name) {
     return {
       title: `Simulate a failure of ${name}`,
-      yes: 'Take it as failed',
+      yes: 'Mark as out of service',
+      done: `Out of service: ${name}`,
       text: () =>
-        `The cluster takes it as switched off. ${own(alive(nodeOf(name).pods).length, 'ends and is', 'end and are')} replaced on other nodes. "Bring back" ends this.`,
+        `It gets the taint ${OFF.key}, which evicts all pods that do not tolerate it. "Return to service" removes the taint.`,
       send: dry =>
         patch(
           pathOf('Node', '', name),
@@ -163,12 +221,17 @@ const ACTIONS = {
         ),
     };
   },
-  recover: name => ({
-    title: `Bring ${name} back`,
-    yes: 'Bring back',
-    text: () => 'It gets pods again.',
-    send: dry => patch(pathOf('Node', '', name), {spec: {taints: nodeOf(name).taints.filter(({key}) => key !== OFF.key)}}, dry),
-  }),
+  recover(name) {
+    const node = nodeOf(name);
+    if (node.life === 'PermanentlyFailed') return user.hasMachines ? ACTIONS.deleteNode(name) : recreation(node);
+    return {
+      title: `Return ${name} to service`,
+      yes: 'Remove the taint',
+      done: `Taint removed: ${name}`,
+      text: () => `The taint ${OFF.key} is removed. ${prospect({...node, off: false})}`,
+      send: dry => patch(pathOf('Node', '', name), {spec: {taints: nodeOf(name).taints.filter(({key}) => key !== OFF.key)}}, dry),
+    };
+  },
 };
 
 /** Evicts pods, and retries those that a disruption budget blocks. */
@@ -187,11 +250,11 @@ async function evict(pods, say) {
         else if (error.code === 429) held = error.message;
         else throw error;
       }
-      say(`Asked to leave: ${pods.length - open.size} of ${plural(pods.length, 'pod')}.${held && ` ${held}`}`);
+      say(`Evicted: ${pods.length - open.size} of ${plural(pods.length, 'pod')}.${held && ` ${held}`}`);
     }
     if (open.size) await wait(2000);
   }
-  if (open.size) throw new Refused(429, `Disruption budgets hold ${plural(open.size, 'pod')} for 5 minutes already.`);
+  if (open.size) throw new Refused(429, `Disruption budgets have blocked ${plural(open.size, 'eviction')} for 5 minutes.`);
 }
 
 /** Opens the dialog of an action, and reports the result through `said`. */
@@ -201,7 +264,7 @@ export async function ask(dialog, [verb, ...about], said) {
   const text = h('p');
   const yes = h('button.button.strong', {disabled: ''}, action.yes);
   const no = h('button.button', {value: 'no'}, 'Cancel');
-  const unit = action.unit ?? 'Pods';
+  const unit = action.unit ?? 'Replicas';
   const input =
     action.value !== undefined && h('input', {type: 'number', min: 0, max: 10000, value: action.value, 'aria-label': unit});
   const form = h(
@@ -229,13 +292,13 @@ export async function ask(dialog, [verb, ...about], said) {
     yes.disabled = true;
     answer.textContent = '';
     try {
-      if (input && !(value() >= 0 && Number.isInteger(value()))) throw Error('Write a number from 0 on.');
+      if (input && !(value() >= 0 && Number.isInteger(value()))) throw Error('Enter a whole number, 0 or more.');
       looked ??= action.look ? await action.look() : {};
       text.textContent = action.text(value(), looked);
       if (!action.noDryRun) await action.send(true, value(), looked, () => {});
       if (own !== checks) return;
       delete answer.dataset.bad;
-      answer.textContent = action.noDryRun ? '' : 'A dry run went well.';
+      answer.textContent = action.noDryRun ? '' : 'The dry run succeeded.';
       yes.disabled = false;
     } catch (error) {
       if (own === checks) refuse(error);
@@ -248,16 +311,20 @@ export async function ask(dialog, [verb, ...about], said) {
     if (yes.disabled) return;
     yes.disabled = true;
     answer.textContent = 'Working…';
+    // Closing the dialog does not stop the action.
+    no.textContent = 'Close';
     try {
       await action.send(false, value(), looked, message => {
         answer.textContent = message;
       });
-      dialog.close();
+      // Another dialog may have opened during a long action.
+      if (form.isConnected) dialog.close();
       forget();
-      said(`Done: ${action.title}`);
+      said(action.done);
       if (action.after) location.hash = action.after;
     } catch (error) {
       refuse(error);
+      if (!dialog.open || !form.isConnected) said(`Failed: ${action.title}`);
     }
   });
   await check();

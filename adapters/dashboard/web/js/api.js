@@ -8,6 +8,13 @@ export class Refused extends Error {
   }
 }
 
+/** Splits an error message into one line per cause. */
+export const reasons = message =>
+  message
+    .replace(/^.*? is invalid: /, '')
+    .replace(/^\[(.*)\]$/s, '$1')
+    .split(/, (?=[\w.[\]]+: )/);
+
 async function checked(response) {
   if (response.ok) return response;
   const text = await response.text();
@@ -22,9 +29,9 @@ async function checked(response) {
 }
 
 /** Sends a request; `body` is an object, or a text with its `type`. */
-export async function send(path, {method = 'GET', body, type = 'application/json', signal} = {}) {
+export async function send(path, {method = 'GET', body, type = 'application/json', accept = 'application/json', signal} = {}) {
   const text = body === undefined || typeof body === 'string' ? body : JSON.stringify(body);
-  const headers = body === undefined ? {} : {'Content-Type': type};
+  const headers = body === undefined ? {Accept: accept} : {Accept: accept, 'Content-Type': type};
   return checked(await fetch(path, {method, headers, body: text, signal, cache: 'no-store'}));
 }
 
@@ -66,17 +73,19 @@ const cache = new Map();
 
 /**
  * Returns the cached response for a path, and redraws when a new one arrives. Screens call this at
- * every redraw; it refetches after `age` milliseconds.
+ * every redraw; it refetches after `age` milliseconds. `read` converts a response before it is cached.
  */
-export function use(path, age = 5000) {
-  let entry = cache.get(path);
+export function use(path, age = 5000, {accept, read} = {}) {
+  const key = `${path} ${accept}`;
+  let entry = cache.get(key);
   if (!entry) {
     if (cache.size > 200) cache.delete(cache.keys().next().value);
-    cache.set(path, (entry = {time: 0}));
+    cache.set(key, (entry = {time: 0}));
   }
   if ((!entry.loads && performance.now() - entry.time > age) || (!entry.time && !entry.loads)) {
     entry.loads = true;
-    get(path)
+    get(path, {accept})
+      .then(read)
       .then(
         data => Object.assign(entry, {data, error: undefined}),
         error => Object.assign(entry, {error}),
@@ -92,5 +101,5 @@ export function use(path, age = 5000) {
 /** Invalidates the cache after a write. */
 export const forget = () =>
   cache.forEach(entry => {
-    entry.time = Math.min(entry.time, 1);
+    entry.time = 0;
   });

@@ -2,10 +2,14 @@
 import {ask} from './actions.js';
 import {connect, link, now, past as readPast, wake} from './cluster.js';
 import {h, patch, span} from './dom.js';
+import {graph} from './graph.js';
+import {helm, release} from './helm.js';
 import {happened, history as kept, look} from './history.js';
-import * as pages from './pages.js';
+import * as watched from './pages.js';
 import {pageOf} from './parts.js';
 import {palette} from './palette.js';
+import * as resources from './resources.js';
+import {shell} from './shell.js';
 import {byLink, form, signOut, user} from './sign-in.js';
 import {slider} from './time.js';
 import {start as measure} from './usage.js';
@@ -15,9 +19,29 @@ import './map.js';
 
 const $ = id => document.getElementById(id);
 const root = document.documentElement;
-const PAGES = {o: '#/', m: '#/map', w: '#/workloads', s: '#/services', e: '#/events', c: '#/create'};
+const pages = {...watched, ...resources, graph, helm, release, shell};
+const PAGES = {
+  o: '#/',
+  m: '#/map',
+  w: '#/workloads',
+  s: '#/services',
+  g: '#/graph',
+  r: '#/resources',
+  h: '#/helm',
+  e: '#/events',
+  c: '#/create',
+};
 const KEYS = {...PAGES, n: 'now', t: 'theme', '/': 'find', '[': 'back', ']': 'on'};
-const TABS = {pod: 'workloads', workload: 'workloads', node: 'map', service: 'services'};
+const TABS = {
+  pod: 'workloads',
+  shell: 'workloads',
+  workload: 'workloads',
+  node: 'map',
+  service: 'services',
+  kind: 'resources',
+  object: 'resources',
+  release: 'helm',
+};
 const SETTLE = 150; // debounce of the time slider, in ms
 
 let past = null; // the time that is shown, if it is not now
@@ -63,9 +87,6 @@ function show() {
     else if (past || link.lost) button.disabled = true;
   }
   patch($('main').firstChild, fresh);
-  $('main')
-    .querySelectorAll('steer-map, steer-logs')
-    .forEach(element => element.refresh(shown));
   for (const tab of document.querySelectorAll('header nav a')) {
     const current = tab.hash === `#/${TABS[name] ?? name}`;
     if (current === tab.hasAttribute('aria-current')) continue;
@@ -77,6 +98,9 @@ function show() {
     }
   }
   root.dataset.when = link.out ? 'out' : link.lost ? 'lost' : past ? 'past' : 'now';
+  $('main')
+    .querySelectorAll('steer-map, steer-logs, steer-yaml, steer-shell')
+    .forEach(element => element.refresh(shown));
   const state = link.lost
     ? `Last update ${span(time - link.lost)} ago`
     : past
@@ -145,10 +169,12 @@ function enter() {
 }
 
 function find() {
-  const {workloads, nodes, pods, services} = world();
+  const {workloads, nodes, pods, services, owners} = world();
   const acts = !past && !link.lost && user?.canWrite;
   const verb = (word, verb, test) =>
-    acts ? workloads.filter(test).map(({kind, ns, name}) => [`${word} ${name}`, 'action', [verb, kind, ns, name]]) : [];
+    workloads
+      .filter(workload => acts && owners.has(workload.uid) && test(workload))
+      .map(({kind, ns, name}) => [`${word} ${name}`, 'action', [verb, kind, ns, name]]);
   palette(
     $('palette'),
     [
@@ -156,22 +182,25 @@ function find() {
       ['Map', 'page', PAGES.m, 'M'],
       ['Workloads and pods', 'page', PAGES.w, 'W'],
       ['Services', 'page', PAGES.s, 'S'],
+      ['Graph', 'page', PAGES.g, 'G'],
+      ['Resources', 'page', PAGES.r, 'R'],
+      ['Helm releases', 'page', PAGES.h, 'H'],
       ['Events', 'page', PAGES.e, 'E'],
       ['Healing and scaling', 'page', '#/events/healing'],
       ['Create', 'page', PAGES.c, 'C'],
-      ['A minute back', 'time', 'back', '['],
-      ['A minute on', 'time', 'on', ']'],
+      ['One minute back', 'time', 'back', '['],
+      ['One minute forward', 'time', 'on', ']'],
       ['Now', 'time', 'now', 'N'],
       ['Light or dark', 'view', 'theme', 'T'],
-      [`Single keys: ${keys ? 'on' : 'off'}`, 'view', 'keys'],
+      [`Single-key shortcuts: ${keys ? 'on' : 'off'}`, 'view', 'keys'],
       [`Sign out ${user?.user ?? ''}`, 'view', 'leave'],
-      ...workloads.map(({name, ns, href}) => [name, `workload in ${ns}`, href]),
-      ...nodes.map(({name}) => [name, 'node', pageOf({kind: 'Node', name})]),
-      ...services.map(({name, ns}) => [name, `service in ${ns}`, pageOf({kind: 'Service', namespace: ns, name})]),
+      ...workloads.filter(({kind}) => kind !== 'Pod').map(({kind, name, ns, href}) => [name, `${kind} in ${ns}`, href]),
+      ...nodes.map(({name}) => [name, 'Node', pageOf({kind: 'Node', name})]),
+      ...services.map(({name, ns}) => [name, `Service in ${ns}`, pageOf({kind: 'Service', namespace: ns, name})]),
       ...verb('Scale', 'scale', ({kind}) => /Deployment|StatefulSet/.test(kind)),
       ...verb('Restart', 'restart', ({kind}) => /Deployment|StatefulSet|DaemonSet/.test(kind)),
       ...(acts ? nodes.map(({name}) => [`Drain ${name}`, 'action', ['drain', name]]) : []),
-      ...pods.map(({name, ns}) => [name, 'pod', pageOf({kind: 'Pod', namespace: ns, name})]),
+      ...pods.map(({name, ns}) => [name, `Pod in ${ns}`, pageOf({kind: 'Pod', namespace: ns, name})]),
     ],
     run,
   );
@@ -230,7 +259,7 @@ addEventListener('news', soon);
 addEventListener('signed-out', () => {
   link.out = true;
   $('confirm').close();
-  signIn('Your session has ended. What you looked at is still here after you sign in.');
+  signIn('Your session has ended. Sign in to return to this page.');
 });
 document.addEventListener('visibilitychange', soon);
 addEventListener('click', ({target}) => {
@@ -245,7 +274,9 @@ addEventListener('input', ({target}) => {
 addEventListener('keydown', event => {
   const {key, target, ctrlKey, metaKey, altKey} = event;
   const typing =
-    target.matches('input:not([type=range]), textarea') || document.querySelector('dialog[open]') || root.dataset.when === 'out';
+    target.matches('input:not([type=range]), textarea, select') ||
+    document.querySelector('dialog[open]') ||
+    root.dataset.when === 'out';
   const command =
     ctrlKey || metaKey ? key === 'k' && root.dataset.when !== 'out' && 'find' : !typing && !altKey && keys && KEYS[key];
   if (!command) return;
@@ -285,6 +316,6 @@ try {
   else signIn(refusal ?? '');
 } catch ({message}) {
   $('main').replaceChildren(
-    h('div.page', h('h1', 'The server does not respond.'), h('p', `${message}. Is it running? Load this page to try again.`)),
+    h('div.page', h('h1', 'The server does not respond.'), h('p', `${message}. Is it running? Reload this page to try again.`)),
   );
 }

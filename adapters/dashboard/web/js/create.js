@@ -1,12 +1,19 @@
 // <steer-create>: a form, its YAML, and the result of a server-side dry run.
-import {forget, get, send} from './api.js';
+import {forget, get, reasons, send} from './api.js';
 import {link} from './cluster.js';
 import {h, plural} from './dom.js';
 import {unplaced} from './findings.js';
-import {mark} from './parts.js';
+import {mark, pageOf} from './parts.js';
 import {user} from './sign-in.js';
 
-const FIELDS = {name: 'Name', image: 'Image', command: 'Command', replicas: 'Pods', cpu: 'CPU of each', memory: 'Memory of each'};
+const FIELDS = {
+  name: 'Name',
+  image: 'Image',
+  command: 'Command',
+  replicas: 'Replicas',
+  cpu: 'CPU request',
+  memory: 'Memory request',
+};
 const EXAMPLE = `apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -68,15 +75,12 @@ function field(text, path) {
   return scalar(new RegExp(`^${indent}${second}: *(.*)$`, 'm').exec(block)?.[1]);
 }
 
-const resources = new Map();
-
 /** Returns the path at which an object is created. */
 async function collection(text) {
   const [version, kind] = [field(text, ['apiVersion']), field(text, ['kind'])];
   if (!version || !kind) throw Error(`${version ? 'kind' : 'apiVersion'}: Required value`);
   const root = version.includes('/') ? `/apis/${version}` : `/api/${version}`;
-  if (!resources.has(root)) resources.set(root, (await get(root)).resources);
-  const found = resources.get(root).find(resource => resource.kind === kind && !resource.name.includes('/'));
+  const found = (await get(root)).resources.find(resource => resource.kind === kind && !resource.name.includes('/'));
   if (!found) throw Error(`kind: ${version} has no "${kind}"`);
   const ns = field(text, ['metadata', 'namespace']) ?? 'default';
   return `${root}/${found.namespaced ? `namespaces/${encodeURIComponent(ns)}/` : ''}${found.name}`;
@@ -98,19 +102,12 @@ async function create(text, dry) {
 /** Describes the dry-run result of an object, and where its pods would run. */
 function foreseen({kind, metadata: {name, namespace, annotations}}) {
   const pods = JSON.parse(annotations?.['steersman.io/placement'] ?? '[]');
-  const places = Map.groupBy(pods, ({node, why}) => (node ? `go to ${node}` : `wait: ${unplaced(why)}`));
+  const places = Map.groupBy(pods, ({node, why}) => (node ? `run on ${node}` : `stay pending: ${unplaced(why)}`));
   return [
     `${kind} ${name} in ${namespace ?? 'the cluster'}`,
     ...[...places].map(([place, list]) => `${plural(list.length, 'pod')} would ${place}`),
   ];
 }
-
-/** Splits an error message into one line per cause. */
-const reasons = message =>
-  message
-    .replace(/^.*? is invalid: /, '')
-    .replace(/^\[(.*)\]$/s, '$1')
-    .split(/, (?=[\w.[\]]+: )/);
 
 customElements.define(
   'steer-create',
@@ -167,7 +164,7 @@ customElements.define(
       this.timer = setTimeout(async () => {
         const text = this.text.value;
         try {
-          if (!user?.canWrite) throw Error('You are signed in to look only.');
+          if (!user?.canWrite) throw Error('Your session is read-only.');
           const made = await create(text, true);
           if (text === this.text.value) this.say('ready', 'The server would accept this', made.flatMap(foreseen));
           this.button.disabled = document.documentElement.dataset.when !== 'now';
@@ -186,20 +183,9 @@ customElements.define(
       if (this.button.disabled) return;
       this.button.disabled = true;
       try {
-        const [
-          {
-            kind,
-            metadata: {namespace, name},
-          },
-        ] = await create(this.text.value, false);
+        const [{apiVersion, kind, metadata}] = await create(this.text.value, false);
         forget();
-        location.hash = /Deployment|StatefulSet|DaemonSet|Job|CronJob/.test(kind)
-          ? `#/workload/${kind}/${namespace}/${name}`
-          : kind === 'Pod'
-            ? `#/pod/${namespace}/${name}`
-            : kind === 'Service'
-              ? `#/service/${namespace}/${name}`
-              : '#/';
+        location.hash = pageOf({apiVersion, kind, namespace: metadata.namespace, name: metadata.name});
       } catch ({message}) {
         this.say('fails', 'The server refused this', reasons(message));
       }

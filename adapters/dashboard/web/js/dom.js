@@ -52,6 +52,8 @@ export const count = n => english.format(n);
 export const plural = (n, word) => `${count(n)} ${word}${n === 1 ? '' : 's'}`;
 /** Formats "Its pod …" in singular or plural: `own(1, 'ends', 'end')`. */
 export const own = (n, one, more) => (n === 1 ? `Its pod ${one}` : `Its ${plural(n, 'pod')} ${more}`);
+/** Gives a message a capital letter and exactly one full stop. */
+export const sentence = text => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[.\s]+$/, '')}.`;
 export const clock = (time, length = 5) => new Date(time).toTimeString().slice(0, length);
 export const span = ms =>
   ms < 6e4

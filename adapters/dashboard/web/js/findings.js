@@ -40,7 +40,7 @@ function ofPods(world, workload) {
   const add = (state, ill, what, explained) => {
     if (!ill.length) return;
     const pod = first(ill);
-    const title = `${name}: ${pods.length === 1 ? 'its pod' : `${ill.length} of ${plural(pods.length, 'pod')}`} ${what}`;
+    const title = `${name}: ${pods.length === 1 ? 'its pod' : `${ill.length} of ${plural(pods.length, 'pod')}`} ${ill.length === 1 ? 'is' : 'are'} ${what}`;
     found.push({state, title, since: pod.since, href, ...explained(pod)});
   };
   const logs = ({ns, name}) => ['Logs', `#/pod/${ns}/${name}`];
@@ -79,7 +79,7 @@ function ofPods(world, workload) {
   if (workload.failed) {
     found.push({
       state: 'fails',
-      title: `${name} ${kind === 'Job' ? 'failed' : 'cannot make its pods'}`,
+      title: `${name} ${kind === 'Job' ? 'failed' : 'cannot create its pods'}`,
       text: workload.failed,
       since: workload.failedSince,
       href,
@@ -93,17 +93,17 @@ function ofNode(node, time) {
   const {name, pods, since, off, life, told} = node;
   const href = `#/node/${name}`;
   const stay = pods.filter(pod => pod.state !== 'done');
-  if (off) {
+  if (off && life !== 'PermanentlyFailed') {
     return {
       state: 'lost',
       heals: stay.length > 0,
       since,
       href,
-      title: `${name} is taken as failed`,
+      title: `${name} is out of service`,
       text: stay.length
         ? `${own(stay.length, 'is', 'are')} replaced on other nodes.`
-        : 'It gets no pods until it is brought back.',
-      help: [['Bring back', ['recover', name]]],
+        : 'It gets no pods until it returns to service.',
+      help: [['Return to service', ['recover', name]]],
     };
   }
   const wait = Math.min(...stay.map(pod => pod.leaves ?? Infinity)) * 1e3 - (time - since);
@@ -124,7 +124,7 @@ function ofNode(node, time) {
     href,
     title: `${name} stopped responding`,
     text,
-    help: stay.length ? [['Its pods', href]] : [],
+    help: life === 'PermanentlyFailed' ? [['Recreate', ['recover', name]]] : stay.length ? [['Its pods', href]] : [],
   };
 }
 

@@ -1,7 +1,9 @@
 // User changes, and the start of the retained history. The server records each change with its author.
-import {get} from './api.js';
+import {get, use} from './api.js';
 import {now} from './cluster.js';
 import {plain} from './dom.js';
+import {read} from './model.js';
+import {exact, feed} from './parts.js';
 
 const RESOURCES = [
   'deployments.apps',
@@ -38,12 +40,18 @@ export function pathOf(kind, ns, name) {
     .join('/');
 }
 
+// Fields and annotations in which the cluster and its tools keep their own records.
+const INTERNAL = new RegExp(
+  '^status|^metadata.(generation|annotations$)|last-applied|deployment.kubernetes.io/|' +
+    'steersman.io/(recovery|instance|departures|usage|applied|look-now|accounts-checked-since)',
+);
+
 const short = value => (value === null ? 'none' : typeof value === 'object' ? '…' : String(value));
 
 /** Describes a change. */
 export function describe({type, differences = []}) {
   if (type !== 'MODIFIED') return type === 'ADDED' ? 'Created' : 'Deleted';
-  const told = differences.filter(({path}) => !/last-applied|^metadata.generation|^status/.test(path));
+  const told = differences.filter(({path}) => !INTERNAL.test(path));
   const find = end => told.find(({path}) => path.endsWith(end));
   const image = find('.image');
   const replicas = find('spec.replicas');
@@ -133,6 +141,23 @@ export function happened({time, events}) {
       const last = all[i - 1];
       return last?.message !== message || last.object.name !== object.name;
     });
+}
+
+/** The history of an object: its events and user changes. */
+export function timeline(world, kind, {ns, name, uid}) {
+  const selector = encodeURIComponent(`involvedObject.uid=${uid}`);
+  const place = ns ? `/api/v1/namespaces/${ns}/events` : '/api/v1/events';
+  const events = (use(`${place}?fieldSelector=${selector}${exact(world)}`, 3000).data?.items ?? []).map(item =>
+    read('warnings', item),
+  );
+  const changes = happened(world).filter(
+    ({people, object}) => people && object.kind === kind && object.name === name && (object.namespace || undefined) === ns,
+  );
+  return feed(
+    RESOURCES.includes(PLURALS[kind]) ? 'Events and changes' : 'Events',
+    [...events, ...changes].sort((a, b) => a.time - b.time),
+    20,
+  );
 }
 
 /** Keeps only the last of repeated events. */

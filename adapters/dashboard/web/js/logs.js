@@ -13,7 +13,7 @@ customElements.define(
       this.filter = h('input', {type: 'search', placeholder: 'Filter', 'aria-label': 'Filter the log'});
       this.lines = h('div.lines', {tabindex: 0, role: 'log', 'aria-live': 'off', 'aria-label': 'Log'});
       this.more = h('button.button.strong.more', {hidden: '', type: 'button'});
-      this.none = h('p.empty', 'Nothing was printed yet.');
+      this.none = h('p.empty', 'No log output yet.');
       this.append(this.filter, this.lines, this.more, this.none);
       this.filter.addEventListener('input', () => this.sift(this.lines.children));
       this.more.addEventListener('click', () => this.follow());

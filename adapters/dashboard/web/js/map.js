@@ -191,7 +191,7 @@ customElements.define(
         fill(node.lost ? 'var(--fail)' : 'var(--ink)');
         if (named)
           pen.fillText(
-            fit(pen, node.lost ? `${node.name} is down` : node.closed ? `${node.name} is closed` : node.name, w),
+            fit(pen, node.lost ? `${node.name} is not ready` : node.closed ? `${node.name} is cordoned` : node.name, w),
             x,
             y - 6,
           );

@@ -37,9 +37,32 @@ function trouble({name, state, lastState, restartCount}) {
   const waiting = state?.waiting;
   const ended = state?.terminated ?? lastState?.terminated;
   if (!(waiting && BAD.test(waiting.reason))) return null;
-  const exit = ended ? `Container ${name} ended with exit code ${ended.exitCode}` : (waiting.message ?? waiting.reason);
+  const exit = ended ? `Container ${name} exited with code ${ended.exitCode}` : (waiting.message ?? waiting.reason);
   const message = ended?.message?.trim();
   return {reason: waiting.reason, message: message ? `${exit}: ${message}` : exit, restarts: restartCount ?? 0};
+}
+
+/** Returns the claims, ConfigMaps and Secrets to which a pod refers: {kind, name, optional}. */
+function uses(spec, podName) {
+  const found = [];
+  const add = (kind, source, name = source?.name) => name && found.push({kind, name, optional: source?.optional});
+  // Every pod has the volume with its token, which would connect all of them.
+  for (const volume of (spec.volumes ?? []).filter(({name}) => !name.startsWith('kube-api-access-'))) {
+    add('PersistentVolumeClaim', volume.persistentVolumeClaim, volume.persistentVolumeClaim?.claimName);
+    if (volume.ephemeral && podName) add('PersistentVolumeClaim', {name: `${podName}-${volume.name}`});
+    for (const {configMap, secret} of [volume, ...(volume.projected?.sources ?? [])]) {
+      add('ConfigMap', configMap);
+      add('Secret', secret, secret?.secretName);
+    }
+  }
+  for (const {env, envFrom} of [...(spec.initContainers ?? []), ...(spec.containers ?? [])]) {
+    for (const source of [...(envFrom ?? []), ...(env ?? []).map(({valueFrom}) => valueFrom ?? {})]) {
+      add('ConfigMap', source.configMapRef ?? source.configMapKeyRef);
+      add('Secret', source.secretRef ?? source.secretKeyRef);
+    }
+  }
+  for (const {name} of spec.imagePullSecrets ?? []) add('Secret', {name, optional: true});
+  return found;
 }
 
 const READ = {
@@ -61,6 +84,7 @@ const READ = {
       image: spec.containers?.[0]?.image || spec.containers?.[0]?.command?.join(' ') || '',
       runtime: spec.runtimeClassName ?? '',
       containers: (spec.containers ?? []).map(({name}) => name),
+      uses: uses(spec, metadata.name),
       phase: status.phase ?? 'Pending',
       wrong,
       ready: ready?.status === 'True',
@@ -189,7 +213,7 @@ export const WORKLOADS = {
 
 function workload(source, {metadata, spec, status = {}}) {
   const kind = WORKLOADS[source];
-  const template = (spec.jobTemplate?.spec ?? spec).template?.spec ?? {};
+  const {spec: template = {}, metadata: podMetadata} = (spec.jobTemplate?.spec ?? spec).template ?? {};
   const failed = condition({status}, 'Failed');
   const refused = condition({status}, 'ReplicaFailure');
   const wanted = {daemonsets: status.desiredNumberScheduled ?? 0, jobs: spec.completions ?? spec.parallelism ?? 1, cronjobs: 0}[
@@ -206,6 +230,10 @@ function workload(source, {metadata, spec, status = {}}) {
     replicas: wanted ?? spec.replicas ?? 1,
     image: template.containers?.[0]?.image || template.containers?.[0]?.command?.join(' ') || '',
     runtime: template.runtimeClassName ?? '',
+    podLabels: podMetadata?.labels ?? {},
+    uses: uses(template),
+    paused: !!spec.paused,
+    onDelete: spec.updateStrategy?.type === 'OnDelete',
     revision: +metadata.annotations?.['deployment.kubernetes.io/revision'] || 0,
     updated: status.updatedReplicas,
     observed: (status.observedGeneration ?? 0) >= (metadata.generation ?? 0),
@@ -276,10 +304,23 @@ export function build(objects, time) {
     while (owner?.owner) owner = owners.get(owner.owner.uid) ?? owner.owner;
     const uid = owner?.uid ?? pod.uid;
     if (!workloads.has(uid)) {
-      const {kind = 'Pod', name = pod.name} = owner ?? {};
+      const {kind = 'Pod', name = pod.name, apiVersion} = owner ?? {};
       const {ns, image, runtime, created} = pod;
       const href = owner ? `#/workload/${kind}/${ns}/${name}` : `#/pod/${ns}/${name}`;
-      workloads.set(uid, {uid, kind, ns, name, image, runtime, created, replicas: owner ? 0 : 1, hue: hue(name), href, pods: []});
+      workloads.set(uid, {
+        uid,
+        kind,
+        apiVersion,
+        ns,
+        name,
+        image,
+        runtime,
+        created,
+        replicas: owner ? 0 : 1,
+        hue: hue(name),
+        href,
+        pods: [],
+      });
     }
     pod.workload = workloads.get(uid);
     pod.state = stateOf(pod);
@@ -291,6 +332,7 @@ export function build(objects, time) {
     time,
     nodes,
     pods,
+    owners,
     services: list('services').sort((a, b) => (a.name < b.name ? -1 : 1)),
     autoscalers: list('autoscalers'),
     workloads: [...workloads.values()].sort((a, b) => (a.name === b.name ? (a.ns < b.ns ? -1 : 1) : a.name < b.name ? -1 : 1)),

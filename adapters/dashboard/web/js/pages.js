@@ -1,9 +1,9 @@
 // The screens: functions from the cluster at a time to elements.
 import {use} from './api.js';
 import {link as connection} from './cluster.js';
-import {clock, count, h, plural, round, span} from './dom.js';
+import {clock, count, h, plural, round, sentence, span} from './dom.js';
 import {findings} from './findings.js';
-import {describe, happened, latest, pathOf} from './history.js';
+import {describe, happened, latest, pathOf, timeline} from './history.js';
 import {read, selects} from './model.js';
 import {
   action,
@@ -11,10 +11,15 @@ import {
   alive,
   capacity,
   charts,
+  columns,
+  exact,
   feed,
+  filterBox,
   head,
   mark,
   nodeLink,
+  objectPage,
+  page,
   pips,
   quantity,
   ready,
@@ -24,31 +29,18 @@ import {
   table,
   workloadRows,
 } from './parts.js';
+import {object} from './resources.js';
 import {user} from './sign-in.js';
 import {metricsOf} from './usage.js';
 import {why} from './why.js';
 
 const WORDS = ['No', 'One', 'Two', 'Three', 'Four', 'Five', 'Six', 'Seven', 'Eight', 'Nine'];
-const page = (...children) => h('div.page', children);
-const columns = (left, right) => h('div.columns', h('div', left), h('div', right));
-const exact = ({revision}) => (revision ? `&resourceVersion=${revision}&resourceVersionMatch=Exact` : '');
 
-/** The history of an object: its events and user changes. */
-function news(world, kind, {ns, name, uid}) {
-  const selector = encodeURIComponent(`involvedObject.uid=${uid}`);
-  const place = ns ? `/api/v1/namespaces/${ns}/events` : '/api/v1/events';
-  const events = (use(`${place}?fieldSelector=${selector}${exact(world)}`, 3000).data?.items ?? []).map(item =>
-    read('warnings', item),
-  );
-  const changes = happened(world).filter(
-    ({people, object}) => people && object.kind === kind && object.name === name && (object.namespace || undefined) === ns,
-  );
-  return feed(
-    'What happened',
-    [...events, ...changes].sort((a, b) => a.time - b.time),
-    20,
-  );
-}
+/** Links to the YAML of an object, and to its place in the graph. */
+const views = (kind, {ns, name, apiVersion}) => [
+  ['YAML', objectPage({kind, apiVersion, namespace: ns, name})],
+  ns && ['Graph', address('graph', ns, kind, name)],
+];
 
 const labelled = labels =>
   Object.keys(labels).length > 0 &&
@@ -62,11 +54,11 @@ const labelled = labels =>
 
 function title(world, found) {
   if (!world.nodes.length) return connection.ready || world.revision ? 'No node has joined yet.' : 'Reading the cluster…';
-  if (!found.length) return world.pods.length ? 'All is well.' : 'Nothing runs yet.';
+  if (!found.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
   const heals = found.filter(finding => finding.heals).length;
   const needs = found.length - heals;
   const say = (n, one, more) => n > 0 && h('span', `${WORDS[n] ?? n} ${n > 1 ? more : one}. `);
-  return [say(needs, 'thing needs you', 'things need you'), say(heals, 'heals itself', 'heal themselves')];
+  return [say(needs, 'problem needs attention', 'problems need attention'), say(heals, 'is recovering', 'are recovering')];
 }
 
 export function overview(world) {
@@ -82,8 +74,8 @@ export function overview(world) {
         title(world, found),
         own.length
           ? `${count(ready(own))} of ${plural(own.length, 'pod')} are ready, on ${up.length} of ${plural(nodes.length, 'node')}.`
-          : `${plural(up.length, 'node')} ${up.length === 1 ? 'waits' : 'wait'} for pods.`,
-        !pods.length && nodes.length ? [['Create something', '#/create']] : [],
+          : `${plural(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} ready.`,
+        !pods.length && nodes.length ? [['Create a workload', '#/create']] : [],
       ),
       h(
         'ol.findings',
@@ -114,11 +106,7 @@ export function overview(world) {
         ),
       ],
     ),
-    h(
-      'div',
-      later.length > 0 && feed('What came next', later.slice(0, 12)),
-      feed('Decisions and changes', latest(happened(world))),
-    ),
+    h('div', later.length > 0 && feed('Later events', later.slice(0, 12)), feed('Events and changes', latest(happened(world)))),
   );
 }
 
@@ -138,7 +126,7 @@ export const map = world =>
             h(
               'li',
               h('b', nodeLink(node.name)),
-              node.lost ? ' does not respond' : node.closed && ' takes no new pods',
+              node.lost ? ' is not ready' : node.closed && ' is cordoned',
               pips(node.pods),
               capacity([node], world.time, ['cpu']),
             ),
@@ -149,11 +137,10 @@ export const map = world =>
 
 export function workloads(world, _, filter) {
   const {workloads, pods, time} = world;
-  const placeholder = 'Filter by name, namespace, node or state';
   const matches = pod => `${pod.ns}/${pod.name} ${pod.node?.name ?? ''} ${stateOf(pod)}`.toLowerCase().includes(filter);
   return page(
     head('Workloads', `${plural(workloads.length, 'workload')} with ${plural(pods.length, 'pod')}.`),
-    h('input.filter', {type: 'search', value: filter, 'aria-label': placeholder, placeholder}),
+    filterBox(filter, 'Filter by name, namespace, node or status'),
     workloadRows(
       workloads.filter(({ns, name, kind}) => `${ns}/${name} ${kind}`.toLowerCase().includes(filter)),
       time,
@@ -164,25 +151,30 @@ export function workloads(world, _, filter) {
 
 export function workload(world, [kind, ns, name]) {
   const workload = world.workloads.find(item => item.kind === kind && item.ns === ns && item.name === name);
-  if (!workload) return missing(world, kind, ns, name);
+  if (!workload) {
+    const isOwned = [...world.owners.values()].some(item => item.kind === kind && item.ns === ns && item.name === name);
+    return isOwned ? object(world, [kind, ns, name]) : missing(world, kind, ns, name);
+  }
+  const isBuiltIn = world.owners.has(workload.uid);
   const {pods, replicas, image, revision, schedule} = workload;
   const scales = /Deployment|StatefulSet|ReplicaSet/.test(kind);
   const scaler = world.autoscalers.find(({target, ns: of}) => of === ns && target.kind === kind && target.name === name);
   const actions = [
-    scales && ['Scale', ['scale', kind, ns, name]],
-    /Deployment|StatefulSet|DaemonSet/.test(kind) && ['Restart', ['restart', kind, ns, name]],
+    ...views(kind, workload),
+    isBuiltIn && scales && ['Scale', ['scale', kind, ns, name]],
+    isBuiltIn && /Deployment|StatefulSet|DaemonSet/.test(kind) && ['Restart', ['restart', kind, ns, name]],
     kind === 'Deployment' && revision > 1 && ['Roll back', ['undo', kind, ns, name]],
-    ['Delete', ['delete', kind, ns, name]],
+    isBuiltIn && ['Delete', ['delete', kind, ns, name]],
   ];
   const state = schedule
-    ? `At ${schedule}.`
+    ? `Schedule: ${schedule}.`
     : workload.done
-      ? 'Done.'
+      ? 'Complete.'
       : `${ready(pods)} of ${plural(replicas || pods.length, 'pod')} are ready.`;
   return page(
     head(
       name,
-      `${kind} in ${ns}${image && ` of ${image}`}. ${state}${scaler ? ` An autoscaler keeps ${scaler.least} to ${scaler.most}.` : ''}`,
+      `${kind} in ${ns}${image && ` with the image ${image}`}. ${state}${scaler ? ` An autoscaler keeps it between ${scaler.least} and ${scaler.most} replicas.` : ''}`,
       actions,
     ),
     findings(world)
@@ -193,7 +185,7 @@ export function workload(world, [kind, ns, name]) {
         pods.length > 0 && section('Logs of all pods', h('steer-logs', {of: workload.uid})),
         section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'It has no pods.')),
       ],
-      [charts(alive(pods), world.time, metricsOf.workload(workload)), news(world, kind, workload)],
+      [charts(alive(pods), world.time, metricsOf.workload(workload)), timeline(world, kind, workload)],
     ),
   );
 }
@@ -213,9 +205,13 @@ export function pod(world, [ns, name]) {
     wrong && h('span.wrong', ` ${wrong.message}.`),
   ];
   const reasons = why(pod, world);
-  const events = news(world, 'Pod', pod);
+  const events = timeline(world, 'Pod', pod);
   return page(
-    head(name, text, [['Delete', ['delete', 'Pod', ns, name]]]),
+    head(name, text, [
+      ...views('Pod', pod),
+      user?.canWrite && pod.phase === 'Running' && ['Shell', address('shell', ns, name)],
+      ['Delete', ['delete', 'Pod', ns, name]],
+    ]),
     node
       ? columns(
           [section('Logs', h('steer-logs', {of: pod.uid})), events],
@@ -228,28 +224,34 @@ export function pod(world, [ns, name]) {
 export function node(world, [name]) {
   const node = world.nodes.find(node => node.name === name);
   if (!node) return missing(world, 'Node', undefined, name);
-  const {pods, lost, closed, off, since, message, runtimes} = node;
+  const {pods, lost, closed, off, since, message, runtimes, told} = node;
+  const failed = node.life === 'PermanentlyFailed';
   const state = lost ? 'lost' : 'ready';
   const text = [
     mark(state),
-    lost ? `Does not respond since ${span(world.time - since)}: ${message}` : 'Ready',
-    closed && ', takes no new pods',
-    `. Runs ${runtimes.join(', ') || 'nothing yet'}.`,
+    lost ? `Not ready for ${span(world.time - since)}` : 'Ready',
+    closed && ', cordoned',
+    off && ', out of service',
+    '. ',
+    lost && sentence(failed ? `It has failed permanently: ${told}` : message),
+    runtimes.length > 0 && ` Runtimes: ${runtimes.join(', ')}.`,
   ];
   const actions = [
+    ...views('Node', node),
     closed ? ['Uncordon', ['uncordon', name]] : ['Cordon', ['cordon', name]],
     alive(pods).length > 0 && ['Drain', ['drain', name]],
-    off ? ['Bring back', ['recover', name]] : ['Simulate a failure', ['fail', name]],
+    failed && !user?.hasMachines && ['Recreate', ['recover', name]],
+    !failed && (off ? ['Return to service', ['recover', name]] : ['Simulate a failure', ['fail', name]]),
     user?.hasMachines && ['Delete', ['deleteNode', name]],
   ];
   return page(
     head(name, text, actions),
     columns(
-      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pod is here.'))],
+      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pods are on this node.'))],
       [
         section('Capacity', capacity([node], world.time)),
         charts(alive(pods), world.time, metricsOf.node(name)),
-        news(world, 'Node', node),
+        timeline(world, 'Node', node),
         labelled(node.labels),
       ],
     ),
@@ -261,9 +263,7 @@ export function services(world) {
     const pods = world.pods.filter(pod => selects(service, pod));
     return [
       h('a', {href: address('service', service.ns, service.name)}, service.name),
-      service.selector
-        ? [mark(pods.length && !ready(pods) ? 'fails' : 'ready'), `${ready(pods)}/${pods.length}`]
-        : 'set by others',
+      service.selector ? [mark(pods.length && !ready(pods) ? 'fails' : 'ready'), `${ready(pods)}/${pods.length}`] : 'no selector',
       service.address || '–',
       service.ports.join(', '),
       service.ns,
@@ -281,15 +281,16 @@ export function service(world, [ns, name]) {
   const pods = world.pods.filter(pod => selects(service, pod));
   const {type, address, ports} = service;
   const text = service.selector
-    ? `${ready(pods)} of ${plural(pods.length, 'pod')} get its traffic.`
-    : 'Its endpoints are set by others.';
+    ? `${ready(pods)} of ${plural(pods.length, 'pod')} are ready to receive its traffic.`
+    : 'It has no selector.';
   return page(
     head(name, `${type} in ${ns} at ${address || 'no address'}, ${ports.join(', ') || 'no ports'}. ${text}`, [
+      ...views('Service', service),
       ['Delete', ['delete', 'Service', ns, name]],
     ]),
     columns(
-      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pod has the labels that it looks for.'))],
-      [labelled(service.selector ?? {}), news(world, 'Service', service)],
+      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pod matches its selector.'))],
+      [labelled(service.selector ?? {}), timeline(world, 'Service', service)],
     ),
   );
 }
@@ -308,7 +309,7 @@ export function events(world, [tab = ''], filter) {
     }[tab]?.() ?? [];
   const matches = ({object, message, by}) => `${object.kind} ${object.name} ${message} ${by}`.toLowerCase().includes(filter);
   return page(
-    head('Events', 'What the cluster decided, what went wrong, and what people changed.'),
+    head('Events', 'What the cluster decided, what went wrong, and what users changed.'),
     h(
       'nav.tabs',
       {'aria-label': 'Which events'},
@@ -321,18 +322,18 @@ export function events(world, [tab = ''], filter) {
       section(
         'Autoscalers',
         rows(
-          ['Autoscaler', 'Scales', 'Pods', 'Between', 'Measures', 'Last scaled'],
+          ['Autoscaler', 'Target', 'Replicas', 'Range', 'Metrics', 'Last scaled'],
           world.autoscalers.map(({name, ns, target, replicas, wanted, least, most, metrics, scaled}) => [
             name,
             h('a', {href: address('workload', target.kind, ns, target.name)}, target.name),
             wanted === replicas ? replicas : `${replicas} → ${wanted}`,
-            `${least} and ${most}`,
+            `${least} to ${most}`,
             metrics.join('; '),
             scaled ? `${span(world.time - scaled)} ago` : 'never',
           ]),
         ),
       ),
-    h('input.filter', {type: 'search', value: filter, 'aria-label': 'Filter events', placeholder: 'Filter'}),
+    filterBox(filter, 'Filter events'),
     tab === 'all' && world.pods.length >= MANY
       ? h('p.empty', 'There are too many to show at once: open a pod, a node or a workload to see its own.')
       : feed(all.error?.message ?? TABS[tab] ?? 'Events', list.filter(matches), 200),
@@ -341,7 +342,7 @@ export function events(world, [tab = ''], filter) {
 
 export const create = () =>
   page(
-    head('Create', 'Edit the form or the YAML. A dry run checks each change; nothing is created until you say so.'),
+    head('Create', 'Edit the form or the YAML. A dry run checks each change; nothing is created until you press Create.'),
     h('steer-create'),
   );
 
@@ -351,18 +352,18 @@ export function missing(world, kind, ns, name) {
   const last = known && connection.ready && use(`${pathOf(kind, ns, name)}/history?limit=1`, 10e3).data?.items?.at(-1);
   const text =
     last?.type === 'DELETED'
-      ? `${describe(last)} at ${clock(Date.parse(last.time))} by ${last.by}. Slide the time back to see it.`
+      ? `${describe(last)} at ${clock(Date.parse(last.time))} by ${last.by}. Move the time slider back to see it.`
       : connection.ready
-        ? `There was none at ${clock(world.time)}.`
+        ? `It did not exist at ${clock(world.time)}.`
         : 'Reading the cluster…';
-  return page(head(`No ${kind.toLowerCase()} ${name}`, text, [['To the overview', '#/']]));
+  return page(head(`No ${kind.toLowerCase()} ${name}`, text, [['Overview', '#/']]));
 }
 
 /** The page for a time that cannot be shown. */
 export const forgotten = (message, oldest) =>
   page(
-    head('This is no longer known.', message, [
-      oldest && ['The oldest that is kept', ['time', oldest + 1000]],
+    head('This time is not in the retained history.', message, [
+      oldest && ['Earliest retained time', ['time', oldest + 1000]],
       ['Back to now', ['time']],
     ]),
   );

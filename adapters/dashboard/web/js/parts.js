@@ -1,5 +1,6 @@
 // Components that several screens share.
 import {clock, count, h, plural, round, span, sum} from './dom.js';
+import {groupOf, idOf} from './kinds.js';
 import {series, usage} from './usage.js';
 
 export const STATES = {
@@ -7,12 +8,15 @@ export const STATES = {
   waits: 'Pending',
   lost: 'Unreachable',
   starts: 'Not ready',
-  ends: 'Ending',
+  ends: 'Terminating',
   ready: 'Ready',
   done: 'Completed',
 };
 const RESOURCES = {cpu: 'CPU', memory: 'Memory'};
-const WORDS = {cpu: n => `${round(n)} cores`, memory: gib => (gib < 1 ? `${Math.round(gib * 1024)} MiB` : `${round(gib)} GiB`)};
+const WORDS = {
+  cpu: n => plural(round(n), 'core'),
+  memory: gib => (gib < 1 ? `${Math.round(gib * 1024)} MiB` : `${round(gib)} GiB`),
+};
 export const quantity = (key, n) => WORDS[key](n);
 const percent = part => `${Math.round(Math.min(1, part || 0) * 100)}%`;
 
@@ -20,6 +24,11 @@ export const stateOf = pod => (pod.state === 'fails' && pod.wrong ? pod.wrong.re
 export const ready = pods => pods.filter(({state}) => state === 'ready').length;
 export const alive = pods => pods.filter(({state}) => state !== 'done');
 export const mark = state => h('i.mark', {'data-state': state});
+export const page = (...children) => h('div.page', children);
+export const columns = (left, right) => h('div.columns', h('div', left), h('div', right));
+/** Query parameters that read the API at the time that is shown. */
+export const exact = ({revision}) => (revision ? `&resourceVersion=${revision}&resourceVersionMatch=Exact` : '');
+export const filterBox = (value, label) => h('input.filter', {type: 'search', value, 'aria-label': label, placeholder: label});
 export const section = (title, ...children) => h('section', h('h2', title), children);
 export const head = (title, text, actions = []) =>
   h('div.head', h('h1', title), h('p', text), h('div.actions', actions.filter(Boolean).map(action)));
@@ -31,12 +40,19 @@ export const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/'
 export const podLink = ({ns, name}) => h('a', {href: address('pod', ns, name)}, name);
 export const nodeLink = name => h('a', {href: address('node', name)}, name);
 
-/** Returns the URL of an object's page, if it has one. */
-export function pageOf({kind, namespace, name}) {
+/** Returns the URL of an object's YAML. The reference may have a `group` or an `apiVersion`. */
+export const objectPage = reference => address('object', idOf(reference), reference.namespace ?? '', reference.name);
+
+/** Returns the URL of the best page for an object. */
+export function pageOf(reference) {
+  const {kind, namespace, name} = reference;
+  if (!['', 'apps', 'batch', undefined].includes(groupOf(reference))) return objectPage(reference);
   if (kind === 'Pod') return address('pod', namespace, name);
   if (kind === 'Node') return address('node', name);
   if (kind === 'Service') return address('service', namespace, name);
-  return /^(Deployment|StatefulSet|DaemonSet|Job|CronJob|ReplicaSet)$/.test(kind) && address('workload', kind, namespace, name);
+  return /^(Deployment|StatefulSet|DaemonSet|Job|CronJob|ReplicaSet)$/.test(kind)
+    ? address('workload', kind, namespace, name)
+    : objectPage(reference);
 }
 
 /** One small shape for each pod: a state differs in form as well as in colour. */
@@ -129,20 +145,19 @@ export const feed = (title, happened, most = 12) =>
             .slice(-most)
             .reverse()
             .map(({time, by, object, message, type, people, count: times = 1}) => {
-              const href = pageOf(object);
               return h(
                 'li',
                 h('time', {'data-type': type, datetime: new Date(time).toISOString()}, clock(time)),
                 h(
                   'p',
-                  href ? h('a', {href}, object.name) : h('b', object.name),
+                  h('a', {href: pageOf(object)}, object.name),
                   ` ${message}`,
                   h('small', people && `${object.kind} · `, by, times > 1 && ` · ${times} times`),
                 ),
               );
             }),
         )
-      : h('p.empty', 'Nothing happened in the time that is kept.'),
+      : h('p.empty', 'No events in the retained history.'),
   );
 
 /** A table with column titles. */
@@ -171,11 +186,14 @@ export const rows = (titles, lines) =>
     ),
   );
 
+const ORDER = Object.keys(STATES);
+/** Orders pods: unhealthy ones first, then new ones. */
+export const byHealth = (a, b) => ORDER.indexOf(a.state) - ORDER.indexOf(b.state) || b.created - a.created;
+
 /** A table of pods, unhealthy ones first. */
 export function table(pods, time) {
-  const order = Object.keys(STATES);
   const more = pods.length - 100;
-  const shown = [...pods].sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state) || b.created - a.created).slice(0, 100);
+  const shown = pods.toSorted(byHealth).slice(0, 100);
   const milli = pod => {
     const used = usage([pod], 'cpu', time);
     return used === undefined ? '–' : `${Math.round(used * 1e3)}m`;
@@ -183,7 +201,7 @@ export function table(pods, time) {
   if (!shown.length) return h('p.empty', 'No pod matches.');
   return [
     rows(
-      ['Pod', 'State', 'Node', 'CPU', 'Restarts', 'Since'],
+      ['Pod', 'Status', 'Node', 'CPU', 'Restarts', 'Since'],
       shown.map(pod => [
         podLink(pod),
         [mark(pod.state), stateOf(pod)],
@@ -221,7 +239,10 @@ export const workloadRows = (workloads, time) =>
               ? requested > 0 && `${round(requested)} cores requested`
               : `${round(used)} of ${round(requested)} cores`,
           ),
-          h('strong', workload.done ? 'done' : (workload.schedule ?? `${count(ready(pods))}/${count(replicas || pods.length)}`)),
+          h(
+            'strong',
+            workload.done ? 'Complete' : (workload.schedule ?? `${count(ready(pods))}/${count(replicas || pods.length)}`),
+          ),
         ),
       );
     }),

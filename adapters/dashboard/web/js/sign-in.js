@@ -49,7 +49,7 @@ export function form(reason, done) {
   const fields = h(
     'form',
     h('label', 'Token', token),
-    h('label.check', view, 'Look only, change nothing'),
+    h('label.check', view, 'Read-only'),
     refused,
     h('button.button.strong', 'Sign in'),
   );
@@ -72,7 +72,7 @@ export function form(reason, done) {
       'On the machine of the cluster, ',
       h('code', 'steer dashboard'),
       ' prints a link that signs you in. ',
-      'Or take a token: that of your kubeconfig from ',
+      'Or use a token: that of your kubeconfig from ',
       h('code', 'steer access grant'),
       ', of your identity provider, or of ',
       h('code', '--token-auth-file'),
