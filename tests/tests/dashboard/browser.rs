@@ -204,6 +204,12 @@ impl Page {
         }
     }
 
+    /// Returns whether a text occurs anywhere in the document, visible or not.
+    pub(crate) async fn contains(&mut self, text: &str) -> bool {
+        let found = self.eval(&format!("document.documentElement.outerHTML.includes({})", json!(text))).await;
+        found.as_bool().expect("the page is loaded")
+    }
+
     /// Loads a URL.
     pub(crate) async fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({"url": url})).await;
@@ -266,6 +272,13 @@ impl Page {
                 params["text"] = json!(text);
             }
             self.call("Input.dispatchKeyEvent", params).await;
+        }
+    }
+
+    /// Presses a letter with Ctrl.
+    pub(crate) async fn press_with_control(&mut self, key: &str) {
+        for kind in ["rawKeyDown", "keyUp"] {
+            self.call("Input.dispatchKeyEvent", json!({"type": kind, "key": key, "modifiers": 2})).await;
         }
     }
 

@@ -2,12 +2,16 @@
 
 mod access;
 mod browser;
+mod editor;
+mod every_kind;
+mod failed_node;
 mod gateway;
 mod interaction;
 mod kube9;
 mod large_cluster;
 mod members;
 mod outages;
+mod shell;
 
 use std::time::Duration;
 use steersman_tests::steer::{Options, SteerUp};

@@ -30,6 +30,11 @@ async fn a_member_sees_its_namespace_until_its_access_is_revoked() {
     k.ok(&["create", "deployment", "later", "--image=a", "--namespace=team"]);
     page.wait_text("later").await;
     assert_eq!(page.eval("document.body.innerText.includes('theirs')").await, false);
+    k.ok(&["create", "configmap", "our-settings", "--namespace=team"]);
+    k.ok(&["create", "configmap", "their-settings"]);
+    page.navigate("#/kind/ConfigMap").await;
+    page.wait_text("our-settings").await;
+    assert!(!page.contains("their-settings").await);
     let status = |path: &str| format!("fetch('{path}').then(response => response.status)");
     assert_eq!(page.eval(&status("/api/v1/namespaces/default/pods")).await, 403);
     assert_eq!(
