@@ -3,11 +3,12 @@
 use crate::client::Client;
 use crate::gateway::Gateway;
 use crate::request::handle;
+use crate::streams::Streams;
 use crate::upstream::pick;
 use async_trait::async_trait;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::server::{Accepted, Acceptor};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -156,6 +157,8 @@ async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) 
     if !is_http2 {
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
+        // Copying a small message costs less than a vectored write.
+        builder.writev(false);
         builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.map_err(io::Error::other)?;
         let tunnel = client.tunnel.lock().take();
         return match tunnel {
@@ -163,7 +166,7 @@ async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) 
             None => Ok(()),
         };
     }
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = http2::Builder::new(Streams(silence));
     builder.timer(TokioTimer::new()).keep_alive_interval(silence);
     builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD_BYTES);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));

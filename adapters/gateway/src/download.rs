@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::pool::Lent;
 use crate::record::Record;
+use crate::streams::set_waiting;
 use crate::upload::{Polled, Stall};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -31,6 +32,8 @@ pub(crate) struct ResponseBody {
     pub(crate) record: Option<Record>,
     /// The reason for the access log.
     pub(crate) failure: Option<String>,
+    /// True if the client may pause for any time.
+    pub(crate) may_stall: bool,
 }
 
 impl ResponseBody {
@@ -47,7 +50,14 @@ impl ResponseBody {
 
     pub(crate) fn of_backend(body: Incoming, lent: Lent, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
         let download = Download { body, silence, deadline, stall: Stall::default(), has_ended: false };
-        ResponseBody { text: None, download: Some(download), lent: Some(lent), record: None, failure: None }
+        ResponseBody {
+            text: None,
+            download: Some(download),
+            lent: Some(lent),
+            record: None,
+            failure: None,
+            may_stall: false,
+        }
     }
 }
 
@@ -57,6 +67,7 @@ impl Body for ResponseBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let this = self.get_mut();
+        set_waiting(false);
         let frame = match &mut this.download {
             None => this.text.take().map(|text| Ok(Frame::data(text))),
             Some(Download { deadline: Some(end), .. }) if *end <= Instant::now() => {
@@ -74,6 +85,7 @@ impl Body for ResponseBody {
             (Some(Err(error)), Some(record)) => record.failure = Some(format!("the response is incomplete: {error}")),
             _ => {}
         }
+        set_waiting(!this.may_stall);
         Poll::Ready(frame)
     }
 

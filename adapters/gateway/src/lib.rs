@@ -22,6 +22,7 @@ mod passwords;
 mod pool;
 mod record;
 mod request;
+mod streams;
 mod tls;
 mod upload;
 mod upstream;

@@ -146,7 +146,8 @@ impl Pool {
         }
         let permits = (share, permit);
         if !self.transport.is_http2 {
-            let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+            let handshake = http1::Builder::new().writev(false).handshake(TokioIo::new(stream));
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             tokio::spawn(async move { drop((connection.with_upgrades().await, permits)) });
             return Ok(Sender::Http1(sender));
         }

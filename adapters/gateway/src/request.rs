@@ -68,6 +68,7 @@ pub(crate) async fn handle(
     record.status = response.status().as_u16();
     record.failure = response.body_mut().failure.take();
     response.body_mut().record = Some(record);
+    response.body_mut().may_stall = is_stream;
     Ok(response)
 }
 

@@ -49,6 +49,10 @@ use workloads::{
     replica_set::ReplicaSets, replication::ReplicationControllers, stateful_set::StatefulSets,
 };
 
+/// The field manager of the controllers' writes.
+#[doc(hidden)]
+pub const FIELD_MANAGER: &str = "controllers";
+
 /// Returns all controllers of a cluster whose API has no address.
 pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
     all_with_api(settings, &Arc::default())

@@ -4,7 +4,7 @@ use super::entry::{Entry, HostCertificate, Listener, Order, Protocol, ServiceRef
 use super::rule::{Filter, Match, PathMatch, Rule};
 use super::{hosts, path};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::Str;
 
@@ -147,6 +147,8 @@ pub struct Table<T> {
     rules: BTreeMap<Str, BTreeMap<Str, Host<T>>>,
     /// The Ingresses with a certificate, by host name.
     certificates: BTreeMap<Str, BTreeMap<Source, (i64, HostCertificate)>>,
+    /// The names of the entries with pending orders.
+    ordering: BTreeSet<Str>,
 }
 
 impl<T> Default for Table<T> {
@@ -155,8 +157,13 @@ impl<T> Default for Table<T> {
             let at = ServiceRef::of_ingresses(port);
             (at.clone(), vec![Arc::new(Listener { id: Listener::INGRESS.into(), at, protocol, ..Listener::default() })])
         });
-        let listeners = listeners.into();
-        Table { routes: BTreeMap::new(), listeners, rules: BTreeMap::new(), certificates: BTreeMap::new() }
+        Table {
+            routes: BTreeMap::new(),
+            listeners: listeners.into(),
+            rules: BTreeMap::new(),
+            certificates: BTreeMap::new(),
+            ordering: BTreeSet::new(),
+        }
     }
 }
 
@@ -179,7 +186,9 @@ impl<T: Default> Table<T> {
     pub fn set(&mut self, secret: &Str, entry: Option<Entry>) {
         let before = self.routes.remove(secret);
         before.iter().for_each(|route| self.remove(route));
+        self.ordering.remove(secret);
         let Some(entry) = entry else { return };
+        self.ordering.extend((!entry.orders.is_empty()).then(|| secret.clone()));
         let route = Arc::new(Route { entry, data: before.map(|route| route.data.clone()).unwrap_or_default() });
         for (listener, host, found) in alternatives(&route) {
             let hosts = self.rules.entry(listener.clone()).or_default();
@@ -283,7 +292,8 @@ impl<T> Table<T> {
     /// Returns the response to a challenge of ACME, if an order for the host is pending at the port.
     pub fn key_authorization(&self, at: &ServiceRef, host: &str, token: &str) -> Option<String> {
         let is_for = |order: &Order| order.at == *at && order.hosts.iter().any(|own| own == host);
-        let route = self.routes.values().find(|route| route.entry.orders.iter().any(is_for))?;
+        let mut ordering = self.ordering.iter().filter_map(|secret| self.routes.get(secret));
+        let route = ordering.find(|route| route.entry.orders.iter().any(is_for))?;
         let account = self.routes.get(&Source::of_account(&route.entry.source.namespace).entry_key().name)?;
         Some(format!("{token}.{}", account.entry.thumbprint.as_ref()?))
     }

@@ -88,6 +88,7 @@ pub(crate) fn prepare_request(request: &mut Request<RequestBody>, client: &Clien
     let [address, port] = client.forwarded.clone();
     let scheme = HeaderValue::from_static(client.scheme());
     let host = headers.get(HOST).cloned();
+    headers.reserve(5);
     headers.extend(host.map(|host| (const { HeaderName::from_static("x-forwarded-host") }, host)));
     headers.insert(const { HeaderName::from_static("x-forwarded-for") }, address.clone());
     headers.insert(const { HeaderName::from_static("x-real-ip") }, address);

@@ -1,6 +1,9 @@
 //! Clients that send bad or slow requests.
 
 use crate::{OK, SHORT, Site, get, read_until, response, within};
+use http_body_util::{BodyExt as _, Empty};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use steersman_application::gateway::{Filter, Match, PathChange, PathMatch};
 use steersman_gateway::Limits;
 use steersman_network::proxy::ProxyConfig;
@@ -72,6 +75,18 @@ async fn slow_clients_are_closed() {
         assert_eq!(read_until(&mut site.send(start).await, "the end").await, "", "{start}");
     }
     assert_eq!(site.status("POST /hang HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\n\r\n1").await, 408);
+}
+
+#[tokio::test]
+async fn a_stream_whose_client_does_not_read_is_reset() {
+    let site = Site::start(30, &[2], Limits { silence: SHORT, ..Limits::default() }, ProxyConfig::default()).await;
+    let io = TokioIo::new(site.send("").await);
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+    let request = http::Request::get("http://a/endless").body(Empty::<bytes::Bytes>::new()).unwrap();
+    let body = sender.send_request(request).await.unwrap().into_body();
+    within(site.failed.notified()).await;
+    assert!(within(body.collect()).await.is_err());
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use steersman_network::proxy::{
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 /// A limit that a test waits for.
@@ -29,6 +30,8 @@ struct Site {
     gateway: Arc<Gateway>,
     /// The pod, the connection and the head of each request.
     seen: Arc<Mutex<Vec<(u8, usize, String)>>>,
+    /// Notified when a pod cannot complete a response.
+    failed: Arc<Notify>,
 }
 
 fn service(name: &str) -> ServiceRef {
@@ -72,6 +75,10 @@ async fn respond(stream: &mut TcpStream, head: &str) -> std::io::Result<()> {
         "/hang" => stream.read_to_end(&mut Vec::new()).await.map(drop),
         "/reset" => stream.set_zero_linger().and(Err(std::io::ErrorKind::Other.into())),
         "/half" => stream.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n").await,
+        "/endless" => {
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+            tokio::io::copy(&mut tokio::io::repeat(0), stream).await.map(drop)
+        }
         "/chunks" => {
             stream.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await?;
             let (mut from, mut to) = stream.split();
@@ -95,21 +102,29 @@ impl Site {
     /// Starts a site whose Service lists some pods. Those with an odd number do not listen.
     async fn start(net: u8, pods: &[u8], limits: Limits, config: ProxyConfig) -> Self {
         let proxy = Arc::new(Proxy::start(config).0);
-        let site = Site { net, gateway: Gateway::new(proxy.clone(), limits, None), proxy, seen: Arc::default() };
+        let site = Site {
+            net,
+            gateway: Gateway::new(proxy.clone(), limits, None),
+            proxy,
+            seen: Arc::default(),
+            failed: Arc::default(),
+        };
         for pod in pods.iter().copied().filter(|pod| pod % 2 == 0) {
             let listener = TcpListener::bind(site.address(pod)).await.unwrap();
             let seen = site.seen.clone();
+            let failed = site.failed.clone();
             tokio::spawn(async move {
                 for connection in 0.. {
                     let (mut stream, _) = listener.accept().await.unwrap();
                     let seen = seen.clone();
+                    let failed = failed.clone();
                     tokio::spawn(async move {
                         while let head = read_until(&mut stream, "\r\n\r\n").await
                             && !head.is_empty()
                         {
                             seen.lock().push((pod, connection, head.clone()));
                             if respond(&mut stream, &head).await.is_err() {
-                                break;
+                                return failed.notify_one();
                             }
                         }
                     });

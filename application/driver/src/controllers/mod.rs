@@ -10,7 +10,6 @@ mod queue;
 mod quota_waits;
 mod reason_log;
 
-use crate::api::write::disruption::CONTROLLERS;
 use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
 pub use crate::controllers::ReasonLog as Whys;
@@ -22,6 +21,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
+use steersman_application::controllers::FIELD_MANAGER;
 use steersman_application::controllers::Moment;
 use steersman_domain::Stored;
 use steersman_domain::ports::{Clock, WatchStream};
@@ -63,7 +63,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
         if pass.is_empty() {
             continue;
         }
-        let options = WriteOptions { field_manager: CONTROLLERS.into(), ..WriteOptions::default() };
+        let options = WriteOptions { field_manager: FIELD_MANAGER.into(), ..WriteOptions::default() };
         let results = match pass.writes.is_empty() {
             true => Vec::new(),
             false => event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await,

@@ -4,6 +4,7 @@ use super::annotations::Settings;
 use super::certificates::order_at;
 use super::view::{Parsed, View, text};
 use super::{class, frontend};
+use crate::controllers::FIELD_MANAGER;
 use crate::gateway::{
     Attachment, Backend, CONTROLLER, ENTRY_NAMESPACE, Entry, Filter, HostCertificate, INGRESS_SERVICE, Listener, Match,
     PathChange, PathMatch, Problem, Rule, ServiceRef, Source, Target, hosts, source_of,
@@ -23,6 +24,13 @@ enum Claim {
     Taken(Source),
 }
 
+/// Returns whether another program has written the status of an Ingress.
+fn has_foreign_status(ingress: &Parsed<'_>) -> bool {
+    let managers = ingress.meta.extra.get("managedFields").and_then(|text| serde_json::from_str(text).ok());
+    let is_foreign = |entry: &Value| entry["subresource"] == "status" && entry["manager"] != FIELD_MANAGER;
+    items(&managers.unwrap_or_default()).iter().any(is_foreign)
+}
+
 impl View<'_> {
     /// Checks that this controller serves an Ingress. The error says which one does.
     fn check_class(&mut self, ingress: &Parsed<'_>) -> Result<(), String> {
@@ -34,7 +42,9 @@ impl View<'_> {
                 class.meta.annotations.get("ingressclass.kubernetes.io/is-default-class").is_some_and(|it| it == "true")
             };
             let has_status = !items(&ingress.status()["loadBalancer"]["ingress"]).is_empty();
-            let is_foreign = has_status && self.published().is_none() && ingress.status() != self.ingress_status();
+            // Two controllers that both insist on the status would replace it for ever.
+            let is_taken = self.published().is_none() || has_foreign_status(ingress);
+            let is_foreign = has_status && is_taken && ingress.status() != self.ingress_status();
             let is_alone = classes.iter().all(is_own) && !is_foreign;
             let other =
                 || format!("it has no class, and there is another controller: set ingressClassName: {}", class::NAME);

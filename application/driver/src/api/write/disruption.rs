@@ -3,12 +3,11 @@
 
 use crate::api::write::batch::WriteBatch;
 use steersman_application::client::ApiError;
+use steersman_application::controllers::FIELD_MANAGER as CONTROLLERS;
 use steersman_application::controllers::nodes::node_lifecycle::eviction_time;
 use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::{Condition, Key, Kind, Node, Pod, Taint};
 
-/// The author of the controllers' writes.
-pub(crate) const CONTROLLERS: &str = "controllers";
 /// The author of the scheduler's writes.
 pub(crate) const SCHEDULER: &str = "scheduler";
 

@@ -76,6 +76,11 @@ fn the_ingresses_of_other_controllers_are_left_alone() {
     );
     world.put("IngressClass//nginx", json!({"spec": {"controller": CONTROLLER}}));
     assert_eq!(world.get(urls), ["a/web", "a/web", "a/web", "404"]);
+    let mut taken_over = ingress(&["none/=web"]);
+    taken_over["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}});
+    taken_over["metadata"] = json!({"managedFields": [{"manager": "traefik", "subresource": "status"}]});
+    world.put("Ingress/a/none", taken_over.clone());
+    assert_eq!((world.get(["none/"]), world.status("Ingress/a/none")), (["404".into()], taken_over["status"].take()));
 }
 
 #[test]
