@@ -1,5 +1,6 @@
 //! A cluster whose three servers and whose agents are of two releases.
 
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -125,7 +126,7 @@ impl Cluster {
         assert_eq!(self.server(0).kubectl().ok(&["get", "pod", pod, "--output", path]), "Running 0");
     }
 
-    /// Checks writes and reads through every server, and pod logs with clients of both releases.
+    /// Checks writes, reads and tokens through every server, and pod logs with clients of both releases.
     pub(crate) fn check(&self, label: &str) {
         let clients: Vec<Kubectl> = self.servers().map(SteerUp::kubectl).collect();
         for (number, writer) in clients.iter().enumerate() {
@@ -135,6 +136,7 @@ impl Cluster {
                 reader.wait_for(TIMEOUT, &format!("configmap/{map}"), "{.data.from}", "here");
             }
         }
+        check_tokens(&clients);
         for (node, writer) in self.agents.keys().zip(clients.iter().cycle()) {
             let pod = format!("{label}-on-{node}");
             start_pod(writer, &pod, node);
@@ -159,6 +161,26 @@ impl Cluster {
     }
 }
 
+/// Checks that each server accepts the tokens of all. Those of 790b5b7 have none.
+fn check_tokens(clients: &[Kubectl]) {
+    let has_tokens = |client: &&Kubectl| client.ok(&["api-versions"]).contains("authentication.k8s.io/v1");
+    let clients: Vec<&Kubectl> = clients.iter().filter(has_tokens).collect();
+    let post = |client: &Kubectl, path: &str, kind: &str, spec: Value| {
+        let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": kind, "spec": spec});
+        let output = client.run_with(&["create", "--raw", path, "--filename", "-"], &body.to_string(), &[]);
+        serde_json::from_str::<Value>(&output.stdout).map_err(|_| output.to_string())
+    };
+    for (issuer, reader) in clients.iter().flat_map(|issuer| clients.iter().map(move |reader| (issuer, reader))) {
+        // A server notices an older one after some seconds.
+        eventually(TIMEOUT, "a token of one server is valid at another", || {
+            let path = "/api/v1/namespaces/default/serviceaccounts/default/token";
+            let token = json!({"token": post(issuer, path, "TokenRequest", json!({}))?["status"]["token"]});
+            let review = post(reader, "/apis/authentication.k8s.io/v1/tokenreviews", "TokenReview", token)?;
+            if review["status"]["authenticated"] == true { Ok(()) } else { Err(review["status"].to_string()) }
+        });
+    }
+}
+
 fn server(release: Release, number: usize, options: Options) -> SteerUp {
     let name = format!("server-{number}");
     let base_args = ["--nodes", "0", "--member", &name, "--default-runtime", "process"].map(str::to_owned);
@@ -177,8 +199,8 @@ fn steer(release: Release, server: &SteerUp, args: &[&str]) -> Result<String, St
 
 fn start_pod(kubectl: &Kubectl, name: &str, node: &str) {
     let script = format!("echo pod {name}; exec sleep 1000");
-    let container = serde_json::json!({"name": "main", "command": ["sh", "-c", script]});
-    let spec = serde_json::json!({"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]});
-    let pod = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+    let container = json!({"name": "main", "command": ["sh", "-c", script]});
+    let spec = json!({"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
     kubectl.ok_with(&["apply", "--filename", "-"], &pod.to_string());
 }
