@@ -163,7 +163,8 @@ impl Cluster {
 
 /// Checks that each server accepts the tokens of all. Those of 790b5b7 have none.
 fn check_tokens(clients: &[Kubectl]) {
-    let has_tokens = |client: &&Kubectl| client.ok(&["api-versions"]).contains("authentication.k8s.io/v1");
+    let has_tokens =
+        |client: &&Kubectl| client.ok(&["get", "--raw", "/apis/authentication.k8s.io/v1"]).contains("tokenreviews");
     let clients: Vec<&Kubectl> = clients.iter().filter(has_tokens).collect();
     let post = |client: &Kubectl, path: &str, kind: &str, spec: Value| {
         let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": kind, "spec": spec});
