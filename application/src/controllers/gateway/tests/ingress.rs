@@ -1,9 +1,11 @@
 //! Ingresses.
 
 use super::{DAY, World};
+use crate::client::{Part, Write};
 use crate::gateway::{CONTROLLER, Filter, INGRESS_SERVICE, ISSUED_BY, ServiceRef};
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use steersman_domain::dynamic::Dynamic;
 
 /// Returns an Ingress with rules `HOST/PATH=SERVICE`. A path that ends with `!` is exact.
 fn ingress(rules: &[&str]) -> Value {
@@ -79,7 +81,10 @@ fn the_ingresses_of_other_controllers_are_left_alone() {
     let mut taken_over = ingress(&["none/=web"]);
     taken_over["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}});
     taken_over["metadata"] = json!({"managedFields": [{"manager": "traefik", "subresource": "status"}]});
-    world.put("Ingress/a/none", taken_over.clone());
+    world.write("Ingress/a/none", taken_over.clone());
+    let stored = world.cluster.snapshot.object(&World::key("Ingress/a/none")).and_then(Dynamic::of).unwrap();
+    world.cluster.write(&Write::Update(stored.with_status(&taken_over["status"]), Part::Status)).unwrap();
+    world.settle();
     assert_eq!((world.get(["none/"]), world.status("Ingress/a/none")), (["404".into()], taken_over["status"].take()));
 }
 
