@@ -6,6 +6,7 @@ mod discovery;
 mod flags;
 mod kubeconfig;
 mod objects;
+mod plugin;
 mod retries;
 mod target;
 mod websocket;

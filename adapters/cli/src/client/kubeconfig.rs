@@ -2,6 +2,7 @@
 //! kubectl does: the first entry with a name wins.
 
 use super::flags::ClientFlags;
+use super::plugin::Plugin;
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use serde::Deserialize;
@@ -105,7 +106,7 @@ struct User {
     #[serde(rename = "tokenFile")]
     token_file: Option<PathBuf>,
     username: Option<String>,
-    exec: Option<serde_json::Value>,
+    exec: Option<Plugin>,
     auth_provider: Option<serde_json::Value>,
 }
 
@@ -276,8 +277,8 @@ impl Cluster {
 
 impl User {
     fn add_to(&self, access: &mut ResolvedConfig, dir: &Path) -> anyhow::Result<()> {
-        if self.exec.is_some() || self.auth_provider.is_some() || self.username.is_some() {
-            bail!("only client certificates and tokens are supported, not exec, auth-provider or password");
+        if self.auth_provider.is_some() || self.username.is_some() {
+            bail!("only client certificates, tokens and exec are supported, not auth-provider or password");
         }
         let certificate = self.client_certificate_data.as_deref();
         access.certificate =
@@ -292,7 +293,8 @@ impl User {
             }
             (None, None) => None,
         };
-        Ok(())
+        // As in kubectl, a token makes the plugin needless.
+        self.exec.as_ref().filter(|_| access.token.is_none()).map_or(Ok(()), |plugin| plugin.add_to(access, dir))
     }
 }
 
@@ -363,6 +365,29 @@ contexts:
         assert_eq!(parse(&wrapped).expect("good").resolve(None).expect("good").key.as_deref(), Some(b"key".as_slice()));
         let there = parse(GOOD).expect("good").resolve(Some("there")).expect("good");
         assert_eq!(there.namespace, "shop");
+    }
+
+    #[test]
+    fn a_plugin_gives_the_credentials() {
+        let with = |exec: serde_json::Value| {
+            GOOD.replace("{client-certificate-data: Y2VydA==, client-key-data: a2V5}", &format!("{{exec: {exec}}}"))
+        };
+        let script =
+            r#"case $KUBERNETES_EXEC_INFO in *127.0.0.1:6443*) echo "{\"status\": {\"token\": \"$WORD\"}}"; esac"#;
+        let plugin = |has_cluster: bool| {
+            with(
+                serde_json::json!({"command": "sh", "args": ["-c", script], "env": [{"name": "WORD", "value": "sesame"}],
+                "provideClusterInfo": has_cluster, "interactiveMode": "Never"}),
+            )
+        };
+        let access = parse(&plugin(true)).and_then(|file| file.resolve(None)).expect("a token");
+        assert_eq!(access.token.as_deref(), Some("sesame"));
+        assert!(failed(&plugin(false)).contains("has printed no ExecCredential"));
+        assert!(failed(&with(serde_json::json!({"command": "false"}))).contains("has failed"));
+        assert!(
+            failed(&with(serde_json::json!({"command": "./absent", "installHint": "Install it."})))
+                .contains("Install it.")
+        );
     }
 
     #[test]
