@@ -3,6 +3,7 @@
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::continuation::{Continuation, expired};
+use crate::wire::render::Renderer;
 use http::{Response, StatusCode};
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
@@ -20,13 +21,25 @@ impl Call<'_> {
     /// Kubernetes supports only for lists, returns the object at that revision.
     pub(crate) async fn get(&self, address: &Address) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
-        let stored = match self.list_revision(0, None).await? {
+        let revision = self.list_revision(0, None).await?;
+        let stored = match revision {
             (Some(at), _) => self.api().get_at(&key, at).await?,
             (None, true) => self.api().get_local(&key).await?,
             (None, false) => self.api().get(&key).await?,
         };
         let stored = self.server().present(&address.wire, stored).await?;
-        Ok(self.renderer(address).response(StatusCode::OK, &stored))
+        Ok(self.renderer_at(address, revision.0).await.response(StatusCode::OK, &stored))
+    }
+
+    /// Returns a renderer whose tables show the ages at a past revision, if the client has asked for that one.
+    async fn renderer_at(&self, address: &Address, at: Option<Revision>) -> Renderer {
+        let mut renderer = self.renderer(address);
+        if let Some(at) = at.filter(|_| self.query.get("resourceVersionMatch") == "Exact")
+            && let Ok(then) = self.api().point(at).await
+        {
+            renderer.now = then.time.secs();
+        }
+        renderer
     }
 
     /// Returns the selection of a list, watch or delete-collection request. A second one applies to
@@ -106,7 +119,7 @@ impl Call<'_> {
         }
         let since = from.and_then(|from| from.since).or(Some(now));
         let next = page.next.map(|after| Continuation { at: Some(page.revision), after, since });
-        Ok(self.renderer(address).list(page.items, page.revision, next.as_ref(), page.remaining))
+        Ok(self.renderer_at(address, at).await.list(page.items, page.revision, next.as_ref(), page.remaining))
     }
 
     /// Returns the revision of a list by the table in Kubernetes' "API concepts", `None` for the

@@ -6,14 +6,22 @@ use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
+use std::time::Duration;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::MAX_ATTEMPTS;
 use steersman_apiserver::write::managed_fields::UpdateTracker;
 use steersman_apiserver::write::scale::{SCALE, rescaled, scale_of};
+use steersman_application::client::Selection;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_domain::{Pod, Stored};
+use steersman_domain::healing::{HEALING_EVENT, HealingEvent};
+use steersman_domain::ports::Scope;
+use steersman_domain::selector::{Requirement, Selector};
+use steersman_domain::{Event, Key, Kind, Pod, Stored};
 use steersman_driver::api::explain::Explanation;
+
+/// The time between the decision to move a pod and the creation of the new one.
+const MOVE_DELAY: Duration = Duration::from_secs(5);
 
 impl Call<'_> {
     /// Reads or updates the number of replicas.
@@ -68,14 +76,39 @@ impl Call<'_> {
         }
         let explanation = match self.revision_param("at").await? {
             Some(at) => self.api().explain_at(&key, at).await?,
-            None => match self.api().explain(&key).await? {
-                Some(explanation) => explanation,
-                None => fallback_explanation(&*self.api().get(&key).await?),
-            },
+            None => self.current_explanation(&key).await?,
         };
         let value = serde_json::to_value(explanation)
             .map_err(|e| Failure::from(ApiError::Unavailable(format!("encoding the explanation failed: {e}"))))?;
         Ok(self.json(StatusCode::OK, &value))
+    }
+
+    async fn current_explanation(&self, key: &Key) -> Result<Explanation, ApiError> {
+        let stored = self.api().get(key).await?;
+        let explanation = self.api().explain(key).await?.unwrap_or_else(|| fallback_explanation(&stored));
+        let Some(pod) = stored.typed::<Pod>() else { return Ok(explanation) };
+        // A moved pod keeps its name, and the scheduler's record is of its predecessor.
+        let labels = Selector(vec![Requirement::Exists(HEALING_EVENT.into())]);
+        let selection =
+            Selection { scope: Scope::namespaced(Kind::Event, &key.namespace), labels, ..Selection::default() };
+        let events = self.api().list(&selection).await?.items;
+        let healings = events.iter().filter_map(|stored| HealingEvent::of(stored.typed::<Event>()?));
+        let node = &pod.spec.node_name;
+        let id = format!("{}/{}", key.namespace, key.name);
+        let is_own = |it: &HealingEvent| {
+            it.pod_id == id
+                && it.metadata.get("to") == Some(node)
+                && Some(it.timestamp.after(MOVE_DELAY)) >= pod.metadata.creation_timestamp
+        };
+        Ok(match healings.filter(is_own).max_by_key(|it| it.timestamp) {
+            Some(it) => Explanation {
+                phase: "Bound".into(),
+                summary: format!("moved to {node} from {}: {}", it.node_id, it.description),
+                history: explanation.history,
+                ..Explanation::default()
+            },
+            None => explanation,
+        })
     }
 }
 

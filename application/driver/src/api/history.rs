@@ -40,8 +40,17 @@ pub struct ObjectDiff {
     pub after: Option<Arc<Stored>>,
     /// Time and revision of the last change.
     pub last: Point,
-    /// Author of the last change.
+    /// Author of the creation, the deletion or the last change of the spec; else of the last change.
     pub by: Str,
+}
+
+/// Returns the author of a change that creates an object, changes its spec or begins its deletion.
+fn intent(change: &Change) -> Option<Str> {
+    let state = |stored: &Stored| (stored.object.meta().generation, stored.object.meta().is_deleting());
+    match change {
+        Change::Put { before, after } => (before.as_deref().map(state) != Some(state(after))).then(|| after.by.clone()),
+        Change::Delete { before, last } => (!before.object.meta().is_deleting()).then(|| last.by.clone()),
+    }
 }
 
 impl Api {
@@ -125,24 +134,28 @@ impl Api {
                 "revision {from} is later than {to}: give the earlier one first"
             )));
         }
-        // The first known state of each object and its last change.
-        let mut found: BTreeMap<Key, (Option<Arc<Stored>>, Change)> = BTreeMap::new();
+        // The first known state of each object, its last change, and the author that matters.
+        let mut found: BTreeMap<Key, (_, Change, Option<Str>)> = BTreeMap::new();
         let record = |change: Change| match found.get_mut(change.key()) {
-            Some((_, last)) => *last = change,
+            Some((_, last, author)) => {
+                *author = intent(&change).or(author.take());
+                *last = change;
+            }
             None => {
                 let before = match &change {
                     Change::Put { before, .. } => before.clone(),
                     Change::Delete { before, .. } => Some(before.clone()),
                 };
-                found.insert(change.key().clone(), (before, change));
+                let author = intent(&change);
+                found.insert(change.key().clone(), (before, change, author));
             }
         };
         self.replay(scope, from, to, record).await?;
         let mut changed = Vec::with_capacity(found.len());
-        for (before, last) in found.into_values().filter(|(_, last)| last.key().is_served()) {
+        for (before, last, author) in found.into_values().filter(|(_, last, _)| last.key().is_served()) {
             let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = &last;
             let revision = newest.revision;
-            let by = newest.by.clone();
+            let by = author.unwrap_or_else(|| newest.by.clone());
             let after = matches!(last, Change::Put { .. }).then(|| newest.clone());
             if before.is_some() || after.is_some() {
                 changed.push(ObjectDiff { before, after, last: self.point(revision).await?, by });
