@@ -81,12 +81,16 @@ impl Snapshot {
 
     /// Applies the current state of an object.
     pub fn put(&mut self, stored: &Stored) {
-        let key = &stored.key;
-        let object = &stored.object;
+        self.insert(&stored.key, &stored.object);
+        self.advance(stored.revision);
+    }
+
+    /// Adds or replaces an object that is of no revision of this snapshot.
+    #[doc(hidden)]
+    pub fn insert(&mut self, key: &Key, object: &Object) {
         let table = self.tables.entry(key.kind).or_default();
         let old = table.insert((key.namespace.clone(), key.name.clone()), object.clone());
         self.update_indexes(key, old.as_ref(), Some(object));
-        self.advance(stored.revision);
     }
 
     fn remove(&mut self, key: &Key) {
@@ -147,7 +151,12 @@ impl Snapshot {
 
     /// Returns all objects of a kind, in key order.
     pub fn all<T: Resource>(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.tables.get(&T::KIND).into_iter().flat_map(|t| t.values()).filter_map(T::from_object)
+        self.objects(T::KIND).filter_map(T::from_object)
+    }
+
+    /// Returns all objects of a kind, untyped and in key order.
+    pub fn objects(&self, kind: Kind) -> impl Iterator<Item = &Object> {
+        self.tables.get(&kind).into_iter().flat_map(|t| t.values())
     }
 
     /// Returns the objects of a kind in a namespace, in name order.

@@ -29,7 +29,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Both runtimes probe their pods and forward ports.
     ("steersman-runtime", &["steersman-domain", "steersman-network"]),
     ("steersman-functions", &["steersman-domain", "steersman-network"]),
-    ("steersman-cli", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
+    ("steersman-cli", &["steersman-domain", "steersman-application", "steersman-diagnosis", "steersman-kubernetes"]),
+    // It runs in the client and in the server; ADR 0042.
+    ("steersman-diagnosis", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
     // Expressions in definitions and admission policies; ADR 0033.
     ("steersman-cel", &["steersman-domain"]),
     ("steersman-kubernetes", &["steersman-domain", "steersman-cel"]),
@@ -40,6 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-domain",
             "steersman-apiserver",
             "steersman-application",
+            "steersman-diagnosis",
             "steersman-driver",
             "steersman-kubernetes",
             "steersman-network",
@@ -55,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-apiserver",
             "steersman-cli",
             "steersman-dashboard",
+            "steersman-diagnosis",
             "steersman-driver",
             "steersman-functions",
             "steersman-gateway",

@@ -36,22 +36,31 @@ pub fn is_definition(document: &Document) -> bool {
 /// not an object.
 pub fn read(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
-    for source in sources {
-        if source == Path::new("-") {
-            let text = read_limited(std::io::stdin().lock()).context("cannot read standard input")?;
-            documents.extend(parse("standard input", &text)?);
-            continue;
-        }
-        for path in expand(source, recursive)? {
-            let context = || format!("cannot read {}", path.display());
-            let file = std::fs::File::open(&path).with_context(context)?;
-            documents.extend(parse(&path.display().to_string(), &read_limited(file).with_context(context)?)?);
-        }
+    for (origin, text) in texts(sources, recursive, &["yaml", "yml", "json"])? {
+        documents.extend(parse(&origin, &text)?);
     }
     if documents.is_empty() {
         bail!("no objects in {}", sources.iter().map(|s| s.display().to_string()).collect::<Vec<_>>().join(", "));
     }
     Ok(documents)
+}
+
+/// Returns the name and the text of each file. In directories, only those with one of some extensions or names count.
+pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<(String, String)>> {
+    let mut texts = Vec::new();
+    for source in sources {
+        if source == Path::new("-") {
+            let text = read_limited(std::io::stdin().lock()).context("cannot read standard input")?;
+            texts.push(("standard input".to_owned(), text));
+            continue;
+        }
+        for path in expand(source, recursive, endings)? {
+            let context = || format!("cannot read {}", path.display());
+            let file = std::fs::File::open(&path).with_context(context)?;
+            texts.push((path.display().to_string(), read_limited(file).with_context(context)?));
+        }
+    }
+    Ok(texts)
 }
 
 fn read_limited(reader: impl std::io::Read) -> anyhow::Result<String> {
@@ -85,7 +94,7 @@ pub(crate) fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
     })
 }
 
-fn expand(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
+fn expand(source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
     let metadata = std::fs::metadata(source).with_context(|| format!("cannot read {}", source.display()))?;
     if !metadata.is_dir() {
         return Ok(vec![source.to_path_buf()]);
@@ -99,16 +108,17 @@ fn expand(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
         let kind = std::fs::symlink_metadata(&path).with_context(|| format!("cannot read {}", path.display()))?;
         if kind.is_dir() {
             if recursive {
-                files.extend(expand(&path, true)?);
+                files.extend(expand(&path, true, endings)?);
             }
-        } else if matches!(path.extension().and_then(|end| end.to_str()), Some("yaml" | "yml" | "json")) {
+        } else if endings.iter().any(|known| path.extension().is_some_and(|end| end == *known) || path.ends_with(known))
+        {
             files.push(path);
         }
     }
     Ok(files)
 }
 
-fn parse(origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
+pub(crate) fn parse(origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
     let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
         let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
         anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
@@ -136,7 +146,7 @@ fn detect_pasted_characters(text: &str, line: u64) -> Option<&'static str> {
 }
 
 /// Adds an object, or each object of a list; skips empty documents.
-fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
+pub(crate) fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
     match &value {
         Value::Null => return Ok(()),
         Value::Object(fields) if fields.is_empty() => return Ok(()),

@@ -14,6 +14,7 @@
 
 pub mod client;
 pub mod commands;
+pub mod dump;
 pub mod errors;
 pub mod files;
 pub mod follow;

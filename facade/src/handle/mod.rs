@@ -2,6 +2,7 @@
 //! and waiting for objects, and sending messages. They are the same for live and simulated
 //! clusters.
 
+mod diagnosis;
 mod healing;
 mod manifest;
 mod query;

@@ -8,6 +8,7 @@ mod commands;
 mod compat;
 mod custom;
 mod delete;
+mod diagnosis;
 mod discovery;
 mod functions;
 mod get;

@@ -20,7 +20,8 @@ spec: {containers: [{name: main, image: web, resources: {requests: {cpu: 1000}}}
 
 fn steer_why(up: &SteerUp, pod: &str) -> String {
     let mut command = Command::new(binary());
-    let output = command.args(["why", pod]).env("KUBECONFIG", up.kubeconfig()).output().expect("steer starts");
+    let output =
+        command.arg("why").args(pod.split(' ')).env("KUBECONFIG", up.kubeconfig()).output().expect("steer starts");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -38,13 +39,15 @@ fn why_explains_the_result_for_each_node() {
     let output = steer_why(&up, "pod/here");
     has(&output, "pod/here: Bound");
     has(&output, &format!("placed on {node}: the best of 3 feasible among 3 nodes"));
-    has(&output, "LEASTALLOCATED");
+    assert!(output.starts_with("No problems found.") && !output.contains("LEASTALLOCATED"), "{output}");
+    has(&steer_why(&up, "pod/here --scores"), "LEASTALLOCATED");
     let explained = k.ok(&["get", "--raw", "/api/v1/namespaces/default/pods/here/explain"]);
     let explained: Value = serde_json::from_str(&explained).expect("JSON");
     let nodes = explained["nodes"].as_array().expect("a list");
     assert!(nodes.len() == 3 && nodes.iter().all(|node| node["scores"]["LeastAllocated"].is_i64()), "{explained}");
 
     let output = steer_why(&up, "pod/nowhere");
+    assert!(output.starts_with("Error pod/nowhere: a pod fits on no node: it requests"), "{output}");
     has(&output, "pod/nowhere: Unschedulable");
     has(&output, "0/3 nodes are available: 3 Insufficient cpu");
     has(&output, "simulated-0002");

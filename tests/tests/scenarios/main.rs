@@ -7,6 +7,7 @@ mod balancers;
 mod crashes;
 mod cron;
 mod custom;
+mod failures;
 mod faults;
 mod fencing;
 mod fixture;

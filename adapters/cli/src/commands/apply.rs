@@ -100,7 +100,7 @@ pub async fn run(apply: Apply) -> anyhow::Result<()> {
         return Ok(());
     }
     let only = Some(workloads(&documents, &apply.target.namespace(&api.namespace)));
-    let ready = follow(Source::Remote(api), FollowOptions { only, until_ready: true });
+    let ready = follow(Source::Remote(api.clone()), FollowOptions { only, until_ready: true, explain_with: Some(api) });
     match apply.timeout {
         None => ready.await,
         Some(limit) => match tokio::time::timeout(limit, ready).await {

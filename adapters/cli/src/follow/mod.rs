@@ -5,6 +5,7 @@ pub mod progress;
 mod state;
 
 use crate::client::{self, Api, ApiRequest, has_status};
+use crate::commands::why::Reporter;
 use crate::out;
 use anyhow::bail;
 use progress::{Progress, Screen, Workloads};
@@ -17,6 +18,7 @@ use steersman_domain::ports::{self, Scope, StoreError};
 use steersman_domain::{Kind, Pod, Stored, Uid};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::sleep_until;
 
 /// The watched kinds. ReplicaSets connect pods with deployments.
 const WATCHED_KINDS: [Kind; 6] =
@@ -24,10 +26,12 @@ const WATCHED_KINDS: [Kind; 6] =
 /// Maximum queued changes. When the queue is full, the watches wait.
 const MAX_QUEUED_CHANGES: usize = 256;
 
-/// A watch event, or the end of a complete list of a kind.
+/// A watch event, the end of a complete list of a kind, or a timer.
 enum Change {
     Event(String, Value),
     Listed,
+    /// The time for a diagnosis.
+    Due,
 }
 
 /// Access to the cluster.
@@ -46,6 +50,8 @@ pub struct FollowOptions {
     pub only: Option<Workloads>,
     /// Return when all workloads are ready; otherwise run until dropped.
     pub until_ready: bool,
+    /// The API through which the causes of failures are found.
+    pub explain_with: Option<Arc<Api>>,
 }
 
 /// Shows the progress of workloads on standard output, redrawn on a terminal.
@@ -67,17 +73,24 @@ pub async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()
     let terminal = std::io::stdout().is_terminal();
     let mut progress = Progress::new(options.only);
     let mut listed = 0;
+    let mut reporter = Reporter::default();
+    let api = options.explain_with.as_deref();
     loop {
         let change = tokio::select! {
             biased;
             Some(change) = changes.recv() => change,
             // A reader only ends with an error while the receiver exists.
             Some(ended) = readers.join_next() => return ended?,
+            () = sleep_until(reporter.due), if api.is_some() && !progress.is_ready() => Change::Due,
             else => return Ok(()),
         };
         match change {
             Change::Listed => listed += 1,
+            Change::Due => explain(api, &mut reporter, &mut progress, terminal).await?,
             Change::Event(kind, object) => {
+                if progress.is_ready() {
+                    reporter.rest();
+                }
                 let lines = progress.observe(&kind, &object);
                 if !terminal {
                     lines.iter().try_for_each(out::println)?;
@@ -91,6 +104,7 @@ pub async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()
         if options.until_ready && listed >= WATCHED_KINDS.len() && changes.is_empty() {
             let failed = progress.failed();
             if !failed.is_empty() {
+                explain(api, &mut reporter, &mut progress, terminal).await?;
                 bail!("not all workloads became ready: {}", failed.join("; "));
             }
             if progress.is_ready() {
@@ -98,6 +112,22 @@ pub async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()
             }
         }
     }
+}
+
+/// Prints the new causes of the workloads that fail or stand still, above the frame.
+async fn explain(
+    api: Option<&Api>,
+    reporter: &mut Reporter,
+    progress: &mut Progress,
+    terminal: bool,
+) -> anyhow::Result<()> {
+    let Some(api) = api else { return Ok(()) };
+    let news = reporter.news(api, &progress.stuck()).await;
+    if terminal && !news.is_empty() {
+        return out::print([progress.erase(), news, progress.redraw(screen())].concat());
+    }
+    news.lines().for_each(out::eprintln);
+    Ok(())
 }
 
 /// Returns the current size of the terminal, which users may change.
@@ -213,8 +243,10 @@ mod tests {
             (false, true) => test_response(200, "{\"type\": \"BOOKMARK\", \"object\": {\"kind\": \"Pod\"}}\n"),
         })
         .await;
-        let following =
-            follow(Source::Remote(Arc::new(plain_client(address))), FollowOptions { only: None, until_ready: true });
+        let following = follow(
+            Source::Remote(Arc::new(plain_client(address))),
+            FollowOptions { until_ready: true, ..FollowOptions::default() },
+        );
         tokio::time::timeout(std::time::Duration::from_secs(10), following).await.expect("it ends")
     }
 

@@ -7,6 +7,7 @@ use crate::out::{self, Colour};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::pod::PULL_PROGRESS;
+use steersman_domain::Kind;
 
 /// A workload without an owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +43,8 @@ pub struct Progress {
     problems: BTreeMap<String, (String, String)>,
     /// Number of lines in the last frame, which the next one replaces.
     drawn: usize,
+    /// The states at the last look for workloads that stand still.
+    earlier: BTreeMap<Key, State>,
 }
 
 impl Progress {
@@ -152,13 +155,27 @@ impl Progress {
         status
     }
 
+    /// Returns the workloads that are not ready, and have a problem or the same state as at the last call.
+    pub(crate) fn stuck(&mut self) -> Vec<steersman_domain::Key> {
+        let earlier = std::mem::replace(&mut self.earlier, self.workloads.clone());
+        let unready = self.workloads.iter().filter(|(_, state)| !state.waiting_for.is_empty());
+        let stuck = unready
+            .filter(|(key, state)| state.failed || self.problem_of(key).is_some() || earlier.get(key) == Some(state));
+        let kind = |key: &Key| Kind::ALL.iter().copied().find(|kind| kind.info().singular == key.kind);
+        stuck.filter_map(|(key, _)| Some(steersman_domain::Key::new(kind(key)?, &key.namespace, &key.name))).collect()
+    }
+
+    /// Returns the text that moves to the first line of the last frame, and clears the rest of the screen.
+    pub(crate) fn erase(&mut self) -> String {
+        match std::mem::take(&mut self.drawn) {
+            0 => String::new(),
+            lines => format!("\x1b[{lines}A\x1b[J"),
+        }
+    }
+
     /// Returns the text that replaces the last frame on a terminal.
     pub(crate) fn redraw(&mut self, screen: Screen) -> String {
-        let mut text = String::new();
-        if self.drawn > 0 {
-            // Moves to the first line of the last frame and clears the rest of the screen.
-            text.push_str(&format!("\x1b[{}A\x1b[J", self.drawn));
-        }
+        let mut text = self.erase();
         let width = self.workloads.keys().map(|key| display_name(key).chars().count()).max().unwrap_or(0);
         // The cursor cannot move above the screen. One line is for the cursor, and one for the
         // number of hidden lines.

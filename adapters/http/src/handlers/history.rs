@@ -14,7 +14,7 @@ use steersman_apiserver::resource::BUILTIN;
 use steersman_apiserver::status::Failure;
 use steersman_domain::ports::{Change, Scope};
 use steersman_domain::{Kind, Revision, Stored, Time};
-use steersman_driver::api::{ObjectDiff, Point};
+use steersman_driver::api::{History, ObjectDiff, Point};
 use steersman_kubernetes::differences;
 
 /// Default limit of an object's changes: a busy day for most objects.
@@ -59,25 +59,8 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let max = self.query.number("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
         let history = self.api().history(&key, max.unwrap_or(DEFAULT_LIMIT)).await?;
-        let mut items = Vec::new();
-        for (time, change) in &history.changes {
-            let (before, after) = match change {
-                Change::Put { before, after } => (before.as_deref(), Some(&**after)),
-                Change::Delete { before, .. } => (Some(&**before), None),
-            };
-            let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = change;
-            let at = Point { revision: change.revision(), time: *time };
-            match (before, after) {
-                // The object was replaced: reported as a deletion and a creation.
-                (Some(old), Some(new)) if old.object.meta().uid != new.object.meta().uid => {
-                    items.push(item(Some(old), None, at, &newest.by));
-                    items.push(item(None, Some(new), at, &newest.by));
-                }
-                _ => items.push(item(before, after, at, &newest.by)),
-            }
-        }
         let response = json!({"kind": "History", "apiVersion": "steersman.io/v1", "since": point_json(history.since),
-            "metadata": {"remainingItemCount": history.left_out}, "items": items});
+            "metadata": {"remainingItemCount": history.left_out}, "items": items(&history)});
         Ok(self.json(StatusCode::OK, &response))
     }
 
@@ -131,6 +114,28 @@ impl Call<'_> {
             "from": point_json(bounds.0), "to": point_json(bounds.1), "items": items});
         Ok(self.json(StatusCode::OK, &response))
     }
+}
+
+/// Returns the changes of an object in the format of watch events.
+pub(super) fn items(history: &History) -> Vec<Value> {
+    let mut items = Vec::new();
+    for (time, change) in &history.changes {
+        let (before, after) = match change {
+            Change::Put { before, after } => (before.as_deref(), Some(&**after)),
+            Change::Delete { before, .. } => (Some(&**before), None),
+        };
+        let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = change;
+        let at = Point { revision: change.revision(), time: *time };
+        match (before, after) {
+            // The object was replaced: reported as a deletion and a creation.
+            (Some(old), Some(new)) if old.object.meta().uid != new.object.meta().uid => {
+                items.push(item(Some(old), None, at, &newest.by));
+                items.push(item(None, Some(new), at, &newest.by));
+            }
+            _ => items.push(item(before, after, at, &newest.by)),
+        }
+    }
+    items
 }
 
 fn point_json(point: Point) -> Value {

@@ -239,6 +239,13 @@ static ENDPOINTS: &[Endpoint] = &[
         },
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/diagnosis"],
+        methods: READ,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "diagnosis", ""],
+        handler: |call, _, _| Box::pin(call.diagnosis()),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/trace"],
         methods: READ,
         access: Access::HANDLER,

@@ -68,7 +68,7 @@ impl<'a> FromIterator<&'a Object> for Policies {
 
 impl Policies {
     /// Returns the policies of a snapshot, with the peers that the controller writes for its pods.
-    pub(crate) fn resolved(snapshot: &Snapshot) -> Self {
+    pub fn resolved(snapshot: &Snapshot) -> Self {
         let mut all = Policies::from_iter(snapshot.dynamic(&NETWORK_POLICY));
         let queries = all.policies.values().flat_map(BTreeMap::values).flat_map(Policy::queries);
         for query in Vec::from_iter(queries.cloned()) {
@@ -135,7 +135,7 @@ impl Policies {
     }
 
     /// Returns the names of the policies that isolate one direction of a pod.
-    pub(crate) fn isolating(&self, pod: &Pod, is_egress: bool) -> impl Iterator<Item = &Str> {
+    pub fn isolating(&self, pod: &Pod, is_egress: bool) -> impl Iterator<Item = &Str> {
         let isolates =
             move |policy: &Policy| if is_egress { policy.egress.is_some() } else { policy.ingress.is_some() };
         self.policies_of(pod).filter(move |(_, policy)| isolates(policy)).map(|(name, _)| name)

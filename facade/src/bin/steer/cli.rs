@@ -85,7 +85,7 @@ pub(crate) enum Command {
     Diff(Box<past::diff::Diff>),
     /// Show the CPU and memory usage of pods or nodes
     Top(Box<top::Top>),
-    /// Explain why an object is in its current state, or whether a connection works
+    /// Name the causes of failures in a cluster or an object, or say whether a connection works
     Why(Box<why::Why>),
     /// Simulate a cluster: run manifests, jobs and failures on virtual nodes in virtual time
     Simulate(Box<simulate::Simulate>),

@@ -4,12 +4,15 @@
 use super::{Deployment, DeploymentArgs, deployments};
 use crate::client::{Api, ApiRequest, has_status};
 use crate::commands::logs::selector_of;
+use crate::commands::why::Reporter;
 use crate::out;
 use anyhow::bail;
 use clap::Args;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use steersman_domain::{Key, Kind};
+use tokio::time::Instant;
 
 /// The arguments of `rollout status`.
 #[derive(Debug, Args)]
@@ -98,8 +101,10 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
         let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", deployment.name));
         let mut printed = String::new();
         let mut printed_ports = BTreeSet::new();
+        let mut reporter = Reporter::default();
+        let own = [Key::new(Kind::Deployment, &deployment.namespace, &deployment.name)];
         'relist: loop {
-            if report_progress(&object, status, &mut printed)? {
+            if report(&api, &object, status, &mut printed, &mut reporter).await? {
                 break;
             }
             let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
@@ -114,12 +119,15 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                             changed = &mut next => break changed,
                             () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &deployment, &mut printed_ports).await?,
                         }
+                        if reporter.due <= Instant::now() {
+                            reporter.print(&api, &own).await;
+                        }
                     }
                 };
                 match next {
                     Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
                     Ok((_, changed)) => {
-                        if report_progress(&changed, status, &mut printed)? {
+                        if report(&api, &changed, status, &mut printed, &mut reporter).await? {
                             break 'relist;
                         }
                     }
@@ -132,6 +140,23 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Reports the progress, and the causes if the rollout has failed. Returns whether the wait is over.
+async fn report(
+    api: &Api,
+    object: &Value,
+    status: &Status,
+    printed: &mut String,
+    reporter: &mut Reporter,
+) -> anyhow::Result<bool> {
+    let result = report_progress(object, status, printed);
+    if result.is_err() {
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
+        reporter.print(api, &[Key::new(Kind::Deployment, namespace, name)]).await;
+    }
+    result
 }
 
 /// Time without changes after which the pods are checked for closed ports.

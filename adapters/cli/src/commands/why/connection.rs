@@ -26,9 +26,6 @@ pub(super) struct ConnectionFlags {
     /// Protocol of the connection; by default tcp
     #[arg(long, requires = "to", value_parser = ["tcp", "udp"], ignore_case = true)]
     protocol: Option<String>,
-    /// Output format for a connection
-    #[arg(short, long, requires = "to", value_name = "FORMAT", value_parser = ["json"])]
-    output: Option<String>,
 }
 
 impl ConnectionFlags {
@@ -50,11 +47,17 @@ impl ConnectionFlags {
     }
 
     /// Prints the explanation at a revision, and fails unless the connection works.
-    pub(super) async fn explain(&self, api: &Api, connection: &Connection, revision: &str) -> anyhow::Result<()> {
+    pub(super) async fn explain(
+        &self,
+        api: &Api,
+        connection: &Connection,
+        revision: &str,
+        is_json: bool,
+    ) -> anyhow::Result<()> {
         let findings = connection::explain(&load(api, connection, revision).await?, connection);
         let working = findings.iter().filter(|finding| finding.works).count();
         let works = working == findings.len();
-        if self.output.is_some() {
+        if is_json {
             out::println(serde_json::to_string_pretty(&json!({"works": works, "findings": findings}))?)?;
         } else {
             let Connection { from, to, protocol, port } = connection;

@@ -23,11 +23,17 @@ fn lines<'a>(steps: impl Iterator<Item = &'a Step>) -> String {
 }
 
 /// Prints the steps of a request, and fails unless all work.
-pub(super) async fn explain_url(api: &Api, url: &str) -> anyhow::Result<()> {
-    let Trace { steps, .. } = trace(api, "url", url).await?;
+pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::Result<()> {
+    let Trace { steps, source, .. } = trace(api, "url", url).await?;
     let failure = steps.iter().find(|step| !step.works);
-    let verdict = failure.map_or("works".to_owned(), |step| format!("fails: {}", step.message));
-    out::print_escaped(&format!("{url}: {verdict}\n{}", lines(steps.iter())))?;
+    if is_json {
+        out::println(serde_json::to_string_pretty(&serde_json::json!({"works": failure.is_none(), "steps": steps}))?)?;
+    } else {
+        let verdict = failure.map_or("works".to_owned(), |step| format!("fails: {}", step.message));
+        out::print_escaped(&format!("{url}: {verdict}\n{}", lines(steps.iter())))?;
+        let route: Vec<_> = source.iter().filter(|_| failure.is_some()).map(|source| source.key()).collect();
+        out::print(super::Reporter::default().news(api, &route).await)?;
+    }
     ensure!(failure.is_none(), "the request can fail");
     Ok(())
 }
@@ -35,8 +41,8 @@ pub(super) async fn explain_url(api: &Api, url: &str) -> anyhow::Result<()> {
 /// Returns the steps of the requests of an object below a title; empty if the gateway does not serve it.
 pub(super) async fn explain_object(api: &Api, kind: &str, namespace: &str, name: &str) -> anyhow::Result<String> {
     let steps = match trace(api, "object", &format!("{kind}/{namespace}/{name}")).await {
-        // The server is of an earlier release.
-        Err(error) if has_status(&error, 404) => Vec::new(),
+        // The server is Kubernetes, or of an earlier release.
+        Err(error) if has_status(&error, 404) || has_status(&error, 403) => Vec::new(),
         traced => traced?.steps,
     };
     Ok(if steps.is_empty() { String::new() } else { format!("Requests:\n{}", lines(steps.iter())) })

@@ -277,15 +277,16 @@ async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], opti
         only = Some(progress::workloads(documents, &api.namespace));
     }
     let source = Source::InProcess(cluster.handle().client());
+    let following = FollowOptions { only, until_ready: false, explain_with: Some(api) };
     if options.wait {
         ignore_closed_output(
-            follow::follow(source.clone(), FollowOptions { only: only.clone(), until_ready: true }).await,
+            follow::follow(source.clone(), FollowOptions { until_ready: true, ..following.clone() }).await,
         )?;
         ignore_closed_output(out::println("all ready"))?;
         _watchdog = Some(notify_ready());
     }
     // The cluster keeps running when the display fails.
-    if let Err(error) = follow::follow(source, FollowOptions { only, until_ready: false }).await {
+    if let Err(error) = follow::follow(source, following).await {
         out::eprintln(format!("cannot show the progress any longer: {error:#}"));
     }
     std::future::pending().await
@@ -340,7 +341,7 @@ mod tests {
         cluster.handle().apply(web).await.expect("applied");
         let following = follow::follow(
             Source::InProcess(cluster.handle().client()),
-            FollowOptions { only: None, until_ready: true },
+            FollowOptions { until_ready: true, ..FollowOptions::default() },
         );
         tokio::time::timeout(std::time::Duration::from_secs(30), following).await.expect("it ends").expect("ready");
         cluster.stop().await;

@@ -1,0 +1,156 @@
+//! Reads a cluster for a diagnosis through the API of Steersman or Kubernetes.
+
+use crate::client::{Api, ApiRequest, Discovery, Resource, StatusError};
+use crate::commands::past::PointInTime;
+use crate::out;
+use async_trait::async_trait;
+use http_body_util::BodyExt as _;
+use serde_json::Value;
+use std::time::Duration;
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject};
+use steersman_domain::dynamic::{DynamicKind, builtin};
+use steersman_domain::{Key, Kind, Object, Time};
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+
+/// The changes of an object that are read. Most are of its status.
+const MAX_CHANGES: &str = "300";
+/// The wait for a node, which may be gone.
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time in which a node reports that a pod has refused a connection.
+const REFUSAL_TIME: Duration = Duration::from_millis(300);
+
+pub(super) struct ApiReader<'a> {
+    api: &'a Api,
+    /// Empty for the present.
+    pub(super) revision: String,
+    pub(super) now: Time,
+    /// Only custom kinds need it.
+    discovery: OnceCell<Discovery>,
+}
+
+impl<'a> ApiReader<'a> {
+    pub(super) async fn at(api: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
+        let mut reader =
+            ApiReader { api, revision: String::new(), now: Time::from_secs(out::now()), discovery: OnceCell::new() };
+        if let Some(at) = at {
+            reader.revision = at.revision(api).await?;
+            let range =
+                api.json(ApiRequest::get("/apis/steersman.io/v1/revisions").query("at", &reader.revision)).await?;
+            reader.now = serde_json::from_value(range["at"]["time"].clone())?;
+        }
+        Ok(reader)
+    }
+
+    /// Returns an object as the subject of a diagnosis.
+    pub(super) async fn subject(&self, resource: &Resource, object: &Value) -> anyhow::Result<Subject> {
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
+        let Resource { group, kind, plural, namespaced, .. } = resource;
+        let dynamic =
+            DynamicKind { group: group.into(), kind: kind.into(), plural: plural.into(), namespaced: *namespaced };
+        let key = Kind::find(group, kind).map_or(dynamic.key(namespace, name), |kind| Key::new(kind, namespace, name));
+        // The structs have the fields of one version.
+        let object = match !key.is_dynamic() && resource.version != key.kind.info().version {
+            true => self.api.json(ApiRequest::get(self.path(&key).await?).at(&self.revision)).await?,
+            false => object.clone(),
+        };
+        Ok(Subject::Object(Collection::of(&key).decode(object)?))
+    }
+
+    /// Returns the path of an object, or without a name that of its collection.
+    pub(super) async fn path(&self, key: &Key) -> anyhow::Result<String> {
+        let names = key.kind_names();
+        let version = match builtin::of(key) {
+            _ if !key.is_dynamic() => key.kind.info().version,
+            Some(_) => "v1",
+            None => {
+                let discovery = self.discovery.get_or_try_init(|| Discovery::load(self.api)).await?;
+                discovery.find(&key.qualified_plural()).map_or("v1", |found| &found.version)
+            }
+        };
+        let resource = Resource {
+            group: names.group.into(),
+            version: version.into(),
+            plural: names.plural.into(),
+            namespaced: true,
+            ..Resource::default()
+        };
+        let [namespace, name] =
+            [key.object_namespace(), key.object_name()].map(|it| Some(it).filter(|it| !it.is_empty()));
+        Ok(resource.path(namespace, name))
+    }
+
+    async fn objects(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
+        let mut request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision);
+        if collection.key().kind == Kind::Event {
+            request = request.query("fieldSelector", "type=Warning");
+        }
+        let mut objects = Vec::new();
+        let mut chunks = self.api.in_chunks(request);
+        while let Some(mut chunk) = chunks.next().await? {
+            for item in chunk["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
+                objects.push(collection.decode(item)?);
+            }
+        }
+        Ok(objects)
+    }
+}
+
+#[async_trait]
+impl Reader for ApiReader<'_> {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        self.objects(collection).await.or_else(|error| match error.downcast_ref::<StatusError>().map(|it| it.code) {
+            Some(404) => Ok(Vec::new()),
+            Some(403) if collection.namespace().is_empty() => Err("you may not list them".to_owned()),
+            Some(403) => Err(format!("you may not list them in {}", collection.namespace())),
+            _ => Err(format!("{error:#}")),
+        })
+    }
+
+    async fn history(&self, key: &Key) -> Vec<Edit> {
+        let read = async {
+            let request = ApiRequest::get(format!("{}/history", self.path(key).await?)).query("limit", MAX_CHANGES);
+            let mut items: Vec<Value> = serde_json::from_value(self.api.json(request).await?["items"].take())?;
+            let number = |text: Option<&str>| text.and_then(|text| text.parse::<u64>().ok());
+            items.retain(|item| {
+                number(Some(&self.revision)).is_none_or(|at| number(item["resourceVersion"].as_str()) <= Some(at))
+            });
+            anyhow::Ok(serde_json::from_value(items.into())?)
+        };
+        // Kubernetes has no history.
+        read.await.unwrap_or_default()
+    }
+
+    async fn log(&self, log: &Log) -> String {
+        let read = async {
+            anyhow::ensure!(self.revision.is_empty(), "logs are of the present");
+            let request = ApiRequest::get(format!("{}/log", self.path(&log.pod).await?)).accept("*/*");
+            let request = request.query("container", &*log.container).query("previous", log.previous.to_string());
+            let request =
+                request.query("tailLines", Log::LINES.to_string()).query("limitBytes", Log::BYTES.to_string());
+            anyhow::Ok(self.api.send(request).await?.into_body().collect().await?.to_bytes())
+        };
+        let bytes = timeout(NODE_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    /// Forwards a connection to the port, and sends nothing on it.
+    async fn is_listening(&self, pod: &Key, port: u16) -> Option<bool> {
+        let probe = async {
+            let path = self.path(pod).await.ok().filter(|_| self.revision.is_empty())?;
+            let request = ApiRequest::get(format!("{path}/portforward")).query("ports", port.to_string());
+            let (_sender, mut receiver) = self.api.channels(&request, "v4.channel.k8s.io").await.ok()?;
+            // Both channels start with the number of the port.
+            for _ in 0..2 {
+                receiver.next().await.ok()?;
+            }
+            match timeout(REFUSAL_TIME, receiver.next()).await {
+                Err(_) | Ok(Ok(Some((0, _)))) => Some(true),
+                Ok(Ok(Some((_, error)))) => String::from_utf8_lossy(&error).contains("refused").then_some(false),
+                Ok(_) => None,
+            }
+        };
+        timeout(NODE_TIMEOUT, probe).await.ok()?
+    }
+}

@@ -1,0 +1,72 @@
+//! Nodes that are lost or short of something.
+
+use super::list;
+use crate::finding::{Finding, named};
+use crate::view::{GRACE, View};
+use steersman_domain::meta::condition;
+use steersman_domain::{Condition, Key, Kind, Node, Pod, Resource as _};
+
+pub(super) fn cordoned(node: &Node) -> Finding {
+    let finding = Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods");
+    finding
+        .remedy(format!("`kubectl uncordon {}`, or add a node.", node.metadata.name))
+        .suspect(&node.key(), "spec.unschedulable")
+}
+
+/// Returns the remedy of a condition that reports trouble when it is true.
+fn remedy(trouble: &Condition) -> Option<&'static str> {
+    Some(match trouble.kind.as_str() {
+        "MemoryPressure" => "Give its pods memory limits and fitting requests, or move some away.",
+        "DiskPressure" => "Free disk space on it: images, logs and emptyDir volumes take most.",
+        "PIDPressure" => "Find the pod that starts too many processes.",
+        "NetworkUnavailable" => "Check its network plugin.",
+        kind if kind.ends_with("Deadlock") || kind.ends_with("Filesystem") || kind.starts_with("Frequent") => {
+            "Drain it, and see its system log."
+        }
+        _ => return None,
+    })
+}
+
+impl View<'_> {
+    pub(super) fn node(&self, node: &Node) -> Vec<Finding> {
+        let key = node.key();
+        let conditions = &node.status.conditions;
+        let ready = condition(conditions, "Ready");
+        let since = ready.and_then(|it| it.last_transition_time).or(node.metadata.creation_timestamp);
+        if !node.is_ready() {
+            let message = ready.map_or("its agent has never reported", |it| &it.message);
+            let (state, remedy) = match ready {
+                Some(ready) if ready.status == "False" => ("not been ready", "See the log of its agent, or kubelet."),
+                _ => {
+                    ("been unreachable", "Check its power, network and agent. If it is gone for good, delete the node.")
+                }
+            };
+            let finding =
+                Finding::error(&key, "NodeNotReady", format!("it has {state} for {}: {message}", self.age(since)));
+            let healing = condition(conditions, "Healthy").filter(|it| !it.is_true());
+            let finding = finding.evidence(healing.map(|it| format!("{}: {}", it.reason, it.message)));
+            // A new node takes a while.
+            let is_known = ready.is_some_and(|it| it.status == "Unknown")
+                || self.is_older(node.metadata.creation_timestamp, GRACE * 4);
+            return list(is_known.then(|| finding.remedy(remedy).since(since)));
+        }
+        let trouble = |it: &Condition| {
+            let finding = Finding::error(&key, &it.kind, format!("it has the condition {}: {}", it.kind, it.message));
+            Some(finding.remedy(remedy(it)?).since(it.last_transition_time))
+        };
+        let is_cordoned = node.spec.unschedulable && self.is_subject(&key);
+        let troubles = conditions.iter().filter(|it| it.is_true()).filter_map(trouble);
+        troubles.chain(is_cordoned.then(|| cordoned(node).minor_if(true))).collect()
+    }
+
+    /// Returns the loss of a pod's node.
+    pub(super) fn lost_node(&self, pod: &Pod) -> Vec<Finding> {
+        let key = Key::cluster(Kind::Node, &pod.spec.node_name);
+        if pod.is_ready() && !pod.metadata.is_deleting() {
+            return Vec::new();
+        }
+        let missing = self.missing(&key, &format!("a pod of {} is assigned to it", named(&self.workload(pod))));
+        let lost = self.check_key(&key).into_iter().filter(|finding| finding.reason == "NodeNotReady");
+        lost.chain(missing.map(|finding| self.blame_template(finding, pod, "nodeName"))).collect()
+    }
+}

@@ -1,0 +1,130 @@
+//! The source of a diagnosis.
+
+use crate::edit::Edit;
+use async_trait::async_trait;
+use serde_json::Value;
+use steersman_application::client::{Client, Selection};
+use steersman_application::snapshot::Snapshot;
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::object::DecodeError;
+use steersman_domain::ports::Scope;
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{Key, KindNames, Object, Str};
+
+/// The objects of a kind in one namespace or in all.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Collection(Key);
+
+impl Collection {
+    /// Returns the objects of the kind and the namespace of a key.
+    pub fn of(key: &Key) -> Self {
+        Collection(key.clone()).within(key.object_namespace())
+    }
+
+    pub(crate) fn within(&self, namespace: &str) -> Self {
+        Collection(DynamicKind::of(&self.0).map_or(Key::new(self.0.kind, namespace, ""), |it| it.key(namespace, "")))
+    }
+
+    /// Returns a key of the collection, without a name.
+    pub fn key(&self) -> &Key {
+        &self.0
+    }
+
+    /// Returns the names of the kind.
+    pub fn names(&self) -> KindNames<'_> {
+        self.0.kind_names()
+    }
+
+    /// Returns the namespace; empty for all.
+    pub fn namespace(&self) -> &str {
+        self.0.object_namespace()
+    }
+
+    /// Returns the same objects for a [`Client`].
+    pub fn selection(&self) -> Selection {
+        let namespace = Some(Str::from(self.namespace())).filter(|namespace| !namespace.is_empty());
+        let Some(kind) = DynamicKind::of(&self.0) else {
+            return Selection { scope: Scope { namespace, ..Scope::kind(self.0.kind) }, ..Selection::default() };
+        };
+        let field = |value| FieldRequirement { path: "metadata.namespace".into(), value, equal: true };
+        let fields = FieldSelector(namespace.map(field).into_iter().collect());
+        Selection { scope: kind.scope(), fields, ..Selection::default() }
+    }
+
+    /// Converts an object of the kind from the form in which an API serves it.
+    ///
+    /// # Errors
+    /// When it is malformed.
+    pub fn decode(&self, json: Value) -> Result<Object, DecodeError> {
+        match DynamicKind::of(&self.0) {
+            Some(kind) => kind.object(json),
+            None => Object::from_value(self.0.kind, json),
+        }
+    }
+
+    /// Returns its objects in a snapshot.
+    pub fn select<'a>(&self, snapshot: &'a Snapshot) -> Vec<&'a Object> {
+        match (DynamicKind::of(&self.0), self.namespace()) {
+            (Some(kind), "") => snapshot.dynamic(&kind).collect(),
+            (Some(kind), namespace) => snapshot.dynamic_in(&kind, namespace).collect(),
+            (None, "") => snapshot.objects(self.0.kind).collect(),
+            (None, namespace) => snapshot.objects_in(self.0.kind, namespace).collect(),
+        }
+    }
+}
+
+/// The log of a container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Log {
+    /// The pod.
+    pub pod: Key,
+    /// The container.
+    pub container: Str,
+    /// True for the run before the current one.
+    pub previous: bool,
+}
+
+impl Log {
+    /// The last lines that a diagnosis reads. A stack trace can follow the message that matters.
+    pub const LINES: u64 = 60;
+    /// The bytes of those lines.
+    pub const BYTES: u64 = 256 * 1024;
+}
+
+/// Reads a cluster for a diagnosis. Only lists are required: the rest makes findings more exact.
+#[async_trait]
+pub trait Reader: Sync {
+    /// Returns the objects of a collection, or why it cannot. A kind that the cluster lacks has none.
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String>;
+
+    /// Returns the changes of an object, oldest first.
+    async fn history(&self, _key: &Key) -> Vec<Edit> {
+        Vec::new()
+    }
+
+    /// Returns the last [`Log::LINES`] of a log.
+    async fn log(&self, _log: &Log) -> String {
+        String::new()
+    }
+
+    /// Returns whether a pod accepts TCP connections on a port; `None`: unknown.
+    async fn is_listening(&self, _pod: &Key, _port: u16) -> Option<bool> {
+        None
+    }
+}
+
+#[async_trait]
+impl Reader for Snapshot {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        Ok(collection.select(self).into_iter().cloned().collect())
+    }
+}
+
+#[async_trait]
+impl Reader for dyn Client {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        let page = Client::list(self, &collection.selection()).await.map_err(|error| error.to_string())?;
+        Ok(page.items.iter().map(|stored| stored.object.clone()).collect())
+    }
+}

@@ -1,0 +1,87 @@
+//! The diagnosis with real pods: logs, history, ports, permissions, dumps, and the commands that wait.
+
+use crate::{TIMEOUT, apply, cluster, has};
+use serde_json::{Value, json};
+use std::process::Command;
+use steersman_tests::kubectl::{Kubectl, Running};
+use steersman_tests::steer::binary;
+use steersman_tests::wait::eventually;
+
+/// A Deployment whose program fails unless its mode is `safe`.
+fn web(mode: &str) -> String {
+    let script = r#"[ $MODE = safe ] && exec sleep 1000; printf 'FATAL: unknown mode \033[2J%s\n' $MODE; exit 3"#;
+    let container = json!({"name": "main", "command": ["sh", "-c", script], "env": [{"name": "MODE", "value": mode}]});
+    let pod = json!({"containers": [container], "terminationGracePeriodSeconds": 0});
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": pod});
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+        "spec": {"selector": {"matchLabels": {"app": "web"}}, "template": template}})
+    .to_string()
+}
+
+/// Returns kubectl and `steer` in a namespace in which `web` runs.
+fn running(purpose: &str) -> (Kubectl, Kubectl) {
+    let k = cluster().kubectl().in_new_namespace(purpose);
+    apply(&k, &web("safe"));
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.availableReplicas}", "1");
+    let steer = k.with_program(binary());
+    (k, steer)
+}
+
+#[test]
+fn why_begins_with_the_cause_the_change_and_a_remedy() {
+    let (k, steer) = running("why-crash");
+    assert_eq!(steer.ok(&["why"]), "No problems found.\n");
+    let creation = steer.ok(&["diff", "--at", "1", "deployments"]);
+    assert!(creation.contains("kubectl") && !creation.contains("controllers"), "{creation}");
+    apply(&k, &web("fast"));
+    let output = steer.wait_for_output(TIMEOUT, &["why", "deploy/web"], &["exits with code 3: FATAL"]);
+    let lines: Vec<&str> = output.lines().collect();
+    has(lines[0], "container main exits with code 3: FATAL: unknown mode");
+    has(lines[1], r#"env[MODE].value of deployment/web was changed from "safe" to "fast" by "#);
+    has(lines[1], "kubectl");
+    has(lines[2], "kubectl rollout undo deployment/web");
+    assert!(!output.contains(['\x1b']) && !output.contains("TOTAL"), "{output}");
+
+    let steer_in = |args: &[&str]| {
+        let mut command = Command::new(binary());
+        command.args(args).args(["--namespace", k.namespace()]).env("KUBECONFIG", cluster().kubeconfig());
+        Running::start(command)
+    };
+    let rollout = steer_in(&["rollout", "status", "deployment/web"]);
+    k.ok(&["patch", "deployment", "web", "--patch", r#"{"spec": {"progressDeadlineSeconds": 1}}"#]);
+    has(&steer.run_with(&["apply", "--wait", "--filename", "-"], &web("fast"), &[]).stderr, "exits with code 3");
+    has(&rollout.finish(TIMEOUT).stderr, "exits with code 3");
+
+    // A dump has no history, but the ReplicaSets tell the change.
+    let dump = tempfile::NamedTempFile::new().expect("a file");
+    eventually(TIMEOUT, "the dump shows the change", || {
+        std::fs::write(&dump, k.ok(&["get", "all", "--output", "yaml"])).expect("written");
+        let output = Command::new(binary()).args(["why", "deploy/web", "--filename"]).arg(dump.path()).output();
+        let text = String::from_utf8_lossy(&output.expect("steer starts").stdout).into_owned();
+        if text.contains(r#"from "safe" to "fast""#) && text.contains("Not checked: ") { Ok(()) } else { Err(text) }
+    });
+    k.ok(&["delete", "namespace", k.namespace(), "--wait=false"]);
+}
+
+#[test]
+fn why_finds_a_closed_port_and_shows_users_only_their_objects() {
+    let (k, steer) = running("why-port");
+    k.ok(&["expose", "deployment", "web", "--port", "8080", "--target-port", "8081"]);
+    let output =
+        steer.wait_for_output(TIMEOUT, &["why", "service/web"], &["port 8081, on which its pods do not listen"]);
+    has(&output, "service/web was created by");
+
+    k.ok(&["patch", "service", "web", "--patch", r#"{"spec": {"selector": {"app": "wbe"}}}"#]);
+    assert_eq!(steer.run(&["why", "service/web", "--exit-code"]).status, Some(1));
+    let all = steer.run(&["why", "--output", "json"]);
+    let findings = serde_json::from_str::<Value>(&all.stdout).expect("JSON")["findings"].take();
+    assert_eq!((all.status, &findings[0]["reason"]), (Some(1), &json!("SelectorMismatch")), "{all}");
+
+    k.ok(&["create", "role", "pods", "--verb", "list", "--resource", "pods"]);
+    k.ok(&["create", "rolebinding", "pods", "--role", "pods", "--user", "guest"]);
+    let path = format!("/apis/steersman.io/v1/diagnosis?namespace={}", k.namespace());
+    has(&k.ok(&["get", "--raw", &path]), "deployment/web has app=web instead of app=wbe");
+    let limited = k.ok(&["get", "--raw", &path, "--as", "guest"]);
+    assert!(limited.contains("services") && limited.contains("may not list") && !limited.contains("wbe"), "{limited}");
+    k.ok(&["delete", "namespace", k.namespace(), "--wait=false"]);
+}
