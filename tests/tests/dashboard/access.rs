@@ -183,7 +183,7 @@ fn a_port_in_use_is_an_error_only_if_set_explicitly() {
         "{message}"
     );
     drop(up);
-    let off = SteerUp::start_with(Options::with(&["--nodes", "0", "--dashboard", "off"]));
+    let off = crate::start(Options::with(&["--nodes", "0", "--dashboard", "off"]));
     let message = steer(&off, &["dashboard"]);
     assert!(message.contains("this server has no dashboard") && !off.output().contains("dashboard:"), "{message}");
 }

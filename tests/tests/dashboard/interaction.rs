@@ -90,8 +90,8 @@ async fn users_view_and_control_a_cluster() {
     page.wait_text("One problem needs attention.").await;
     assert!(!page.eval("location.href").await.to_string().contains("sign-in"));
     assert_eq!(page.eval("document.cookie").await, "", "scripts cannot read it");
-    page.wait_text("vision: its pod is pending").await;
-    page.wait_text("is closest: it lacks").await;
+    page.wait_text("Deployment vision: a pod fits on no node: it requests").await;
+    page.wait_text("Lower the request, or add a larger node.").await;
 
     // Names and logs are shown as text, including markup and characters that change the text
     // direction.

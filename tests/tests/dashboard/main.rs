@@ -17,9 +17,15 @@ use std::time::Duration;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::eventually;
 
+/// Starts a cluster without a router. That would add a device to the host, at which every browser aborts its requests.
+fn start(mut options: Options) -> SteerUp {
+    options.environment.push(("STEERSMAN_POD_NETWORK", "shim".into()));
+    SteerUp::start_with(options)
+}
+
 /// Starts a cluster with additional options and returns it with its sign-in link.
 fn cluster(options: Options) -> (SteerUp, String) {
-    let up = SteerUp::start_with(options);
+    let up = start(options);
     let link = link(&up);
     (up, link)
 }

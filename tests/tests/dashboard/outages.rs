@@ -3,7 +3,7 @@
 use super::browser::Browser;
 use super::cluster;
 use steersman_tests::process::Signal;
-use steersman_tests::steer::{Options, SteerUp, free_address};
+use steersman_tests::steer::{Options, free_address};
 
 #[tokio::test]
 async fn the_dashboard_resumes_after_a_server_restart() {
@@ -25,7 +25,7 @@ async fn the_dashboard_resumes_after_a_server_restart() {
     // The session and the history survive a restart of the server.
     let mut options = Options::with(&["--simulated-nodes", "2", "--nodes", "0", "--dashboard", &site]);
     (options.data, options.listen) = (Some(data), listen);
-    let up = SteerUp::start_with(options);
+    let up = crate::start(options);
     page.wait_text("2 nodes are ready.").await;
     page.wait_text("Live").await;
 

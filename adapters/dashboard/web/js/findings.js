@@ -1,8 +1,7 @@
-// Problems with their start time and remedy. Those that need an operator come first.
-import {own, plural, round, span} from './dom.js';
-
-const SLOW = 60e3; // ms after which an unready pod is reported
-const ORDER = {fails: 0, waits: 1, starts: 2, lost: 3};
+// The diagnosis of `steer why`, with the actions that fit each finding. Those that need an operator come first.
+import {use} from './api.js';
+import {h, own, plural, round, sentence, span} from './dom.js';
+import {action, address, mark, pageOf} from './parts.js';
 
 /** Rewords a scheduler reason to follow "8 nodes" or a node name. */
 export const reasonOf = text =>
@@ -31,62 +30,32 @@ export function unplaced(message, world, pod) {
   return `None of ${plural(+all, 'node')} takes it: ${reasons}.${world && /Insufficient cpu/.test(rest) ? closest(world, pod) : ''}`;
 }
 
-const first = pods => pods.reduce((first, pod) => (pod.since < first.since ? pod : first));
+const CRASHES = /^(Crashed|Killed|Completed|OOMKilled|CommandFailed|ExecFormat|NotReady|InitRunning|\w+Probe)$/;
+const is = (object, kind, ns, name) => object.kind === kind && object.namespace === (ns ?? '') && object.name === name;
 
-function ofPods(world, workload) {
-  const {time} = world;
-  const {kind, ns, name, pods, href, revision} = workload;
-  const found = [];
-  const add = (state, ill, what, explained) => {
-    if (!ill.length) return;
-    const pod = first(ill);
-    const title = `${name}: ${pods.length === 1 ? 'its pod' : `${ill.length} of ${plural(pods.length, 'pod')}`} ${ill.length === 1 ? 'is' : 'are'} ${what}`;
-    found.push({state, title, since: pod.since, href, ...explained(pod)});
+function ofFinding(world, {severity, reason, object, cause, change, remedy, affected, evidence, since}) {
+  const {kind, namespace, name} = object;
+  const objects = [object, ...affected];
+  const pod = objects.find(({kind}) => kind === 'Pod');
+  const workload = world.workloads.find(it => is(object, it.kind, it.ns, it.name));
+  const placed = workload?.pods.filter(({state}) => state !== 'waits').length;
+  const isPending = cause.startsWith('a pod fits on no node');
+  return {
+    state: severity === 'Warning' ? 'starts' : isPending ? 'waits' : 'fails',
+    title: `${kind} ${name}: ${cause}`,
+    text: remedy,
+    notes: [sentence(evidence.find(line => line.startsWith('the rollout'))), change && `Change: ${change}.`].filter(Boolean),
+    evidence,
+    objects,
+    since: since ? Date.parse(since) : undefined,
+    href: pageOf(object),
+    help: [
+      kind === 'Deployment' && workload?.revision > 1 && change.startsWith('spec.template') && ['Roll back', ['undo', kind, namespace, name]],
+      isPending && /Deployment|StatefulSet/.test(kind) && placed > 0 && [`Scale to ${placed}`, ['scale', kind, namespace, name, placed]],
+      reason === 'Cordoned' && ['Uncordon', ['uncordon', name]],
+      pod && [CRASHES.test(reason) ? 'Logs' : 'Pod', address('pod', pod.namespace, pod.name)],
+    ].filter(Boolean),
   };
-  const logs = ({ns, name}) => ['Logs', `#/pod/${ns}/${name}`];
-  const of = state => pods.filter(pod => pod.state === state);
-  const crashes = of('fails');
-  add('fails', crashes, /BackOff/.test(crashes[0]?.wrong?.reason ?? '') ? 'in a crash loop' : 'failing', pod => {
-    const isNew =
-      kind === 'Deployment' && revision > 1 && pods.some(other => other.owner?.uid !== pod.owner?.uid && other.state === 'ready');
-    return {
-      text: `${pod.wrong?.message ?? (pod.message || 'It ended with an error')}.${isNew ? ' Only pods of the new template do this.' : ''}`,
-      help: [kind === 'Deployment' && revision > 1 && ['Roll back', ['undo', kind, ns, name]], logs(pod)].filter(Boolean),
-    };
-  });
-  add(
-    'waits',
-    of('waits').filter(pod => pod.unplaced || time - pod.created > 5e3),
-    'pending',
-    pod => ({
-      text: unplaced(pod.unplaced, world, pod),
-      help: [
-        /Deployment|StatefulSet/.test(kind) &&
-          of('ready').length > 0 && [
-            `Scale to ${pods.length - of('waits').length}`,
-            ['scale', kind, ns, name, pods.length - of('waits').length],
-          ],
-        ['Why', `#/pod/${pod.ns}/${pod.name}`],
-      ].filter(Boolean),
-    }),
-  );
-  add(
-    'starts',
-    of('starts').filter(pod => time - Math.max(pod.since, pod.created) > SLOW),
-    'not ready',
-    pod => ({text: `${pod.message || 'It runs, and its probes do not succeed'}.`, help: [logs(pod)]}),
-  );
-  if (workload.failed) {
-    found.push({
-      state: 'fails',
-      title: `${name} ${kind === 'Job' ? 'failed' : 'cannot create its pods'}`,
-      text: workload.failed,
-      since: workload.failedSince,
-      href,
-      help: [],
-    });
-  }
-  return found;
 }
 
 function ofNode(node, time) {
@@ -128,22 +97,48 @@ function ofNode(node, time) {
   };
 }
 
-/** Returns the problems of a cluster: {state, title, text, since, href, heals, help}. */
-export function findings(world) {
-  const {time, workloads, nodes, autoscalers} = world;
-  const found = workloads.flatMap(workload => ofPods(world, workload));
-  found.push(...nodes.filter(({lost, off}) => lost || off).map(node => ofNode(node, time)));
-  for (const {name, ns, idle, since, target} of autoscalers) {
-    if (idle && time - since > SLOW) {
-      found.push({
-        state: 'starts',
-        title: `The autoscaler ${name} scales nothing`,
-        text: idle,
-        since,
-        href: `#/workload/${target.kind}/${ns}/${target.name}`,
-        help: [],
-      });
-    }
-  }
-  return found.sort((a, b) => !!a.heals - !!b.heals || ORDER[a.state] - ORDER[b.state] || b.since - a.since);
+/** Returns the server's diagnosis. Its cost grows with the pods, and so does the pause between two. */
+export function diagnosis({revision, nodes, pods, workloads, services}) {
+  // A user who sees no nodes is confined to some namespaces.
+  const namespaces = new Set(nodes.length ? [] : [...workloads, ...services].map(({ns}) => ns));
+  const query = new URLSearchParams([...namespaces].sort().slice(0, 100).map(ns => ['namespace', ns]));
+  if (revision) query.set('at', revision);
+  return use(`/apis/steersman.io/v1/diagnosis?${query}`, revision ? Infinity : Math.max(2000, pods.length * 3));
 }
+
+/** Returns the problems of a cluster: {state, title, text, notes, evidence, objects, since, href, heals, help}. */
+export function findings(world) {
+  const found = (diagnosis(world).data?.findings ?? []).map(finding => ofFinding(world, finding));
+  // The page knows more about a lost node: when its pods will move, and how it can return.
+  for (const node of world.nodes.filter(({lost, off}) => lost || off)) {
+    const at = found.findIndex(({objects: [object]}) => is(object, 'Node', '', node.name));
+    const [same] = at < 0 ? [] : found.splice(at, 1);
+    found.unshift({notes: same ? [sentence(same.title)] : [], evidence: [], objects: same?.objects ?? [], ...ofNode(node, world.time)});
+  }
+  return found.sort((a, b) => !!a.heals - !!b.heals);
+}
+
+/** Returns the problems that an object has or causes. */
+export const findingsOf = (world, kind, ns, name) =>
+  findings(world).filter(({objects}) => objects.some(object => is(object, kind, ns, name)));
+
+/** Shows problems, on an object's page with their evidence. */
+export const findingList = (found, time, hasEvidence) =>
+  h(
+    'ol.findings',
+    found.map(({state, href, title, text, notes, evidence, since, help}) =>
+      h(
+        'li',
+        mark(state),
+        h(
+          'div',
+          h('h2', h('a', {href}, title)),
+          notes.map(note => h('p', note)),
+          h('p', text),
+          hasEvidence && evidence.length > 0 && h('pre', evidence.join('\n')),
+        ),
+        h('div.actions', help.map(action)),
+        since !== undefined && h('time', span(time - since)),
+      ),
+    ),
+  );

@@ -33,14 +33,7 @@ function requests(containers, read) {
 }
 
 /** Returns the problem of a container, if any. */
-function trouble({name, state, lastState, restartCount}) {
-  const waiting = state?.waiting;
-  const ended = state?.terminated ?? lastState?.terminated;
-  if (!(waiting && BAD.test(waiting.reason))) return null;
-  const exit = ended ? `Container ${name} exited with code ${ended.exitCode}` : (waiting.message ?? waiting.reason);
-  const message = ended?.message?.trim();
-  return {reason: waiting.reason, message: message ? `${exit}: ${message}` : exit, restarts: restartCount ?? 0};
-}
+const trouble = ({state}) => (BAD.test(state?.waiting?.reason ?? '') ? state.waiting : null);
 
 /** Returns the claims, ConfigMaps and Secrets to which a pod refers: {kind, name, optional}. */
 function uses(spec, podName) {

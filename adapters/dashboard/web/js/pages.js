@@ -2,7 +2,7 @@
 import {use} from './api.js';
 import {link as connection} from './cluster.js';
 import {clock, count, h, plural, round, sentence, span} from './dom.js';
-import {findings} from './findings.js';
+import {diagnosis, findingList, findings, findingsOf} from './findings.js';
 import {describe, happened, latest, pathOf, timeline} from './history.js';
 import {read, selects} from './model.js';
 import {
@@ -54,11 +54,18 @@ const labelled = labels =>
 
 function title(world, found) {
   if (!world.nodes.length) return connection.ready || world.revision ? 'No node has joined yet.' : 'Reading the cluster…';
+  const {data, error} = diagnosis(world);
+  if (!found.length && !data) return error ? `The diagnosis has failed: ${error.message}` : 'Looking for problems…';
   if (!found.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
   const heals = found.filter(finding => finding.heals).length;
   const needs = found.length - heals;
   const say = (n, one, more) => n > 0 && h('span', `${WORDS[n] ?? n} ${n > 1 ? more : one}. `);
   return [say(needs, 'problem needs attention', 'problems need attention'), say(heals, 'is recovering', 'are recovering')];
+}
+
+function problems(world, kind, ns, name) {
+  const found = findingsOf(world, kind, ns, name);
+  return found.length > 0 && findingList(found, world.time, true);
 }
 
 export function overview(world) {
@@ -77,20 +84,7 @@ export function overview(world) {
           : `${plural(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} ready.`,
         !pods.length && nodes.length ? [['Create a workload', '#/create']] : [],
       ),
-      h(
-        'ol.findings',
-        found
-          .slice(0, 20)
-          .map(({state, href, title, text, since, help}) =>
-            h(
-              'li',
-              mark(state),
-              h('div', h('h2', h('a', {href}, title)), h('p', text)),
-              h('div.actions', help.map(action)),
-              h('time', span(time - since)),
-            ),
-          ),
-      ),
+      findingList(found.slice(0, 20), time),
       found.length > 20 && h('p.empty', `${plural(found.length - 20, 'more finding')}: those of each workload are on its page.`),
       world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time)),
     ),
@@ -177,9 +171,7 @@ export function workload(world, [kind, ns, name]) {
       `${kind} in ${ns}${image && ` with the image ${image}`}. ${state}${scaler ? ` An autoscaler keeps it between ${scaler.least} and ${scaler.most} replicas.` : ''}`,
       actions,
     ),
-    findings(world)
-      .filter(({href}) => href === workload.href)
-      .map(({state, title, text}) => h('p.finding', mark(state), h('b', title), `. ${text}`)),
+    problems(world, kind, ns, name),
     columns(
       [
         pods.length > 0 && section('Logs of all pods', h('steer-logs', {of: workload.uid})),
@@ -193,7 +185,7 @@ export function workload(world, [kind, ns, name]) {
 export function pod(world, [ns, name]) {
   const pod = world.pods.find(pod => pod.ns === ns && pod.name === name);
   if (!pod) return missing(world, 'Pod', ns, name);
-  const {node, workload, cpu, memory, wrong} = pod;
+  const {node, workload, cpu, memory} = pod;
   const asks = [cpu && `${round(cpu)} CPU`, memory && quantity('memory', memory)].filter(Boolean);
   const text = [
     mark(pod.state),
@@ -202,7 +194,6 @@ export function pod(world, [ns, name]) {
     workload.kind !== 'Pod' && ['. Part of ', h('a', {href: workload.href}, workload.name)],
     asks.length > 0 && `, requests ${asks.join(' and ')}`,
     '.',
-    wrong && h('span.wrong', ` ${wrong.message}.`),
   ];
   const reasons = why(pod, world);
   const events = timeline(world, 'Pod', pod);
@@ -212,6 +203,7 @@ export function pod(world, [ns, name]) {
       user?.canWrite && pod.phase === 'Running' && ['Shell', address('shell', ns, name)],
       ['Delete', ['delete', 'Pod', ns, name]],
     ]),
+    problems(world, 'Pod', ns, name),
     node
       ? columns(
           [section('Logs', h('steer-logs', {of: pod.uid})), events],
@@ -263,7 +255,7 @@ export function services(world) {
     const pods = world.pods.filter(pod => selects(service, pod));
     return [
       h('a', {href: address('service', service.ns, service.name)}, service.name),
-      service.selector ? [mark(pods.length && !ready(pods) ? 'fails' : 'ready'), `${ready(pods)}/${pods.length}`] : 'no selector',
+      service.selector ? [mark(ready(pods) ? 'ready' : 'fails'), `${ready(pods)}/${pods.length}`] : 'no selector',
       service.address || '–',
       service.ports.join(', '),
       service.ns,
@@ -288,6 +280,7 @@ export function service(world, [ns, name]) {
       ...views('Service', service),
       ['Delete', ['delete', 'Service', ns, name]],
     ]),
+    problems(world, 'Service', ns, name),
     columns(
       [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pod matches its selector.'))],
       [labelled(service.selector ?? {}), timeline(world, 'Service', service)],
