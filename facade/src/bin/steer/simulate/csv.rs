@@ -69,15 +69,26 @@ pub(super) fn read<T>(
     text: &str,
     make: impl Fn(&Row<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Vec<T>, Vec<String>)> {
-    let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(text.as_bytes());
-    let header = reader.headers().context("line 1")?.clone();
+    // Spreadsheets of many countries separate by semicolons or tabs.
+    let first = text.lines().next().unwrap_or_default();
+    let delimiter =
+        [b'\t', b';', b','].into_iter().max_by_key(|mark| first.bytes().filter(|byte| byte == mark).count());
+    let mut reader = csv::ReaderBuilder::new()
+        .trim(csv::Trim::All)
+        .delimiter(delimiter.unwrap_or(b','))
+        .from_reader(text.as_bytes());
+    let plain = |name: &str| if name.contains('/') { name.to_owned() } else { name.to_lowercase() };
+    let header: csv::StringRecord = reader.headers().context("line 1")?.iter().map(plain).collect();
     let used_columns = RefCell::default();
     let mut items = Vec::new();
     for record in reader.records() {
         let cells = record?;
         let line = cells.position().map_or(0, csv::Position::line);
         let row = Row { header: &header, cells, used_columns: &used_columns };
-        items.push(make(&row).with_context(|| format!("line {line}"))?);
+        let columns = || header.iter().collect::<Vec<_>>().join(", ");
+        items.push(
+            make(&row).map_err(|error| anyhow::anyhow!("line {line}: {error:#} (the columns are {})", columns()))?,
+        );
     }
     let used_columns = used_columns.into_inner();
     let unused = header.iter().filter(|column| !used_columns.contains(*column)).map(str::to_owned);

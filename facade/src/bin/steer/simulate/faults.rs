@@ -1,5 +1,6 @@
 //! Node failures in a simulation.
 
+use super::nodes::Spec;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -33,6 +34,32 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {:?}", self.node, self.at)
     }
+}
+
+/// Returns the faults with one for each node that a label selects.
+///
+/// # Errors
+/// When one concerns no node.
+pub(super) fn resolve(flag: &str, faults: Vec<Fault>, nodes: &[Spec]) -> anyhow::Result<Vec<Fault>> {
+    let mut resolved = Vec::new();
+    for fault in faults {
+        let is_meant = |spec: &&Spec| match fault.node.split_once('=') {
+            Some((key, value)) => spec.labels.get(key).is_some_and(|own| own == value),
+            None => spec.node.name() == fault.node,
+        };
+        let count = resolved.len();
+        resolved.extend(nodes.iter().filter(is_meant).map(|spec| Fault { node: spec.node.name().into(), ..fault }));
+        let mut known: Vec<&str> = nodes.iter().map(|spec| spec.node.name()).collect();
+        known.sort_unstable();
+        known.truncate(5);
+        let more = if nodes.len() > known.len() { ", …" } else { "" };
+        anyhow::ensure!(
+            resolved.len() > count,
+            "{flag} {fault}: node not found; the nodes are {}{more}",
+            known.join(", ")
+        );
+    }
+    Ok(resolved)
 }
 
 #[cfg(test)]

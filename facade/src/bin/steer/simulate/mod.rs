@@ -4,6 +4,7 @@
 mod csv;
 mod faults;
 mod gpus;
+mod import;
 mod jobs;
 mod nodes;
 mod progress;
@@ -19,34 +20,46 @@ use crate::server::up;
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use faults::Fault;
+use import::Import;
 use report::Report;
 use runner::Script;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::domain::spans;
-use steersman_cli::files;
-use steersman_cli::out;
+use steersman_cli::client::ClientFlags;
+use steersman_cli::{dump, out};
 
 /// The arguments of `simulate`.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// Manifest file, directory, or `-` for standard input, applied at the start; can be repeated
-    #[arg(short, long = "filename", value_name = "FILE|DIR|-", required_unless_present = "trace")]
+    /// Manifest file, directory, or `-` for standard input, applied at the start, or the dump of a cluster; can be repeated
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-", required_unless_present_any = ["trace", "from_cluster"])]
     files: Vec<PathBuf>,
     /// Include subdirectories
     #[arg(short = 'R', long)]
     recursive: bool,
     /// Nodes as YAML (`nodes: [{name: a, count: 3, cpu: 4, memory: 16Gi}]`, or the output of
-    /// `kubectl get nodes -o yaml`) or as a table (.csv)
-    #[arg(long, value_name = "FILE")]
-    nodes: PathBuf,
+    /// `kubectl get nodes -o yaml`) or as a table (.csv), or the dump
+    #[arg(long, value_name = "FILE", required_unless_present = "from_cluster")]
+    nodes: Option<PathBuf>,
+    /// Start from the present state of the kubeconfig's cluster, which is only read
+    #[arg(long)]
+    from_cluster: bool,
+    #[command(flatten)]
+    client: ClientFlags,
     /// Jobs that arrive over time, as a table with a header (name, creation_time, duration,
     /// cpu_milli, memory_mib, …)
     #[arg(long, value_name = "FILE.csv")]
     trace: Option<PathBuf>,
-    /// Power failure of a node at this time, permanent or (with `+SPAN`) temporary; can be repeated
+    /// Power failure of a node, or of those with LABEL=VALUE, at this time, permanent or (with `+SPAN`) temporary; can be repeated
     #[arg(long, value_name = "NODE@TIME[+SPAN]")]
     fail: Vec<Fault>,
+    /// Drain a node, or those with LABEL=VALUE, at this time; can be repeated
+    #[arg(long, value_name = "NODE@TIME")]
+    drain: Vec<Fault>,
+    /// Exit with 1 unless everything fits at the end
+    #[arg(long)]
+    exit_code: bool,
     /// Stop after this simulated time. Default: when nothing more can happen
     #[arg(long = "for", value_name = "SPAN", value_parser = spans::read)]
     span: Option<Duration>,
@@ -84,15 +97,28 @@ fn parse_heartbeat(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// When an input cannot be read, or the cluster rejects it.
 pub(crate) fn run(simulate: Simulate) -> anyhow::Result<()> {
-    let manifests =
-        if simulate.files.is_empty() { Vec::new() } else { files::read(&simulate.files, simulate.recursive)? };
+    let mut manifests =
+        if simulate.files.is_empty() { Vec::new() } else { dump::documents(&simulate.files, simulate.recursive)? };
+    let is_named = simulate.client.kubeconfig.is_some() || simulate.client.context.is_some();
+    ensure!(simulate.from_cluster || !is_named, "--kubeconfig and --context need --from-cluster");
+    if simulate.from_cluster {
+        manifests.extend(crate::run_client(import::fetch(&simulate.client))?);
+    }
+    let import = Import::take(&mut manifests);
     up::check::documents(&manifests)?;
     let heartbeat = simulate.heartbeat.unwrap_or_else(|| runner::default_heartbeat(&manifests, &simulate.fail));
+    let nodes = match &simulate.nodes {
+        Some(path) if import.nodes.is_empty() || !simulate.files.contains(path) => nodes::read(path)?,
+        _ => nodes::to_specs(import.nodes.clone())?,
+    };
+    ensure!(simulate.drain.iter().all(|drain| drain.duration.is_none()), "--drain takes no span: write NODE@TIME");
     let script = Script {
-        nodes: nodes::read(&simulate.nodes)?,
+        faults: faults::resolve("--fail", simulate.fail, &nodes)?,
+        drains: faults::resolve("--drain", simulate.drain, &nodes)?,
+        nodes,
+        import,
         manifests,
         jobs: simulate.trace.as_deref().map(jobs::read).transpose()?.unwrap_or_default(),
-        faults: simulate.fail,
         seed: simulate.seed,
         heartbeat,
         span: simulate.span,
@@ -107,5 +133,7 @@ pub(crate) fn run(simulate: Simulate) -> anyhow::Result<()> {
     out::print(&match simulate.output {
         Format::Table => table::render(&report, out::coloured()),
         Format::Json => serde_json::to_string_pretty(&report)? + "\n",
-    })
+    })?;
+    ensure!(report.fits || !simulate.exit_code, "not everything fits");
+    Ok(())
 }

@@ -2,12 +2,14 @@
 
 use super::csv::{self, Row};
 use super::gpus;
+use super::import::is_exported;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use steersman::domain::ledger::Resources;
+use steersman::domain::validate::validate_create;
 use steersman::domain::{Kind, Node, Object, Resource as _};
 use steersman::simulation::SimulatedNode;
 use steersman_kubernetes::{Gvk, check_fields, flatten_lists, yaml_documents};
@@ -29,6 +31,7 @@ const BUILTIN_LABELS: [&str; 3] = ["kubernetes.io/hostname", "kubernetes.io/os",
 pub(super) struct Spec {
     pub(super) node: SimulatedNode,
     pub(super) cordoned: bool,
+    pub(super) labels: steersman::domain::Map<steersman::domain::Str>,
 }
 
 /// Reads nodes from a YAML or JSON file, or from a table if the name ends with `.csv`.
@@ -51,6 +54,8 @@ fn documents(text: &str) -> anyhow::Result<Vec<Spec>> {
                 }
             }
             Value::Null if document["kind"] == "Node" => nodes.push(document),
+            // The rest of a dump.
+            _ if is_exported(&document) => {}
             _ => bail!(
                 "a document is neither a Node nor a list `nodes:`, such as\nnodes:\n- {{name: small, count: 3, cpu: \
                     4, memory: 16Gi, labels: {{topology.kubernetes.io/zone: a}}}}"
@@ -128,7 +133,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
     to_specs(nodes)
 }
 
-fn to_specs(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
+pub(super) fn to_specs(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
     ensure!(!nodes.is_empty(), "no nodes found");
     let mut names = BTreeSet::new();
     let mut specs = Vec::with_capacity(nodes.len());
@@ -142,10 +147,20 @@ fn to_specs(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
 
 fn spec(value: Value) -> anyhow::Result<Spec> {
     let problems = check_fields(Gvk { group: "", version: "v1", kind: "Node" }, &value);
-    ensure!(problems.is_empty(), "{}", problems.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+    // Another cluster may have newer fields.
+    let is_exported = is_exported(&value);
+    ensure!(
+        problems.is_empty() || is_exported,
+        "{}",
+        problems.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    );
     let object = Object::from_value(Kind::Node, value)?;
     let node: &Arc<Node> = Node::from_object(&object).context("not a node")?;
+    let invalid = if is_exported { Vec::new() } else { validate_create(&object) };
+    let invalid: Vec<String> = invalid.iter().map(ToString::to_string).filter(|it| !it.starts_with("status")).collect();
+    ensure!(invalid.is_empty(), "{}", invalid.join(", "));
     let status = &node.status;
+    let is_down = status.conditions.iter().any(|condition| condition.kind == "Ready" && !condition.is_true());
     let amounts = if status.allocatable.is_empty() { &status.capacity } else { &status.allocatable };
     ensure!(!amounts.is_empty(), "the node has neither status.allocatable nor status.capacity");
     let mut size = Resources::of_list(amounts);
@@ -165,7 +180,7 @@ fn spec(value: Value) -> anyhow::Result<Spec> {
     for taint in node.spec.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/")) {
         simulated = simulated.taint(taint.clone());
     }
-    Ok(Spec { node: simulated, cordoned: node.spec.unschedulable })
+    Ok(Spec { node: simulated, cordoned: node.spec.unschedulable || is_down, labels: node.metadata.labels.clone() })
 }
 
 #[cfg(test)]
@@ -192,7 +207,7 @@ mod tests {
                     node.kubernetes.io/unschedulable, effect: NoSchedule}]}\n  status: {capacity: {cpu: 8, memory: 1Gi}, \
                     allocatable: {cpu: 7, memory: 1Gi, pods: 20}}";
         let specs = documents(list).expect("well-formed");
-        let shown = format!("{specs:?}");
+        let shown = format!("{:?}", specs[0].node);
         assert!(specs[0].cordoned && shown.contains("cpu_milli: 7000"), "{shown}");
         assert!(!shown.contains("kubernetes.io/hostname") && !shown.contains("NoSchedule"), "{shown}");
         let rows = table("sn,cpu_milli,memory_mib,gpu,model\nx,64000,1024,2,P100\ny,1000,1,0,\n").expect("well-formed");
@@ -203,6 +218,8 @@ mod tests {
     #[test]
     fn invalid_nodes_are_rejected_with_their_location() {
         for (text, expected) in [
+            ("nodes: [{name: Big Box, cpu: 4, memory: 8Gi}]", "node \"Big Box\": metadata.name"),
+            ("nodes: [{name: a, cpu: 4, memory: 8Gi, labels: {zone: Zürich West}}]", "Zürich West"),
             ("kind: Pod", "neither a Node nor a list `nodes:`"),
             ("nodes: []", "no nodes found"),
             ("nodes: [{cpu: 1, memory: 1Gi}]", "nodes[0]: name is missing"),

@@ -1,7 +1,7 @@
 //! The results of a simulation.
 
 use super::jobs::TRACE;
-use super::runner::{Script, SimulationResult};
+use super::runner::{Script, SimulationResult, is_drained};
 use super::stats::{self, Counts};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -24,6 +24,12 @@ pub(super) struct Report {
     pub(super) unfinished: bool,
     /// The webhooks that a live cluster would have called.
     pub(super) skipped_webhooks: Vec<String>,
+    /// What the imported cluster has, and the simulation lacks.
+    pub(super) left_out: Vec<String>,
+    /// True if at the end no pod is pending, no workload lacks pods, and all drains are complete.
+    pub(super) fits: bool,
+    /// The pods that are still on drained nodes.
+    pub(super) undrained: usize,
     /// Checksum of all bindings with their nodes and times, in order. It is the same in every run
     /// with the same seed.
     pub(super) placement_checksum: String,
@@ -176,7 +182,14 @@ impl Report {
                 failure.recovered.or((failure.ready_min == failure.ready_before).then_some(failure.at)),
             ),
         });
+        let drained = script.drains.iter().flat_map(|drain| result.snapshot.pods_on(&drain.node));
+        let undrained = drained.filter(|pod| is_drained(pod)).count();
+        let workloads = workloads(result);
+        let is_short = |it: &Workload| it.done < it.wanted && !matches!(it.kind, "DaemonSet" | "Job");
         Report {
+            fits: counts.waiting() == 0 && undrained == 0 && !workloads.iter().any(is_short),
+            undrained,
+            left_out: result.left_out.clone(),
             seed: script.seed,
             simulated_seconds: since(end),
             unfinished: result.unfinished,
@@ -194,7 +207,7 @@ impl Report {
             },
             waits: waits(&counts, end),
             utilisation: counts.usage.iter().map(use_of).collect(),
-            workloads: workloads(result),
+            workloads,
             waiting: waiting(result),
             failures: failures.collect(),
             nodes: nodes(&counts),

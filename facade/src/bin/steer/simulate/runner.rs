@@ -3,16 +3,20 @@
 
 use super::faults::Fault;
 use super::gpus::{GPU_MILLI, Gpus};
+use super::import::Import;
 use super::jobs::Job;
 use super::nodes::Spec;
 use super::progress::Progress;
 use super::stats::Stats;
-use anyhow::{Context as _, bail};
-use std::collections::BTreeSet;
+use anyhow::Context as _;
 use std::time::Duration;
+use steersman::Handle;
 use steersman::application::driver::world::Snapshot;
-use steersman::domain::Node;
+use steersman::domain::ports::Scope;
+use steersman::domain::selector::{FieldRequirement, FieldSelector};
+use steersman::domain::{Kind, Node, Pod};
 use steersman::simulation::{SimulatedCluster, Simulation};
+use steersman_application::client::{DeleteOptions, Selection, Write, WriteOptions};
 use steersman_cli::files::Document;
 
 /// Handlers of all runtimes, since the simulation ignores the runtime in a manifest.
@@ -46,6 +50,9 @@ pub(super) struct Script {
     pub(super) manifests: Vec<Document>,
     pub(super) jobs: Vec<Job>,
     pub(super) faults: Vec<Fault>,
+    pub(super) drains: Vec<Fault>,
+    /// The cluster at the start.
+    pub(super) import: Import,
     pub(super) seed: u64,
     pub(super) heartbeat: Duration,
     /// Simulated time; `None` runs until nothing more can happen.
@@ -64,6 +71,8 @@ pub(super) struct SimulationResult {
     /// True if the simulation was stopped before the cluster converged.
     pub(super) unfinished: bool,
     pub(super) skipped_webhooks: Vec<String>,
+    /// What the imported cluster has, and the simulation lacks.
+    pub(super) left_out: Vec<String>,
 }
 
 /// A scheduled event.
@@ -71,6 +80,7 @@ pub(super) struct SimulationResult {
 enum Event<'a> {
     Recover(&'a Fault),
     Fail(&'a Fault),
+    Drain(&'a Fault),
     Job(&'a Job),
 }
 
@@ -84,6 +94,7 @@ impl Script {
             .filter_map(|f| f.duration.map(|duration| (f.at.saturating_add(duration), Event::Recover(f))));
         let mut events: Vec<_> = returns.collect();
         events.extend(self.faults.iter().map(|fault| (fault.at, Event::Fail(fault))));
+        events.extend(self.drains.iter().map(|drain| (drain.at, Event::Drain(drain))));
         events.extend(self.jobs.iter().map(|job| (job.at, Event::Job(job))));
         events.sort_by_key(|(at, _)| *at);
         events
@@ -95,16 +106,6 @@ impl Script {
         let mut objects = self.jobs.iter().map(|job| &job.object).chain(self.manifests.iter().map(|m| &m.object));
         objects.any(|object| object.to_string().contains(GPU_MILLI))
     }
-
-    fn check(&self) -> anyhow::Result<()> {
-        let names: BTreeSet<&str> = self.nodes.iter().map(|spec| spec.node.name()).collect();
-        if let Some(fault) = self.faults.iter().find(|fault| !names.contains(fault.node.as_str())) {
-            let known: Vec<&str> = names.iter().copied().take(5).collect();
-            let more = if names.len() > known.len() { ", …" } else { "" };
-            bail!("--fail {fault}: node not found; the nodes are {}{more}", known.join(", "));
-        }
-        Ok(())
-    }
 }
 
 /// Runs the simulation.
@@ -112,7 +113,6 @@ impl Script {
 /// # Errors
 /// When the cluster rejects an object; the error names its source.
 pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
-    script.check()?;
     let stats = Stats::default();
     let recorder = stats.clone();
     let gpus = script.shares_gpus().then(Gpus::default);
@@ -135,12 +135,25 @@ pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
         builder = builder.machine(spec.node.clone());
     }
     let mut simulation = builder.start()?;
+    let left_out = if script.import.is_empty() {
+        Vec::new()
+    } else {
+        simulation.run(async |cluster| script.import.create(cluster).await)??
+    };
     let start = simulation.cluster().now();
     let (end, unfinished) = simulation.run(async |cluster| run_script(script, cluster, &stats, start).await)??;
     let snapshot = simulation.cluster().snapshot();
     stats.counts().integrate(end);
     let skipped_webhooks = simulation.cluster().skipped_webhooks();
-    Ok(SimulationResult { stats, snapshot, span: end.saturating_sub(start), start, unfinished, skipped_webhooks })
+    Ok(SimulationResult {
+        stats,
+        snapshot,
+        span: end.saturating_sub(start),
+        start,
+        unfinished,
+        skipped_webhooks,
+        left_out,
+    })
 }
 
 async fn run_script(
@@ -171,6 +184,10 @@ async fn run_script(
                 cluster.lose_node(&fault.node)?;
                 stats.record_failure(cluster.now(), &fault.node);
             }
+            Event::Drain(Fault { node, .. }) => {
+                cluster.edit::<Node>("", node, |node| node.spec.unschedulable = true).await?;
+                cluster.spawn("drain", drain(cluster.handle().clone(), node.clone())).detach();
+            }
             Event::Recover(fault) => {
                 cluster.return_node(&fault.node)?;
                 stats.record_recovery(cluster.now(), &fault.node);
@@ -194,5 +211,30 @@ async fn run_script(
         if running == 0 && cluster.now() >= deadline {
             return Ok((cluster.now(), true));
         }
+    }
+}
+
+/// Returns whether a pod must leave a node that is drained.
+pub(super) fn is_drained(pod: &Pod) -> bool {
+    !pod.is_terminal() && pod.metadata.controller().is_none_or(|owner| owner.kind != "DaemonSet")
+}
+
+/// Evicts the pods of a node, and tries again while budgets refuse, as `kubectl drain` does.
+async fn drain(cluster: Handle, node: String) {
+    let clock = cluster.clock();
+    let fields =
+        FieldSelector(vec![FieldRequirement { path: "spec.nodeName".into(), value: node.into(), equal: true }]);
+    let selection = Selection { scope: Scope::kind(Kind::Pod), fields, ..Selection::default() };
+    while let Ok(page) = cluster.client().list(&selection).await {
+        let pods = page.items.iter().filter(|stored| stored.typed::<Pod>().is_some_and(|pod| is_drained(pod)));
+        let evictions: Vec<Write> =
+            pods.map(|stored| Write::Evict(stored.key.clone(), DeleteOptions::default())).collect();
+        if evictions.is_empty() {
+            return;
+        }
+        for eviction in evictions {
+            cluster.client().write(vec![eviction], &WriteOptions::default()).await;
+        }
+        clock.sleep(Duration::from_secs(5)).await;
     }
 }

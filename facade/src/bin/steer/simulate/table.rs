@@ -84,6 +84,10 @@ fn summary(report: &Report) -> String {
         ]),
         row(["Placement", &format!("checksum {}, seed {}", report.placement_checksum, report.seed)]),
     ];
+    let undrained =
+        if report.undrained > 0 { format!("; {} pods cannot be evicted", report.undrained) } else { String::new() };
+    lines.push(row(["Fits", &format!("{}{undrained}", if report.fits { "yes" } else { "no" })]));
+    lines.extend(report.left_out.iter().map(|what| row(["Left out", what])));
     lines.extend(report.skipped_webhooks.iter().map(|webhook| row(["Skipped", webhook])));
     out::columns(&lines, false)
 }

@@ -1,11 +1,14 @@
 //! Tests that simulate the examples, and tests of invalid input.
 
 use super::faults::Fault;
+use super::import::Import;
 use super::report::Report;
 use super::runner::{Script, SimulationResult, run};
 use super::{jobs, nodes, svg, table};
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use steersman::domain::{Kind, Pod};
 use steersman_cli::files;
 
 fn example(name: &str) -> PathBuf {
@@ -19,6 +22,8 @@ fn script() -> Script {
         manifests: files::read(&[example("web.yaml")], false).expect("manifests"),
         jobs: jobs::read(&example("jobs.csv")).expect("jobs"),
         faults: vec!["large-1@30m+1h".parse().expect("a failure")],
+        drains: Vec::new(),
+        import: Import::default(),
         seed: 0,
         heartbeat: Duration::from_secs(10),
         span: None,
@@ -106,6 +111,8 @@ fn jobs_on(nodes: &str, jobs: &str, faults: Vec<Fault>) -> Script {
         manifests: Vec::new(),
         jobs: jobs::read(&write("jobs.csv", jobs)).expect("jobs"),
         faults,
+        drains: Vec::new(),
+        import: Import::default(),
         seed: 0,
         heartbeat: Duration::from_secs(10),
         span: None,
@@ -174,7 +181,8 @@ fn runs_stop_at_the_time_limit_or_when_not_converging() {
 #[test]
 fn invalid_scripts_are_rejected_with_their_location() {
     let refused = |script: Script| format!("{:#}", run(&script).expect_err("it cannot be played"));
-    let error = refused(Script { faults: vec!["nobody@1m".parse().expect("a failure")], ..script() });
+    let unknown = super::faults::resolve("--fail", vec!["nobody@1m".parse().expect("a failure")], &script().nodes);
+    let error = unknown.expect_err("no such node").to_string();
     assert!(error.contains("node not found; the nodes are gpu, large-1"), "{error}");
     let object = serde_json::json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
@@ -182,4 +190,62 @@ fn invalid_scripts_are_rejected_with_their_location() {
     });
     let error = refused(Script { manifests: vec![files::Document { origin: "a.yaml".into(), object }], ..script() });
     assert!(error.starts_with("in a.yaml: ") && error.contains("requests"), "{error}");
+}
+
+/// Returns a script that starts from the state of `dumped`, with some manifests.
+fn imported(dumped: &SimulationResult, manifests: &[Value]) -> Script {
+    let kinds = [Kind::Node, Kind::Pod, Kind::ReplicaSet, Kind::Deployment, Kind::Lease];
+    let objects = kinds.into_iter().flat_map(|kind| dumped.snapshot.objects(kind));
+    let objects = objects.map(|object| serde_json::from_slice(&object.encode()).expect("JSON"));
+    let monitor = json!({"apiVersion": "monitoring.coreos.com/v1", "kind": "ServiceMonitor",
+        "metadata": {"name": "web", "namespace": "monitoring", "resourceVersion": "7"}});
+    let all = objects.chain([monitor]).chain(manifests.iter().cloned());
+    let mut manifests = all.map(|object| files::Document { origin: "dump.yaml".into(), object }).collect();
+    let import = Import::take(&mut manifests);
+    let nodes = nodes::to_specs(import.nodes.clone()).expect("nodes");
+    Script { nodes, manifests, import, jobs: Vec::new(), faults: Vec::new(), ..script() }
+}
+
+#[test]
+fn a_dump_starts_with_its_pods_where_they_are() {
+    let (_, dumped) = run_and_report(&Script { jobs: Vec::new(), faults: Vec::new(), seed: 7, ..script() });
+    let places = |result: &SimulationResult| -> Vec<_> {
+        let running = result.snapshot.all::<Pod>().filter(|pod| pod.is_ready());
+        running.map(|pod| (pod.metadata.name.clone(), pod.spec.node_name.clone())).collect()
+    };
+    let (report, result) = run_and_report(&imported(&dumped, &[]));
+    assert_eq!((places(&result), report.pods.created, report.fits), (places(&dumped), 8, true));
+    assert!(report.left_out.contains(&"objects of the kind ServiceMonitor (1)".to_owned()), "{:?}", report.left_out);
+
+    let node = &places(&dumped)[0].1;
+    let drain = |manifests: &[Value]| {
+        let drains = vec![format!("{node}@1m").parse().expect("a drain")];
+        run_and_report(&Script { drains, ..imported(&dumped, manifests) })
+    };
+    let (report, result) = drain(&[]);
+    assert!(report.fits && places(&result).iter().all(|(_, own)| own != node), "{report:?}");
+    let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
+        "spec": {"maxUnavailable": 0, "selector": {}}});
+    let (report, _) = drain(&[budget]);
+    assert!(!report.fits && report.undrained > 0, "{report:?}");
+
+    let zone = imported(&dumped, &[]);
+    let faults = super::faults::resolve(
+        "--fail",
+        vec!["topology.kubernetes.io/zone=a@1m".parse().expect("a failure")],
+        &zone.nodes,
+    );
+    let (report, _) = run_and_report(&Script { faults: faults.expect("the zone has nodes"), ..zone });
+    assert!(report.failures.len() > 1, "{report:?}");
+
+    let larger =
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 200}});
+    assert!(!run_and_report(&imported(&dumped, &[larger])).0.fits);
+}
+
+#[test]
+fn tables_are_read_as_spreadsheets_write_them() {
+    let script =
+        jobs_on("Name;CPU_milli;Memory_MiB\na;1000;1024\n", "Name\tcpu_milli\tduration\nb\t500\t60\n", Vec::new());
+    assert_eq!(run_and_report(&script).0.pods.succeeded, 1);
 }
