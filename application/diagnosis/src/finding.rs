@@ -103,7 +103,7 @@ pub struct Finding {
     pub cause: String,
     /// The last change that fits the cause, with field, author and age; empty if none is known.
     pub change: String,
-    /// What to do.
+    /// The recommended action.
     pub remedy: String,
     /// The other objects that fail because of it.
     pub affected: BTreeSet<ObjectRef>,
@@ -230,7 +230,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What is wrong with an object or a cluster.
+/// The problems of an object or a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Diagnosis {

@@ -8,7 +8,7 @@ use steersman_application::gateway::{ENTRY_TYPE, Entry, Problem};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::{Key, Object, Str, Time};
 
-/// What to examine.
+/// The scope of a diagnosis.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Subject {
@@ -34,7 +34,7 @@ pub(crate) struct Scene {
     pub(crate) now: Time,
     pub(crate) snapshot: Snapshot,
     pub(crate) listed: BTreeMap<Collection, Result<(), String>>,
-    /// What Steersman's gateway has found in Ingresses.
+    /// The problems that Steersman's gateway reports for Ingresses.
     pub(crate) problems: BTreeMap<Key, Vec<Problem>>,
     pub(crate) logs: BTreeMap<Log, String>,
     pub(crate) ports: BTreeMap<(Key, u16), Option<bool>>,

@@ -1,4 +1,4 @@
-//! What `steer why` shows of an object below its diagnosis: conditions, decisions, events and the scheduler's scores.
+//! The details of an object below its diagnosis: conditions, decisions, events and the scheduler's scores.
 
 use super::route;
 use crate::client::{Api, ApiRequest, Resource};

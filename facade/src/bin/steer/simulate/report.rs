@@ -24,7 +24,7 @@ pub(super) struct Report {
     pub(super) unfinished: bool,
     /// The webhooks that a live cluster would have called.
     pub(super) skipped_webhooks: Vec<String>,
-    /// What the imported cluster has, and the simulation lacks.
+    /// The parts of the imported cluster that are not simulated.
     pub(super) left_out: Vec<String>,
     /// True if at the end no pod is pending, no workload lacks pods, and all drains are complete.
     pub(super) fits: bool,

@@ -71,7 +71,7 @@ pub(super) struct SimulationResult {
     /// True if the simulation was stopped before the cluster converged.
     pub(super) unfinished: bool,
     pub(super) skipped_webhooks: Vec<String>,
-    /// What the imported cluster has, and the simulation lacks.
+    /// The parts of the imported cluster that are not simulated.
     pub(super) left_out: Vec<String>,
 }
 

@@ -181,7 +181,7 @@ fn runs_stop_at_the_time_limit_or_when_not_converging() {
 #[test]
 fn invalid_scripts_are_rejected_with_their_location() {
     let refused = |script: Script| format!("{:#}", run(&script).expect_err("it cannot be played"));
-    let unknown = super::faults::resolve("--fail", vec!["nobody@1m".parse().expect("a failure")], &script().nodes);
+    let unknown = super::faults::resolve("--fail", vec!["absent@1m".parse().expect("a failure")], &script().nodes);
     let error = unknown.expect_err("no such node").to_string();
     assert!(error.contains("node not found; the nodes are gpu, large-1"), "{error}");
     let object = serde_json::json!({
