@@ -248,7 +248,7 @@ fn demos_in_rust() {
 /// Runs tests of the Python package, which starts its own cluster.
 fn python(module: &str) {
     let mut command = Command::new("python3");
-    command.args(["-m", "unittest", module]).current_dir(root().join("docs/examples/python"));
+    command.args(["-m", "unittest", module]).current_dir(root().join("facade/python"));
     command.env("STEER", binary()).env("PYTHONDONTWRITEBYTECODE", "1").stdin(Stdio::null());
     if let Some(modules) = std::env::var_os("STEERSMAN_PYTHONPATH") {
         command.env("PYTHONPATH", modules);

@@ -11,19 +11,24 @@ const PACKAGE: &str = "PyYAML==6.0.3";
 /// The linter and the type checker.
 const CHECKERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
 
-/// Checks the format, the lints and the types of the scripts in `tests/conformance`.
+/// Checks the format, the lints and the types of the scripts in `tests/conformance`, and of the package.
 ///
 /// # Errors
 /// When a checker is not available or has a finding.
 pub(crate) fn check_scripts() -> Result<()> {
     let checkers = packages("python-checkers", &[&["--no-compile"][..], &CHECKERS].concat())?;
-    let scripts = root()?.join("tests/conformance");
-    for task in [&["format", "--diff"][..], &["check"]] {
-        run(Command::new(checkers.join("bin/ruff")).args(task).args(["--quiet", "--no-cache"]).current_dir(&scripts))?;
+    for (dir, sources) in
+        [("tests/conformance", &["."][..]), ("facade/python", &["steersman", "k4s.py", "kclone.py", "workers.py"])]
+    {
+        let dir = root()?.join(dir);
+        for task in [&["format", "--diff"][..], &["check"]] {
+            run(Command::new(checkers.join("bin/ruff")).args(task).args(["--quiet", "--no-cache"]).current_dir(&dir))?;
+        }
+        let mut mypy = Command::new("python3");
+        mypy.args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null"]).args(sources);
+        run(mypy.env("PYTHONPATH", &checkers).current_dir(&dir))?;
     }
-    let mut mypy = Command::new("python3");
-    mypy.args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null", "."]);
-    run(mypy.env("PYTHONPATH", &checkers).current_dir(&scripts))
+    Ok(())
 }
 
 /// Returns a directory for `PYTHONPATH` with the dependencies of the Python tests.

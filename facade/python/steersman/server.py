@@ -55,7 +55,7 @@ class Server:
             raise RuntimeError("the cluster did not start:\n" + "".join(self._log))
 
     def _read(self) -> None:
-        for line in self._child.stdout:
+        for line in self._child.stdout or ():
             self._log = self._log[-200:] + [line]
             if line.startswith("ready: ") and " kubeconfig: " in line:
                 self._ready.put(line.split(" kubeconfig: ", 1)[1].rstrip("\n"))
@@ -70,7 +70,8 @@ class Server:
         except subprocess.TimeoutExpired:
             self._child.kill()
         self._reader.join(1)
-        self._child.stdout.close()
+        if self._child.stdout:
+            self._child.stdout.close()
 
 
 def _guard(command: List[str]) -> int:

@@ -64,7 +64,7 @@ def read(document: Dict[str, Any]) -> Resource:
         spec.pop("command")
         spec.pop("env", None)
     metadata = dict(document.get("metadata") or {})
-    name = metadata.get("name")
+    name = metadata.get("name", "")
     if "replicaset" in metadata:
         metadata = {"replicaset": metadata["replicaset"]}
     return KINDS[document["kind"]](document["kind"], name, spec, metadata)

@@ -31,7 +31,7 @@ class ApiError(Exception):
         super().__init__(status.get("message") or f"the server answered {code}")
 
 
-def _named(items: Any, name: str, what: str) -> dict:
+def _named(items: Any, name: "str | None", what: str) -> dict:
     for item in items or []:
         if item.get("name") == name:
             return item.get(what) or {}
@@ -58,6 +58,7 @@ class Client:
     def _context(self, directory: str, cluster: dict, user: dict) -> Optional[ssl.SSLContext]:
         if self._server.scheme != "https":
             return None
+
         def pem(of: dict, field: str) -> Optional[str]:
             if of.get(field + "-data"):
                 return base64.b64decode(of[field + "-data"]).decode()
@@ -65,6 +66,7 @@ class Client:
                 with open(os.path.join(directory, of[field]), encoding="ascii") as file:
                     return file.read()
             return None
+
         context = ssl.create_default_context(cadata=pem(cluster, "certificate-authority"))
         certificate, key = pem(user, "client-certificate"), pem(user, "client-key")
         if certificate and key:

@@ -53,7 +53,9 @@ class KubernetesCluster:
         self._terminal = Terminal(self._directory)
         if not self._kubeconfig:
             self._server = Server(self._directory)
-        self._client = Client(self._server.kubeconfig if self._server else self._kubeconfig)
+        kubeconfig = self._server.kubeconfig if self._server else self._kubeconfig
+        assert kubeconfig
+        self._client = Client(kubeconfig)
         self.api = KubernetesAPI(self._client, Values(key))
         print("Cluster started", flush=True)
 
@@ -126,6 +128,7 @@ class KubernetesCluster:
         own = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
         # Workers import modules from the same paths as the script.
         path = [os.path.abspath(entry) for entry in sys.path if not entry.endswith(".zip")]
+        assert self._terminal
         environment = {
             "PATH": os.environ.get("PATH", ""),
             "PYTHONPATH": os.pathsep.join(dict.fromkeys([*path, own])),

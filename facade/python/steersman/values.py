@@ -46,6 +46,7 @@ class Values:
             return cls(file.read())
 
     def _sign(self, text: str) -> str:
+        assert self._key is not None
         return hmac.new(self._key, text.encode(), hashlib.sha256).hexdigest()
 
     def write(self, value: Any) -> Any:
