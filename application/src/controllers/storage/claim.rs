@@ -6,9 +6,10 @@ use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
 use crate::storage::{MatchingVolumes, ProvisioningMethod, bound, is_possible, is_settled, taken};
 use std::sync::Arc;
+use steersman_domain::meta::condition;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Resource, StorageClass, default_class,
+    PersistentVolumeClaimStatus, Resource, StorageClass, Time, default_class,
 };
 
 /// Maximum number of unsuitable volumes named for a pending claim.
@@ -30,7 +31,10 @@ impl Storage {
         if claim.metadata.is_deleting() {
             finalize(snapshot, claim, &mut outcome);
         } else if is_settled(claim) {
-            self.last_events.remove(&claim.key());
+            match stranded(snapshot, claim) {
+                Some(message) => self.record_event(claim, true, "VolumeUnreachable", message, &mut outcome),
+                None => drop(self.last_events.remove(&claim.key())),
+            }
             sync_bound(snapshot, claim, &mut outcome);
         } else {
             self.find_volume(snapshot, claim, &mut outcome);
@@ -38,7 +42,7 @@ impl Storage {
         outcome
     }
 
-    /// Records an event about a pending claim, once.
+    /// Records an event about a claim, once.
     fn record_event(
         &mut self,
         claim: &Claim,
@@ -233,6 +237,24 @@ fn least_used_node(snapshot: &Snapshot, claim: &Claim, class: &StorageClass) -> 
         snapshot.all::<PersistentVolume>().filter(|volume| volume.made_by() == Some(&node.metadata.name)).count()
     };
     snapshot.all::<Node>().filter(can_provision).min_by_key(|node| (volumes(node), node.metadata.name.clone())).cloned()
+}
+
+/// Returns when a node became unreachable, if it is.
+pub(super) fn unreachable_since(node: &Node) -> Option<Time> {
+    condition(&node.status.conditions, "Ready").filter(|ready| ready.status == "Unknown")?.last_transition_time
+}
+
+/// Explains a claim whose directory is on a lost node.
+fn stranded(snapshot: &Snapshot, claim: &Claim) -> Option<String> {
+    let name = snapshot.get::<PersistentVolume>("", &claim.spec.volume_name)?.made_by()?;
+    let state = match snapshot.get::<Node>("", name) {
+        Some(node) => format!("has been unreachable since {}", unreachable_since(node)?),
+        None => "was deleted".to_owned(),
+    };
+    let claim = &claim.metadata.name;
+    Some(format!(
+        "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete the claim to begin empty"
+    ))
 }
 
 /// Keeps a bound claim consistent with its volume.

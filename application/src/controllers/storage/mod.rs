@@ -28,7 +28,7 @@ use steersman_domain::{
 /// The persistent volume controller. Its state only avoids repeated work and events.
 #[derive(Debug, Default)]
 pub struct Storage {
-    /// Last event message by pending claim, to avoid duplicates.
+    /// Last event message by claim, to avoid duplicates.
     last_events: BTreeMap<Key, String>,
     /// Volumes assigned on the snapshot of this revision, which later claims must not use.
     assigned: (Revision, BTreeSet<Str>),
@@ -99,13 +99,18 @@ impl Reconciler for Storage {
                 let can_provision = |node: Option<&std::sync::Arc<Node>>| {
                     node.is_some_and(|n| n.is_ready() && n.metadata.annotations.contains_key(VOLUMES_DIRECTORY))
                 };
-                match before_and_after::<Node>(change) {
-                    [_, None] => volume::waiting_for_node(&key.name, snapshot).collect(),
-                    [before, after] if can_provision(after) && !can_provision(before) => {
-                        unbound_claims(snapshot).collect()
-                    }
-                    [..] => Vec::new(),
+                let [before, after] = before_and_after::<Node>(change);
+                let mut keys = match after {
+                    None => volume::waiting_for_node(&key.name, snapshot).collect(),
+                    _ if can_provision(after) && !can_provision(before) => unbound_claims(snapshot).collect(),
+                    _ => Vec::new(),
+                };
+                let state = |node: Option<&std::sync::Arc<Node>>| node.map(|node| claim::unreachable_since(node));
+                if before.is_some() && state(before) != state(after) {
+                    let own = snapshot.all::<PersistentVolume>().filter(|volume| volume.made_by() == Some(&key.name));
+                    keys.extend(own.filter_map(|volume| volume.spec.claim_ref.as_ref()).map(claim_key));
                 }
+                keys
             }
             _ => Vec::new(),
         }

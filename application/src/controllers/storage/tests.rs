@@ -190,6 +190,28 @@ fn reason_for_a_pending_claim_is_recorded_once() {
 }
 
 #[test]
+fn a_claim_reports_the_loss_of_its_node_once() {
+    let mut cluster = Cluster::new();
+    cluster.put(node("n1"));
+    cluster.put(class("local", steersman_domain::LOCAL_PROVISIONER, "Immediate"));
+    cluster.put(claim("c", json!({"storageClassName": "local"})));
+    let mut storage = Storage::default();
+    cluster.converge(&mut storage);
+    let mut notes = |cluster: &Cluster| {
+        let notes = storage.reconcile(&cluster.snapshot, &claim_named("c"), cluster.now).notes;
+        notes.into_iter().map(|note| note.message).collect::<String>()
+    };
+    assert_eq!(notes(&cluster), "");
+    cluster.edit("", "n1", |node: &mut Node| node.status.conditions[0].status = "Unknown".into());
+    assert!(
+        notes(&cluster).starts_with("The data of claim c is only on node n1, which has been unreachable since 1970")
+    );
+    assert_eq!(notes(&cluster), "");
+    cluster.remove(&Key::cluster(Kind::Node, "n1"));
+    assert!(notes(&cluster).contains("which was deleted. Start it, or delete the claim"));
+}
+
+#[test]
 fn lost_volume_is_reported_and_can_be_rebound() {
     let mut cluster = Cluster::new();
     let kept = cluster.put(volume("v", json!({})));
