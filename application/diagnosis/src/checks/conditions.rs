@@ -7,7 +7,7 @@ use serde_json::Value;
 use steersman_domain::{Key, Kind, Object, Time};
 
 /// The endings of the types of conditions that should be true, and of those that should not.
-const GOOD: [&str; 11] = [
+const GOOD: [&str; 13] = [
     "Ready",
     "Available",
     "Accepted",
@@ -19,6 +19,8 @@ const GOOD: [&str; 11] = [
     "Succeeded",
     "Reconciled",
     "Valid",
+    "Installed",
+    "Serving",
 ];
 const BAD: [&str; 7] = ["Degraded", "Failed", "Failure", "Stalled", "Error", "Conflicted", "Unhealthy"];
 /// The reasons of conditions that will pass by themselves.
@@ -89,8 +91,8 @@ impl View<'_> {
     pub(super) fn by_conditions(&self, object: &Object, status: &Value, content: &dyn Fn() -> Value) -> Vec<Finding> {
         let key = object.key();
         let parts = [status].into_iter().chain(items(&status["listeners"]));
-        let phase =
-            ["phase", "state"].into_iter().map(|field| text(&status[field])).find(|it| mentions(it, "fail|error"));
+        let states = [&status["phase"], &status["state"], &status["connectionState"]["lastObservedState"]];
+        let phase = states.into_iter().map(text).find(|it| mentions(it, "fail|error"));
         let by_phase = phase.map(|phase| {
             let detail = status["message"].as_str().map(|message| format!(": {message}")).unwrap_or_default();
             let finding = Finding::error(&key, "Failed", format!("its state is {phase}{detail}"));

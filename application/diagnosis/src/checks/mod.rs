@@ -128,7 +128,7 @@ impl View<'_> {
             Object::CronJob(job) => self.cron_job(job),
             Object::Service(service) => self.service(service),
             Object::PersistentVolumeClaim(claim) => self.claim(claim),
-            Object::PersistentVolume(volume) => list(storage::volume(volume)),
+            Object::PersistentVolume(volume) => list(self.volume(volume)),
             Object::HorizontalPodAutoscaler(scaler) => self.autoscaler(scaler),
             Object::PodDisruptionBudget(budget) => self.budget(budget),
             Object::ResourceQuota(quota) => creation::exhausted(quota),

@@ -9,14 +9,24 @@ use steersman_domain::{Key, Kind, Node, PersistentVolume, PersistentVolumeClaim,
 
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-pub(super) fn volume(volume: &PersistentVolume) -> Option<Finding> {
-    let cause = format!("it could not be reclaimed: {}", volume.status.message);
-    let finding =
-        Finding::warning(&volume.key(), "VolumeFailed", cause).since(volume.status.last_phase_transition_time);
-    (volume.status.phase == "Failed").then(|| finding.remedy("Remove its data by hand, and delete the volume."))
-}
-
 impl View<'_> {
+    pub(super) fn volume(&self, volume: &PersistentVolume) -> Option<Finding> {
+        let key = volume.key();
+        let finding = match volume.status.phase.as_str() {
+            "Failed" => {
+                Finding::warning(&key, "VolumeFailed", format!("it could not be reclaimed: {}", volume.status.message))
+                    .remedy("Remove its data by hand, and delete the volume.")
+            }
+            // That is the purpose of the policy Retain.
+            "Released" if self.is_subject(&key) => {
+                Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other can bind to it")
+                    .remedy("Remove spec.claimRef to use its data again, or delete the volume.")
+            }
+            _ => return None,
+        };
+        Some(finding.since(volume.status.last_phase_transition_time))
+    }
+
     pub(super) fn claim(&self, claim: &PersistentVolumeClaim) -> Vec<Finding> {
         let key = claim.key();
         let name = &claim.spec.volume_name;
