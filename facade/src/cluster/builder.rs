@@ -186,7 +186,7 @@ impl ClusterBuilder {
 
     /// Sets the directory in which the cluster persists its state.
     ///
-    /// It enables nodes that run processes, and Services with addresses. Without one the state is
+    /// It enables nodes that run containers and processes, and Services with addresses. Without one the state is
     /// in memory and lost with the cluster, and nodes run only functions.
     #[must_use]
     pub fn data_dir(mut self, data_dir: impl Into<PathBuf>) -> Self {

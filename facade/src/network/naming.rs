@@ -1,7 +1,7 @@
 //! DNS names of Services, and of pods behind headless ones, on this host. It updates the zone of
 //! the DNS server.
 //!
-//! Pods on other hosts have no address that is valid here. If they have a name, they get a local
+//! Pods on other hosts have no address that is valid here, except routed containers. If they have a name, they get a local
 //! stand-in address, which the proxy serves.
 
 use super::LocalNodeNames;

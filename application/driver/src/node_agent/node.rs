@@ -181,7 +181,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 renewal.min(shared.config.lease_interval).min(shared.config.usage_interval)
             }
             Err(error) => {
-                tracing::warn!(node = %shared.config.node_name, %error, "updating the node status or lease failed");
+                let node = &shared.config.node_name;
+                match error {
+                    // Controllers write a new node at the same time.
+                    ApiError::Conflict { .. } => tracing::debug!(%node, %error, "the node has changed: retrying"),
+                    _ => tracing::warn!(%node, %error, "updating the node status or lease failed"),
+                }
                 // The cached lease may be outdated and cause the error.
                 state.lease = None;
                 RETRY_INTERVAL.min(shared.config.lease_interval)

@@ -27,13 +27,10 @@ impl Inner {
                 "VolumeMounts",
                 self.privileges.can_mount(),
                 if self.privileges.can_mount() {
-                    "each container has volumes in its own mount namespace; the size limit of an emptyDir is enforced \
-                        only for memory"
-                        .to_owned()
+                    "each container has volumes in its own mount namespace".to_owned()
                 } else {
-                    "steer does not run as root: in process pods, volumes are symbolic links below the workingDir, an \
-                        emptyDir in memory is an ordinary directory, and size limits of emptyDir are not \
-                        enforced"
+                    "steer does not run as root: in process pods, volumes are symbolic links below the workingDir, and an \
+                        emptyDir in memory is an ordinary directory"
                         .to_owned()
                 },
             ),
@@ -59,11 +56,13 @@ impl Inner {
 
     fn limits_condition(&self) -> Condition {
         let missing = &self.detected.missing;
-        let message = if missing.is_empty() {
-            "limits of CPU, memory and processes are enforced by cgroups".to_owned()
-        } else {
-            let list: Vec<_> = missing.iter().map(|(controller, reason)| format!("{controller}: {reason}")).collect();
-            format!("limits are not enforced for {}", list.join("; "))
+        let message = match missing.iter().next() {
+            None => "limits of CPU, memory and processes are enforced by cgroups".to_owned(),
+            // One reason is enough to act on. `steer up` prints this for every user without root.
+            Some((_, reason)) => {
+                let controllers: Vec<_> = missing.iter().map(|(controller, _)| controller.to_string()).collect();
+                format!("limits are not enforced for {}: {reason}", controllers.join(", "))
+            }
         };
         condition("ResourceLimits", missing.is_empty(), message)
     }
