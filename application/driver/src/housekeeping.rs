@@ -17,18 +17,15 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// memory it takes about three times as much.
 const MAX_HISTORY_BYTES: u64 = 128 << 20;
 
-/// Size to which a history is cut when it exceeds its limit, so that the next write does not exceed it again.
-const TRIMMED_HISTORY_BYTES: u64 = 112 << 20;
-
 /// Pause between two measurements while objects change.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Up to this number of changes per measurement each is measured; above it, a sample.
 const MAX_MEASURED_CHANGES: usize = 20;
 
-/// Size of the history since this server became leader.
-#[derive(Default)]
+/// Size of the history.
 struct HistorySize {
+    limit: u64,
     /// The changes that are not measured yet.
     changes: Option<Box<dyn WatchStream>>,
     /// Size in bytes by revision, oldest first.
@@ -37,12 +34,18 @@ struct HistorySize {
 }
 
 impl HistorySize {
+    fn new(limit: u64) -> Self {
+        HistorySize { limit, changes: None, sizes: VecDeque::new(), total: 0 }
+    }
+
     /// Measures the changes as they come, until the history is too large. Cancel-safe.
     async fn until_full(&mut self, store: &dyn Store, clock: &dyn Clock) -> Result<(), StoreError> {
         let mut text = Vec::new();
         loop {
             let Some(changes) = &mut self.changes else {
-                self.changes = Some(store.watch(Scope::default(), store.head().await?.revision).await?);
+                // What earlier leaders have left counts too.
+                let measured = self.sizes.back().map(|(revision, _)| *revision).unwrap_or_default();
+                self.changes = Some(store.watch(Scope::default(), store.head().await?.oldest.max(measured)).await?);
                 continue;
             };
             let measured = changes.progress();
@@ -58,7 +61,7 @@ impl HistorySize {
                     self.record(after.revision, (text.len() * step) as u64);
                 }
             }
-            if self.total > MAX_HISTORY_BYTES {
+            if self.total > self.limit {
                 return Ok(());
             }
             if !batch.is_empty() && progress >= store.head().await?.revision {
@@ -76,7 +79,8 @@ impl HistorySize {
     /// one.
     fn trim_to_limit(&mut self) -> Option<Revision> {
         let mut last = None;
-        let limit = if self.total > MAX_HISTORY_BYTES { TRIMMED_HISTORY_BYTES } else { MAX_HISTORY_BYTES };
+        // With room, so that the next write does not exceed the limit again.
+        let limit = if self.total > self.limit { self.limit / 8 * 7 } else { self.limit };
         while self.total > limit
             && let Some((revision, bytes)) = self.sizes.pop_front()
         {
@@ -100,7 +104,13 @@ impl HistorySize {
 /// Compacts the store periodically and when its history is full, for the leader of a term, until the future is dropped or the
 /// term ends. Retries if the store does not respond.
 pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64) {
-    let mut size = HistorySize::default();
+    compact_within(store, clock, retention, term, MAX_HISTORY_BYTES).await;
+}
+
+/// Like [`compact`], with another limit for the bytes of JSON in the history.
+#[doc(hidden)]
+pub async fn compact_within(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64, bytes: u64) {
+    let mut size = HistorySize::new(bytes);
     loop {
         match compact_once(&*store, &*clock, retention, &mut size, term).await {
             Ok(true) => {}
@@ -255,7 +265,7 @@ mod tests {
 
     #[test]
     fn history_of_large_objects_is_compacted_sooner() {
-        let mut size = HistorySize::default();
+        let mut size = HistorySize::new(MAX_HISTORY_BYTES);
         (1..=300).for_each(|revision| size.record(Revision(revision), 1 << 20));
         assert_eq!(size.trim_to_limit(), Some(Revision(300 - 112)));
         assert_eq!(size.trim_to_limit(), None);
@@ -267,7 +277,11 @@ mod tests {
     async fn unavailable_store_is_not_compacted() {
         let (clock, store) = fake_store(true);
         clock.advance(Duration::from_secs(1_000));
-        assert!(compact_once(&*store, &*clock, Retention::default(), &mut HistorySize::default(), 1).await.is_err());
+        assert!(
+            compact_once(&*store, &*clock, Retention::default(), &mut HistorySize::new(MAX_HISTORY_BYTES), 1)
+                .await
+                .is_err()
+        );
         assert_eq!(store.oldest(), Revision(0));
     }
 
@@ -276,7 +290,10 @@ mod tests {
         let (clock, store) = fake_store(false);
         let retention = Retention { time: Duration::from_secs(60), revisions: 1_000 };
         clock.advance(Duration::from_secs(100));
-        assert_eq!(compact_once(&*store, &*clock, retention, &mut HistorySize::default(), 1).await, Ok(true));
+        assert_eq!(
+            compact_once(&*store, &*clock, retention, &mut HistorySize::new(MAX_HISTORY_BYTES), 1).await,
+            Ok(true)
+        );
         assert_eq!(store.oldest(), Revision(40));
         store.set_term(2).await.expect("it is kept");
         clock.advance(Duration::from_secs(3_600));
