@@ -29,7 +29,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Both runtimes probe their pods and forward ports.
     ("steersman-runtime", &["steersman-domain", "steersman-network"]),
     ("steersman-functions", &["steersman-domain", "steersman-network"]),
-    ("steersman-cli", &["steersman-domain", "steersman-application", "steersman-diagnosis", "steersman-kubernetes"]),
+    // It verifies servers as Go's clients do.
+    (
+        "steersman-cli",
+        &[
+            "steersman-domain",
+            "steersman-application",
+            "steersman-diagnosis",
+            "steersman-kubernetes",
+            "steersman-network",
+        ],
+    ),
     // It runs in the client and in the server; ADR 0042.
     ("steersman-diagnosis", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
     // Expressions in definitions and admission policies; ADR 0033.

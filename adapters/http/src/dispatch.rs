@@ -108,7 +108,7 @@ impl ApiService {
             None => body,
         };
         let format = negotiate::format(&parts.headers);
-        let call = Call {
+        let mut call = Call {
             service: self,
             identity: &identity,
             user: &identity.user,
@@ -126,6 +126,11 @@ impl ApiService {
             && !matches!(&route, Some(Route::Object(it)) if it.is_connect())
         {
             call.query.check_timeout()?;
+        }
+        if let Some(mirror) = self.mirrored()
+            && let Some(response) = Box::pin(call.pass_mirror(mirror, route.as_ref())).await?
+        {
+            return Ok(response);
         }
         match route {
             None => Box::pin(call.unknown_path(body)).await,

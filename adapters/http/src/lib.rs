@@ -24,6 +24,7 @@ mod fair_queues;
 mod gate;
 pub(crate) mod handlers;
 pub mod k4s;
+mod mirror;
 mod mount;
 pub(crate) mod node;
 mod permits;
@@ -54,8 +55,12 @@ pub use crate::wire::REQUEST;
 pub use crate::wire::body::{Body, BoxError};
 pub use auth::pki;
 pub use client::{ClientError, RemoteClient, RemoteConfig, join_cluster, join_servers, keep_renewed};
-pub use mount::HttpApi;
 #[doc(hidden)]
-pub use service::api_server;
+pub use client::{ForeignClient, Transport};
+#[doc(hidden)]
+pub use handlers::diagnosis::reader;
+pub use mount::HttpApi;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
+#[doc(hidden)]
+pub use service::{Mirrored, api_server};
 pub use steersman_apiserver::access::user::User;

@@ -46,6 +46,12 @@ impl HttpApi {
     pub fn link_to(&self, dashboard: Arc<dyn LinkIssuer>) {
         let _first = self.service.dashboard().set(dashboard);
     }
+
+    /// Returns the state of the copy, if this is the API of a mirror.
+    #[doc(hidden)]
+    pub fn coverage(&self) -> Option<steersman_diagnosis::Coverage> {
+        self.service.mirrored().map(|mirror| mirror.coverage.borrow().clone())
+    }
 }
 
 impl<B> tower_service::Service<Request<B>> for HttpApi

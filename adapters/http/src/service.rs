@@ -7,8 +7,8 @@ use crate::auth::pki::requests::Signer;
 use crate::auth::settings::Authentication;
 use crate::auth::tokens::Tokens;
 use crate::auth::user::TokenTable;
-use crate::client::RemoteClient;
 use crate::client::peers::Peers;
+use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
@@ -41,6 +41,15 @@ pub trait LinkIssuer: Send + Sync {
     /// # Errors
     /// A message for the user.
     fn issue(&self, user: &User) -> Result<String, String>;
+}
+
+/// The cluster that a service mirrors.
+#[derive(Clone, Debug)]
+pub struct Mirrored {
+    /// Gets only GET requests.
+    pub source: ForeignClient,
+    /// The state of the copy.
+    pub coverage: watch::Receiver<steersman_diagnosis::Coverage>,
 }
 
 /// Configuration of an API service.
@@ -94,6 +103,7 @@ pub(crate) struct Shared {
     local_nodes: OnceLock<Vec<Str>>,
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
+    mirrored: OnceLock<Mirrored>,
 }
 
 impl std::fmt::Debug for ApiService {
@@ -132,6 +142,7 @@ impl ApiService {
             function_names: OnceLock::new(),
             local_nodes: OnceLock::new(),
             dashboard: OnceLock::new(),
+            mirrored: OnceLock::new(),
         }))
     }
 
@@ -253,6 +264,16 @@ impl ApiService {
 
     pub(crate) fn dashboard(&self) -> &OnceLock<Arc<dyn LinkIssuer>> {
         &self.0.dashboard
+    }
+
+    /// Makes this the read-only API of a copy of another cluster. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn set_mirrored(&self, mirrored: Mirrored) {
+        self.0.mirrored.get_or_init(|| mirrored);
+    }
+
+    pub(crate) fn mirrored(&self) -> Option<&Mirrored> {
+        self.0.mirrored.get()
     }
 
     /// Returns the metrics of this service, of other components in the process, and of the agents

@@ -32,6 +32,9 @@ fn shown(value: &Value) -> String {
 }
 
 impl Edit {
+    /// The changes of an object that a diagnosis reads. Most are of its status.
+    pub const LIMIT: usize = 300;
+
     /// Describes the edit if it concerns the suspected fields.
     pub(crate) fn describe(&self, suspect: &Suspect) -> Option<String> {
         let object = named(&suspect.key);

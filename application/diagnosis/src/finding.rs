@@ -1,6 +1,6 @@
 //! The result of a diagnosis, and its text.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -10,7 +10,7 @@ use steersman_domain::{Key, Str, Time};
 const MAX_LINE: usize = 400;
 
 /// The weight of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Severity {
     /// Something does not work.
@@ -20,7 +20,7 @@ pub enum Severity {
 }
 
 /// The name of an object, which need not exist.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ObjectRef {
     /// The kind, in CamelCase.
@@ -90,7 +90,7 @@ impl Suspect {
 }
 
 /// One cause, with all that fails because of it.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// Its weight.
@@ -231,7 +231,7 @@ impl fmt::Display for Finding {
 }
 
 /// The problems of an object or a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Diagnosis {
     /// The causes, worst first.

@@ -15,6 +15,7 @@
 
 mod change;
 mod checks;
+mod coverage;
 mod edit;
 mod examine;
 mod finding;
@@ -23,6 +24,7 @@ mod reader;
 mod scene;
 mod view;
 
+pub use coverage::Coverage;
 pub use edit::Edit;
 pub use examine::examine;
 pub use finding::{Diagnosis, Finding, ObjectRef, Severity};

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use steersman_application::client::{Client, Selection};
 use steersman_application::snapshot::Snapshot;
-use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::object::DecodeError;
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
@@ -21,7 +21,8 @@ impl Collection {
         Collection(key.clone()).within(key.object_namespace())
     }
 
-    pub(crate) fn within(&self, namespace: &str) -> Self {
+    /// Returns the objects of the same kind in a namespace, or in all.
+    pub fn within(&self, namespace: &str) -> Self {
         Collection(DynamicKind::of(&self.0).map_or(Key::new(self.0.kind, namespace, ""), |it| it.key(namespace, "")))
     }
 
@@ -55,11 +56,13 @@ impl Collection {
     ///
     /// # Errors
     /// When it is malformed.
-    pub fn decode(&self, json: Value) -> Result<Object, DecodeError> {
-        match DynamicKind::of(&self.0) {
-            Some(kind) => kind.object(json),
-            None => Object::from_value(self.0.kind, json),
+    pub fn decode(&self, mut json: Value) -> Result<Object, DecodeError> {
+        let Some(kind) = DynamicKind::of(&self.0) else { return Object::from_value(self.0.kind, json) };
+        // The items in a list of a built-in kind have none.
+        if let Some((fields, version)) = json.as_object_mut().zip(builtin::api_version(&self.0)) {
+            fields.entry("apiVersion").or_insert(version.as_str().into());
         }
+        kind.object(json)
     }
 
     /// Returns its objects in a snapshot.
@@ -90,6 +93,13 @@ impl Log {
     pub const LINES: u64 = 60;
     /// The bytes of those lines.
     pub const BYTES: u64 = 256 * 1024;
+
+    /// Returns the path and the query of those lines in Kubernetes' API.
+    pub fn path(&self) -> String {
+        let Log { pod: Key { namespace, name, .. }, container, previous } = self;
+        let limits = format!("tailLines={}&limitBytes={}", Self::LINES, Self::BYTES);
+        format!("/api/v1/namespaces/{namespace}/pods/{name}/log?container={container}&previous={previous}&{limits}")
+    }
 }
 
 /// Reads a cluster for a diagnosis. Only lists are required: the rest makes findings more exact.

@@ -75,6 +75,16 @@ pub fn of(key: &Key) -> Option<&'static DynamicKind> {
     find(names.group, names.kind).filter(|kind| kind.plural == names.plural)
 }
 
+/// Returns the `apiVersion` in which a built-in kind is stored, whether it has a Rust type or not.
+#[doc(hidden)]
+pub fn api_version(key: &Key) -> Option<Str> {
+    match of(key) {
+        None => (!key.is_dynamic()).then(|| Str::new_static(key.kind.info().api_version)),
+        Some(kind) if kind.group.is_empty() => Some("v1".into()),
+        Some(kind) => Some(format!("{}/v1", kind.group).into()),
+    }
+}
+
 /// Returns whether a dynamic object has a `generation`. All custom resources do.
 pub fn has_generation(key: &Key) -> bool {
     let others = [

@@ -5,7 +5,7 @@ use super::objects::{self, id_of};
 use super::program::{Images, Program};
 use crate::functions::Registry;
 use crate::simulation::SimulatedCluster;
-use crate::{Cluster, Handle};
+use crate::{Cluster, Handle, Query};
 use serde::Serialize;
 use std::sync::Arc;
 use steersman_application::snapshot::Snapshot;
@@ -13,6 +13,7 @@ use steersman_domain::healing::{HealingEvent, MAX_HEALING_EVENTS};
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Consensus, NodeList, NodeView as _};
 use steersman_domain::{MicroTime, PodPhase};
+use steersman_driver::node_agent::LEASE_NAMESPACE;
 use steersman_http::HttpApi;
 use tokio::sync::Mutex;
 
@@ -25,7 +26,8 @@ use tokio::sync::Mutex;
 pub struct AsyncOrchestrator {
     pub(super) handle: Handle,
     pub(super) images: Images,
-    consensus: Arc<dyn Consensus>,
+    /// `None` for a cluster in another process.
+    pub(super) consensus: Option<Arc<dyn Consensus>>,
     http: Option<HttpApi>,
     /// Locked while the pods of a deployment change, so that the number of replicas stays right.
     pub(super) replicas_lock: Arc<Mutex<()>>,
@@ -39,23 +41,33 @@ impl std::fmt::Debug for AsyncOrchestrator {
 
 impl From<&Cluster> for AsyncOrchestrator {
     fn from(cluster: &Cluster) -> Self {
-        Self { http: Some(cluster.http()), ..Self::new(cluster.handle(), cluster.functions(), cluster.consensus()) }
+        Self {
+            http: Some(cluster.http()),
+            ..Self::new(cluster.handle(), cluster.functions(), Some(cluster.consensus()))
+        }
     }
 }
 
 impl From<&SimulatedCluster> for AsyncOrchestrator {
     fn from(cluster: &SimulatedCluster) -> Self {
-        Self::new(cluster.handle(), &cluster.functions(), cluster.consensus())
+        Self::new(cluster.handle(), &cluster.functions(), Some(cluster.consensus()))
     }
 }
 
 impl AsyncOrchestrator {
-    fn new(handle: &Handle, functions: &Registry, consensus: &Arc<dyn Consensus>) -> Self {
+    /// Drives the existing cluster of a handle from [`Handle::connect`]; see
+    /// [`KubernetesOrchestrator::connect`](super::KubernetesOrchestrator::connect).
+    #[cfg(feature = "kube")]
+    pub fn on_existing(handle: &Handle) -> Self {
+        Self::new(handle, &Registry::new(), None)
+    }
+
+    fn new(handle: &Handle, functions: &Registry, consensus: Option<&Arc<dyn Consensus>>) -> Self {
         let images = Images::new(functions.clone());
         AsyncOrchestrator {
             handle: handle.clone(),
             images,
-            consensus: consensus.clone(),
+            consensus: consensus.cloned(),
             http: None,
             replicas_lock: Arc::default(),
         }
@@ -88,15 +100,17 @@ impl AsyncOrchestrator {
 
     /// See [`KubernetesOrchestrator::get_node_status`](super::KubernetesOrchestrator::get_node_status).
     pub async fn get_node_status(&self, node_id: &str) -> Option<Node> {
-        let snapshot = log_error(self.handle.snapshot().await)?;
-        let node = snapshot.get::<steersman_domain::Node>("", node_id)?;
-        Some(objects::node(&snapshot, node))
+        let node = log_error(self.handle.find("", node_id).await)??;
+        let pods = log_error(self.handle.list(&Query::all().field(&format!("spec.nodeName={node_id}"))).await)?;
+        let lease = log_error(self.handle.find(LEASE_NAMESPACE, node_id).await).flatten();
+        Some(objects::node(&node, &pods, lease.as_deref()))
     }
 
     /// See [`KubernetesOrchestrator::get_raft_state`](super::KubernetesOrchestrator::get_raft_state).
     pub async fn get_raft_state(&self) -> RaftState {
-        let state = self.consensus.state().await;
-        let log = self.consensus.entries(state.oldest.saturating_sub(1), usize::MAX).await;
+        let Some(consensus) = &self.consensus else { return RaftState::default() };
+        let state = consensus.state().await;
+        let log = consensus.entries(state.oldest.saturating_sub(1), usize::MAX).await;
         RaftState {
             node_id: state.member.to_string(),
             role: state.role,
@@ -114,12 +128,18 @@ impl AsyncOrchestrator {
     /// See [`KubernetesOrchestrator::append_log_entry`](super::KubernetesOrchestrator::append_log_entry).
     pub async fn append_log_entry(&self, entry: impl Serialize) -> bool {
         let Some(entry) = log_error(serde_json::to_value(entry)) else { return false };
-        log_error(self.consensus.append(entry).await).is_some()
+        let Some(consensus) = log_error(self.consensus.as_ref().ok_or("the log of an existing cluster is its own"))
+        else {
+            return false;
+        };
+        log_error(consensus.append(entry).await).is_some()
     }
 
     /// See [`KubernetesOrchestrator::get_healing_events`](super::KubernetesOrchestrator::get_healing_events).
     pub async fn get_healing_events(&self, limit: usize) -> Vec<SelfHealingEvent> {
-        let Some(events) = log_error(self.handle.healing_events(limit).await) else { return Vec::new() };
+        let Some(events) = log_error(self.handle.healing_events(limit).await).filter(|all| !all.is_empty()) else {
+            return Vec::new();
+        };
         let Some(snapshot) = log_error(self.handle.snapshot().await) else { return Vec::new() };
         events.into_iter().map(|event| healing_event(&snapshot, event)).collect()
     }
@@ -129,7 +149,13 @@ impl AsyncOrchestrator {
         let nodes = log_error(self.handle.node_repository().list(None).await).unwrap_or_default();
         let pods = log_error(self.handle.pod_repository().list(None).await).unwrap_or_default();
         let events = log_error(self.handle.healing_events(MAX_HEALING_EVENTS).await).unwrap_or_default();
-        let group = self.consensus.state().await;
+        let (raft_role, raft_term) = match &self.consensus {
+            Some(consensus) => {
+                let group = consensus.state().await;
+                (group.role, group.term)
+            }
+            None => Default::default(),
+        };
         let mut capacity = Resources::default();
         let mut requested = Resources::default();
         for (node, of_pods) in NodeList::new(nodes.clone(), pods.clone()).nodes() {
@@ -146,8 +172,8 @@ impl AsyncOrchestrator {
             failed_pods: in_phase(PodPhase::Failed),
             cpu_utilization: percent(requested.cpu_milli, capacity.cpu_milli),
             memory_utilization: percent(requested.memory_bytes, capacity.memory_bytes),
-            raft_role: group.role,
-            raft_term: group.term,
+            raft_role,
+            raft_term,
             healing_events: events.len(),
         }
     }

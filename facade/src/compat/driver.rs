@@ -56,11 +56,34 @@ type StartResult = Result<(AsyncOrchestrator, Handle), StartError>;
 
 impl Live {
     pub(super) fn start(cluster: ClusterBuilder) -> Result<(AsyncOrchestrator, Self), StartError> {
+        Self::spawn(move |started, stopped| run_cluster(cluster, started, stopped))
+    }
+
+    /// Starts a thread for the connection to an existing cluster.
+    #[cfg(feature = "kube")]
+    pub(super) fn connect(
+        kubeconfig: Option<std::path::PathBuf>,
+        context: Option<String>,
+    ) -> Result<(AsyncOrchestrator, Self), StartError> {
+        Self::spawn(move |started, stopped| match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(async {
+                let handle = crate::Handle::connect(kubeconfig.as_deref(), context.as_deref()).await;
+                let handle = handle.map_err(|error| StartError::Cluster(error.into()));
+                let _ = started.send(handle.map(|it| (AsyncOrchestrator::on_existing(&it), Handle::current())));
+                let _ = stopped.await;
+            }),
+            Err(error) => drop(started.send(Err(StartError::Threads(error)))),
+        })
+    }
+
+    fn spawn(
+        run: impl FnOnce(&Sender<StartResult>, oneshot::Receiver<()>) + Send + 'static,
+    ) -> Result<(AsyncOrchestrator, Self), StartError> {
         let (started_tx, started_rx) = channel::<StartResult>();
         let (stop, stopped) = oneshot::channel();
         let (end, ended) = channel();
         let body = move || {
-            run_cluster(cluster, &started_tx, stopped);
+            run(&started_tx, stopped);
             drop::<Sender<()>>(end);
         };
         let thread = thread::Builder::new().name("orchestrator".into()).stack_size(STACK_SIZE);

@@ -42,6 +42,7 @@
 
 mod asynchronous;
 mod driver;
+mod existing;
 mod model;
 mod objects;
 mod program;
@@ -163,6 +164,20 @@ impl KubernetesOrchestrator {
     /// When the cluster cannot start.
     pub fn start(node_id: &str, cluster: ClusterBuilder) -> Result<Self, StartError> {
         let (orchestrator, live) = Live::start(with_compat_defaults(node_id, cluster))?;
+        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live) })
+    }
+
+    /// Drives an existing cluster of Kubernetes or Steersman, which [`Handle::connect`] selects. Pods run their images
+    /// there, and stay when the orchestrator is dropped. That cluster's controllers scale and heal them, and its Raft log
+    /// is not accessible: `docs/guides/kubernetes.md` lists the differences.
+    ///
+    /// Needs the feature `kube`.
+    ///
+    /// # Errors
+    /// As [`Handle::connect`].
+    #[cfg(feature = "kube")]
+    pub fn connect(kubeconfig: Option<&std::path::Path>, context: Option<&str>) -> Result<Self, StartError> {
+        let (orchestrator, live) = Live::connect(kubeconfig.map(Into::into), context.map(Into::into))?;
         Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live) })
     }
 

@@ -5,7 +5,6 @@ use super::{Program, RUNTIME};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::controllers::fnv64;
-use steersman_application::snapshot::Snapshot;
 use steersman_domain::healing::{COMPAT, HEALING};
 use steersman_domain::ledger::{Resources, counts};
 use steersman_domain::meta::condition;
@@ -14,7 +13,6 @@ use steersman_domain::{
     Container, GANG, GANG_SIZE, Lease, Map, MicroTime, ObjectMeta, PodSpec, Quantity, ResourceRequirements,
     RestartPolicy, Shared, Str, Taint, names,
 };
-use steersman_driver::node_agent::LEASE_NAMESPACE;
 pub(super) use steersman_driver::services::DEPLOYMENT;
 
 /// Annotation with the original specification as JSON, for fields that Kubernetes does not have.
@@ -241,26 +239,24 @@ pub(super) fn state(node: &steersman_domain::Node) -> NodeState {
     }
 }
 
-/// Returns the resources that the pods of a node request.
-pub(super) fn requested(snapshot: &Snapshot, node: &str) -> Resources {
-    let mut sum = Resources::default();
-    snapshot.pods_on(node).filter(|pod| counts(pod)).for_each(|pod| sum.add(&pod.requests()));
-    sum
-}
-
 fn taint(taint: &Taint) -> String {
     let value = if taint.value.is_empty() { String::new() } else { format!("={}", taint.value) };
     format!("{}{value}:{}", taint.key, taint.effect)
 }
 
-/// Returns a node with its current state.
-pub(super) fn node(snapshot: &Snapshot, object: &Arc<steersman_domain::Node>) -> Node {
+/// Returns a node with its pods and its heartbeat.
+pub(super) fn node(
+    object: &steersman_domain::Node,
+    pods: &[Arc<steersman_domain::Pod>],
+    lease: Option<&Lease>,
+) -> Node {
     let id = &object.metadata.name;
     let hostname = object.status.addresses.iter().find(|address| address.kind == "Hostname");
     let capacity = Resources::of_list(&object.status.capacity);
     let allocatable = Resources::of_list(&object.status.allocatable);
-    let used = requested(snapshot, id);
-    let renewed = snapshot.get::<Lease>(LEASE_NAMESPACE, id).and_then(|lease| lease.spec.renew_time);
+    let mut used = Resources::default();
+    pods.iter().filter(|pod| counts(pod)).for_each(|pod| used.add(&pod.requests()));
+    let renewed = lease.and_then(|lease| lease.spec.renew_time);
     let created = || MicroTime(object.metadata.creation_timestamp.unwrap_or_default());
     Node {
         node_id: id.to_string(),
@@ -272,7 +268,7 @@ pub(super) fn node(snapshot: &Snapshot, object: &Arc<steersman_domain::Node>) ->
         memory_allocatable: megabytes(&allocatable),
         cpu_used: cores(&used),
         memory_used: megabytes(&used),
-        pods: snapshot.pods_on(id).map(|pod| id_of(pod)).collect(),
+        pods: pods.iter().map(|pod| id_of(pod)).collect(),
         labels: texts(&object.metadata.labels),
         taints: object.spec.taints.iter().map(taint).collect(),
         last_heartbeat: renewed.unwrap_or_else(created),

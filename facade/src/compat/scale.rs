@@ -12,9 +12,10 @@ use steersman_application::client::ApiError;
 use steersman_application::controllers::workloads::horizontal::LOOK_NOW;
 use steersman_domain::healing::{COMPAT, HEALING};
 use steersman_domain::{
-    CrossReference, Deployment, HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec, LabelSelector, MetricSpec,
-    MetricTarget, MicroTime, ObjectMeta, Pod, PodSpec, PodTemplateSpec, Quantity, ReplicaSet, ReplicaSetSpec,
-    ResourceMetricSource, RestartPolicy, SCALING, ScalingBehavior, ScalingPolicy, ScalingRules, Shared, Str,
+    Container, CrossReference, Deployment, HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec, LabelSelector,
+    MetricSpec, MetricTarget, MicroTime, ObjectMeta, Pod, PodSpec, PodTemplateSpec, Quantity, ReplicaSet,
+    ReplicaSetSpec, ResourceMetricSource, RestartPolicy, SCALING, ScalingBehavior, ScalingPolicy, ScalingRules, Shared,
+    Str,
 };
 
 /// Timeout of a requested evaluation, which normally takes milliseconds.
@@ -137,6 +138,9 @@ fn replica_set(pod: &Pod, deployment: &Str, replicas: i32) -> ReplicaSet {
     // Its pods are identified by the names of their objects, and have one replica each.
     let original = original_spec(pod).map(|pod| super::model::Pod { pod_id: String::new(), replicas: 1, ..pod });
     let original = serde_json::to_string(&original.unwrap_or_default()).expect("strings and numbers always serialize");
+    // Kubernetes has added that of the service account's token.
+    let without_mounts =
+        |it: &Shared<Container>| Shared::new(Container { volume_mounts: Vec::new(), ..Container::clone(it) });
     let template = PodTemplateSpec {
         metadata: ObjectMeta {
             labels: pod.metadata.labels.clone(),
@@ -144,7 +148,7 @@ fn replica_set(pod: &Pod, deployment: &Str, replicas: i32) -> ReplicaSet {
             ..ObjectMeta::default()
         },
         spec: PodSpec {
-            containers: pod.spec.containers.clone(),
+            containers: pod.spec.containers.iter().map(without_mounts).collect(),
             runtime_class_name: pod.spec.runtime_class_name.clone(),
             // A ReplicaSet restarts all containers that end.
             restart_policy: RestartPolicy::Always,
@@ -167,6 +171,14 @@ fn replica_set(pod: &Pod, deployment: &Str, replicas: i32) -> ReplicaSet {
             ..ReplicaSetSpec::default()
         },
         ..ReplicaSet::default()
+    }
+}
+
+fn direction(before: i32, after: i32) -> ScalingDirection {
+    match after.cmp(&before) {
+        std::cmp::Ordering::Greater => ScalingDirection::Up,
+        std::cmp::Ordering::Less => ScalingDirection::Down,
+        std::cmp::Ordering::Equal => ScalingDirection::None,
     }
 }
 
@@ -253,6 +265,14 @@ impl AsyncOrchestrator {
 
     /// Requests an evaluation of one deployment, and waits for the result.
     async fn evaluate(&self, scaler: &HorizontalPodAutoscaler) -> Result<ScalingDirection, WaitError> {
+        // The controller of an existing cluster keeps its own times. It desires no replicas while it has no metrics.
+        if self.is_remote() {
+            let current = scaler.status.current_replicas;
+            return Ok(direction(
+                current,
+                Some(scaler.status.desired_replicas.0).filter(|n| *n > 0).unwrap_or(current),
+            ));
+        }
         let namespace = &scaler.metadata.namespace;
         let name = &scaler.metadata.name;
         let before = self.replicas(scaler).await?;
@@ -264,11 +284,7 @@ impl AsyncOrchestrator {
             scaler.is_none_or(|scaler| !scaler.metadata.annotations.contains_key(LOOK_NOW))
         };
         self.handle.wait_for((namespace, name), EVALUATION_TIMEOUT, evaluated).await?;
-        Ok(match self.replicas(scaler).await?.cmp(&before) {
-            std::cmp::Ordering::Greater => ScalingDirection::Up,
-            std::cmp::Ordering::Less => ScalingDirection::Down,
-            std::cmp::Ordering::Equal => ScalingDirection::None,
-        })
+        Ok(direction(before, self.replicas(scaler).await?))
     }
 
     /// Returns the desired number of pods of a deployment.

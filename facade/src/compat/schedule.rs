@@ -67,7 +67,14 @@ impl AsyncOrchestrator {
         }
         let others: Vec<Str> = objects.iter().skip(1).map(|pod| pod.metadata.name.clone()).collect();
         let created = self.create_pods(objects).await?;
-        self.wait_until_scheduled(&key, created).await?;
+        // Kubernetes places the replicas one by one.
+        for name in [&key.1].into_iter().chain(others.iter().filter(|_| self.is_remote())) {
+            self.wait_until_scheduled(&(key.0.clone(), name.clone()), created.clone()).await?;
+        }
+        // Not before: the set would replace pods that are removed for lack of room.
+        if let Some(pod) = created.first().filter(|_| self.is_remote()) {
+            self.ensure_replica_set(pod, 1).await?;
+        }
         let started = |pod: Option<&steersman_domain::Pod>| {
             pod.is_none_or(|pod| pod.status.phase != steersman_domain::PodPhase::Pending)
         };
@@ -138,6 +145,9 @@ impl AsyncOrchestrator {
         let _guard = self.replicas_lock.lock().await;
         let Some(first) = pods.first() else { return Ok(Vec::new()) };
         self.ensure_namespace(&first.metadata.namespace).await?;
+        if self.is_remote() {
+            return self.create_each(pods).await;
+        }
         self.ensure_replica_set(first, 0).await?;
         let creates = pods.iter().map(|pod| {
             let object = steersman_domain::Pod::into_object(Arc::new(pod.clone()));
@@ -181,6 +191,9 @@ impl AsyncOrchestrator {
             };
             Write::Delete(pod.key(), options)
         };
+        if self.is_remote() {
+            return self.delete_each(pods.iter().map(delete)).await;
+        }
         let active = pods.iter().filter(|pod| pod.is_active()).count();
         let count = i32::try_from(active).unwrap_or(i32::MAX);
         let deletes = pods.iter().map(delete).collect();
@@ -237,6 +250,7 @@ impl AsyncOrchestrator {
         let mut namespace = Namespace::default();
         namespace.metadata.name = name.into();
         match self.handle.create(namespace).await {
+            Ok(_) if self.is_remote() => self.wait_for_account(name).await,
             Ok(_) | Err(ApiError::AlreadyExists(_)) => Ok(()),
             Err(error) => Err(error),
         }

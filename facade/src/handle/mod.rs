@@ -4,6 +4,8 @@
 
 mod diagnosis;
 mod healing;
+#[cfg(feature = "kube")]
+mod kube;
 mod manifest;
 mod query;
 mod timeout;
@@ -58,6 +60,8 @@ pub struct Handle {
     client: Arc<dyn Client>,
     clock: Arc<dyn Clock>,
     board: Option<Switchboard>,
+    /// Also reads history and logs for a diagnosis, which the client cannot.
+    reader: Option<Arc<dyn steersman_diagnosis::Reader + Send>>,
 }
 
 impl std::fmt::Debug for Handle {
@@ -86,7 +90,7 @@ pub(crate) fn options() -> WriteOptions {
 
 impl Handle {
     pub(crate) fn new(client: Arc<dyn Client>, clock: Arc<dyn Clock>, board: Option<Switchboard>) -> Self {
-        Handle { client, clock, board }
+        Handle { client, clock, board, reader: None }
     }
 
     /// Creates a handle on a cluster in another process, through any client of its API. It cannot
@@ -267,7 +271,9 @@ impl Handle {
                 changed = watch.next() => drop(changed?),
                 () = self.clock.sleep(remaining) => {
                     let description = format!("the condition on {} {}", T::KIND.info().singular, key.name);
-                    return Err(Timeout::new(&description, timeout, &self.snapshot().await?, "").into());
+                    // The user may be allowed to read this object only.
+                    let snapshot = self.snapshot().await.unwrap_or_default();
+                    return Err(Timeout::new(&description, timeout, &snapshot, "").into());
                 }
             }
         }

@@ -105,6 +105,7 @@ impl SimulatedCluster {
     ) -> Self {
         let board = functions.as_ref().map(|functions| functions.board.clone());
         let handle = Handle::new(core.host_client(), Arc::new(clock.clone()), board);
+        let handle = handle.with_reader(steersman_http::reader(core.server.clone()));
         SimulatedCluster(Arc::new(Inner {
             handle,
             core,

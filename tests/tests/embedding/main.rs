@@ -2,6 +2,7 @@
 //! with an operator.
 
 mod clusters;
+mod existing;
 mod handle;
 mod mount;
 mod operator;

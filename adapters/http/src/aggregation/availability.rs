@@ -25,6 +25,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 impl ApiService {
     /// Returns the registered servers. They are checked from the first time that there is one.
     pub(crate) async fn remote_apis(&self) -> Result<Arc<Objects<RemoteApi>>, ApiError> {
+        // Their servers are in the network of the source.
+        if self.mirrored().is_some() {
+            return Ok(Arc::default());
+        }
         let apis = self.aggregator().apis.get(self.api()).await?;
         if !apis.is_empty() && !self.aggregator().is_checking.swap(true, Ordering::AcqRel) {
             tokio::spawn(self.clone().check_until_stopped());

@@ -6,8 +6,10 @@
 //! the client uses one until it is unreachable or unavailable.
 
 mod connection;
+mod foreign;
 mod join;
 mod monitoring;
+mod objects;
 mod paths;
 pub(crate) mod peers;
 mod renew;
@@ -24,27 +26,25 @@ use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
 use bytes::{Bytes, BytesMut};
 use connection::Connection;
-use futures_util::future::join_all;
+#[doc(hidden)]
+pub use foreign::{ForeignClient, Transport};
 use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 pub use join::{join_cluster, join_servers};
+use objects::Exchange;
 pub use renew::keep_renewed;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::{
-    ApiError, Client, DeleteOptions, Part, Propagation, Selection, Write, WriteOptions,
-};
+use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_application::gateway::Source;
 use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{ListPage, LogStream, WatchStream};
-use steersman_domain::{Key, Kind, MetricReport, Object, Revision, Stored, Str};
+use steersman_domain::{Key, Kind, MetricReport, Revision, Stored, Str};
 use steersman_driver::api::logs::LogSource;
 
 /// Timeout for requests other than watches.
@@ -100,6 +100,10 @@ impl RemoteClient {
         Connection::new(config).map(|connection| RemoteClient(Arc::new(connection)))
     }
 
+    fn objects(&self) -> &dyn Exchange {
+        self
+    }
+
     async fn send(&self, method: Method, path: &str, body: Body) -> Result<Response<Incoming>, ApiError> {
         self.0.send(self.request(method, path, body)?).await
     }
@@ -153,62 +157,6 @@ impl RemoteClient {
             result.as_ref().is_ok_and(|(code, _)| !code.is_server_error() || *code == StatusCode::NOT_IMPLEMENTED);
         self.0.record_result(&server, served).await;
         result
-    }
-
-    async fn write_one(&self, write: Write, options: &WriteOptions) -> Result<Arc<Stored>, ApiError> {
-        match write {
-            Write::Create(object) => {
-                let key = paths::key_of(&object);
-                let path = format!("{}?{}", paths::collection(key.kind, &key.namespace), paths::options(options));
-                decode_stored(&key, &self.send_idempotent(Method::POST, &path, object.encode(), &key, options).await?)
-            }
-            Write::Update(object, part) => {
-                let key = paths::key_of(&object);
-                let sub = match part {
-                    Part::Main => "",
-                    Part::Status => "/status",
-                    Part::Finalize => "/finalize",
-                };
-                let path = format!("{}{sub}?{}", paths::object(&key), paths::options(options));
-                if key.kind == Kind::Lease {
-                    // Lease renewals are not retried: if a response is lost, the next renewal
-                    // follows soon.
-                    return decode_stored(
-                        &key,
-                        &self.exchange(Method::PUT, &path, object.encode().into(), &key).await?,
-                    );
-                }
-                decode_stored(&key, &self.send_idempotent(Method::PUT, &path, object.encode(), &key, options).await?)
-            }
-            Write::Delete(key, delete) => {
-                let body = delete_body(&delete, options.dry_run).to_string();
-                decode_stored(
-                    &key,
-                    &self.send_idempotent(Method::DELETE, &paths::object(&key), body, &key, options).await?,
-                )
-            }
-            Write::Evict(key, delete) => {
-                let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": key.name, "namespace": key.namespace},
-                    "deleteOptions": delete_body(&delete, options.dry_run)});
-                let path = format!("{}/eviction?{}", paths::object(&key), paths::options(options));
-                let before = self.get(&key).await?;
-                self.send_idempotent(Method::POST, &path, body.to_string(), &key, options).await?;
-                // Without a grace period the object is already deleted.
-                Ok(self.get(&key).await.unwrap_or(before))
-            }
-            Write::Replace(..) => {
-                let message = "replacing an object is possible only inside the server process: over the network, delete and \
-                        create it";
-                Err(ApiError::NotSupported(message.into()))
-            }
-            Write::Bind { pod, uid, node } => {
-                let body = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name, "uid": uid},
-                    "target": {"kind": "Node", "name": node}});
-                let path = format!("{}/binding?{}", paths::object(&pod), paths::options(options));
-                self.send_idempotent(Method::POST, &path, body.to_string(), &pod, options).await?;
-                self.get(&pod).await
-            }
-        }
     }
 
     /// Pushes the metrics of a node's agent.
@@ -303,46 +251,6 @@ fn log_body(log: Box<dyn LogStream>) -> Body {
     }))
 }
 
-fn delete_body(delete: &DeleteOptions, dry_run: bool) -> Value {
-    let mut body = json!({"kind": "DeleteOptions", "apiVersion": "v1"});
-    if let Some(secs) = delete.grace_period_seconds {
-        body["gracePeriodSeconds"] = json!(secs);
-    }
-    if let Some(policy) = delete.propagation {
-        body["propagationPolicy"] = json!(match policy {
-            Propagation::Background => "Background",
-            Propagation::Foreground => "Foreground",
-            Propagation::Orphan => "Orphan",
-        });
-    }
-    if let Some(uid) = &delete.uid {
-        body["preconditions"]["uid"] = json!(uid);
-    }
-    if let Some(revision) = delete.resource_version {
-        body["preconditions"]["resourceVersion"] = json!(revision);
-    }
-    if delete.dry_run || dry_run {
-        body["dryRun"] = json!(["All"]);
-    }
-    body
-}
-
-/// Decodes an object from a response.
-fn decode_stored(key: &Key, json: &[u8]) -> Result<Arc<Stored>, ApiError> {
-    let object = Object::decode(key.kind, json)
-        .map_err(|e| ApiError::Unavailable(format!("the server's response is not a {}: {e}", key.kind)))?;
-    let revision = object.meta().resource_version;
-    Ok(Arc::new(Stored::new(paths::key_of(&object), revision, object)))
-}
-
-#[derive(Deserialize)]
-struct List<'a> {
-    #[serde(default)]
-    metadata: ListMeta,
-    #[serde(borrow, default)]
-    items: Vec<&'a RawValue>,
-}
-
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct ListMeta {
@@ -354,7 +262,8 @@ impl Client for RemoteClient {
     async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
         let key = &request.account;
         let body = token::encode(request);
-        let response = self.exchange(Method::POST, &format!("{}/token", paths::object(key)), body.into(), key).await?;
+        let response =
+            self.exchange(Method::POST, &format!("{}/token", paths::of("v1", key)), body.into(), key).await?;
         token::decode(&response, self.0.authority.clone())
     }
 
@@ -381,59 +290,44 @@ impl Client for RemoteClient {
     }
 
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
-        decode_stored(key, &self.exchange(Method::GET, &paths::object(key), Bytes::new(), key).await?)
+        self.objects().get(key).await
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
-        let (kind, path) = paths::selection(selection)?;
-        let key = Key::new(kind, selection.scope.namespace.as_deref().unwrap_or_default(), "");
-        let bytes = self.exchange(Method::GET, &path, Bytes::new(), &key).await?;
-        let list: List<'_> = serde_json::from_slice(&bytes)
-            .map_err(|e| ApiError::Unavailable(format!("the server's response is not a list: {e}")))?;
-        let invalid = |e| ApiError::Unavailable(format!("the server's response is not a {kind}: {e}"));
-        let decode =
-            |raw: &&RawValue| paths::decode(selection, kind, raw.get().as_bytes()).map(Arc::new).map_err(invalid);
-        let items: Result<_, ApiError> = list.items.iter().map(decode).collect();
-        Ok(ListPage { items: items?, revision: list.metadata.resource_version, remaining: 0 })
+        self.objects().list(selection, None).await
     }
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
-        let (kind, path) = paths::selection(selection)?;
-        let query = format!("watch=1&allowWatchBookmarks=true&resourceVersion={after}");
-        let path = if path.contains('?') { format!("{path}&{query}") } else { format!("{path}?{query}") };
-        let open = async {
-            let response = self.send(Method::GET, &path, Body::empty()).await?;
-            let code = response.status();
-            if code == StatusCode::OK {
-                return Ok(response.into_body());
-            }
-            let bytes = response.into_body().collect().await.map_err(connection::lost)?.to_bytes();
-            Err(status::error(code, &bytes, &Key::new(kind, "", "")))
-        };
-        let timed_out =
-            || ApiError::Unavailable(format!("the server did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
-        let body = tokio::time::timeout(REQUEST_TIMEOUT, open).await.unwrap_or_else(|_| Err(timed_out()))?;
-        Ok(Box::new(watch::RemoteWatch::new(selection.clone(), kind, body, after)))
+        Ok(Box::new(self.objects().watch(selection, after).await?))
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        if options.atomic {
-            let message = "atomic writes are possible only inside the server process: over the network, send the writes one by \
-                    one";
-            return writes.iter().map(|_| Err(ApiError::NotSupported(message.into()))).collect();
+        self.objects().write(writes, options).await
+    }
+}
+
+#[async_trait::async_trait]
+impl Exchange for RemoteClient {
+    async fn read(&self, path: &str, key: &Key) -> Result<Bytes, ApiError> {
+        self.exchange(Method::GET, path, Bytes::new(), key).await
+    }
+
+    async fn open(&self, path: &str) -> Result<Response<Body>, ApiError> {
+        Ok(self.send(Method::GET, path, Body::empty()).await?.map(Body::from))
+    }
+
+    async fn change(
+        &self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+        key: &Key,
+        options: &WriteOptions,
+    ) -> Result<Bytes, ApiError> {
+        match (key.kind, &method) {
+            // If the response to a renewal is lost, the next renewal follows soon.
+            (Kind::Lease, &Method::PUT) => self.exchange(method, path, body.into(), key).await,
+            _ => self.send_idempotent(method, path, body, key, options).await,
         }
-        let mut results = Vec::with_capacity(writes.len());
-        let mut batch = Vec::new();
-        let mut touched = BTreeSet::new();
-        for write in writes {
-            // Writes to different objects run concurrently. Writes to the same object run in order.
-            if !touched.insert(paths::key_of_write(&write)) {
-                results.extend(join_all(std::mem::take(&mut batch)).await);
-                touched = BTreeSet::from([paths::key_of_write(&write)]);
-            }
-            batch.push(self.write_one(write, options));
-        }
-        results.extend(join_all(batch).await);
-        results
     }
 }

@@ -2,24 +2,17 @@
 
 use form_urlencoded::Serializer;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection, Write, WriteOptions};
-use steersman_domain::Stored;
-use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::object::DecodeError;
+use steersman_diagnosis::Collection;
+use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::selector::{FieldSelector, Requirement, Selector};
-use steersman_domain::{Key, Kind, Object, Str};
-
-pub(super) fn key_of(object: &Object) -> Key {
-    let meta = object.meta();
-    Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
-}
+use steersman_domain::{Key, Object, Stored, Str};
 
 pub(super) fn key_of_write(write: &Write) -> Key {
     match write {
-        Write::Create(object) | Write::Update(object, _) => key_of(object),
-        Write::Delete(key, _) | Write::Evict(key, _) => key.clone(),
-        Write::Replace(object, _) => key_of(object),
-        Write::Bind { pod, .. } => pod.clone(),
+        Write::Create(object) | Write::Update(object, _) | Write::Replace(object, _) => object.key(),
+        Write::Delete(key, _) | Write::Evict(key, _) | Write::Bind { pod: key, .. } => key.clone(),
     }
 }
 
@@ -27,16 +20,13 @@ fn escaped(text: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(text, NON_ALPHANUMERIC)
 }
 
-/// Returns the collection path of a kind, across all namespaces if `namespace` is empty.
-pub(super) fn collection(kind: Kind, namespace: &str) -> String {
-    let info = kind.info();
-    let root = if info.group.is_empty() { "/api" } else { "/apis" };
-    let scope = if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escaped(namespace)) };
-    format!("{root}/{}{scope}/{}", info.api_version, info.plural)
-}
-
-pub(super) fn object(key: &Key) -> String {
-    format!("{}/{}", collection(key.kind, &key.namespace), escaped(&key.name))
+/// Returns the path of an object, or without a name that of its collection.
+pub(super) fn of(api_version: &str, key: &Key) -> String {
+    let root = if api_version.contains('/') { "apis" } else { "api" };
+    let part =
+        |prefix: &str, text: &str| if text.is_empty() { String::new() } else { format!("{prefix}{}", escaped(text)) };
+    let namespace = part("/namespaces/", key.object_namespace());
+    format!("/{root}/{api_version}{namespace}/{}{}", key.kind_names().plural, part("/", key.object_name()))
 }
 
 /// Typed objects have no unknown fields, so field validation is off.
@@ -52,41 +42,36 @@ pub(super) fn options(options: &WriteOptions) -> String {
     query.finish()
 }
 
-/// Returns whether a selection is that of NetworkPolicies, the only kind without a Rust type that nodes read.
-fn is_of_policies(selection: &Selection) -> bool {
-    selection.scope == NETWORK_POLICY.scope()
-}
-
-/// Decodes an object of a selection's kind.
-pub(super) fn decode(selection: &Selection, kind: Kind, json: &[u8]) -> Result<Stored, DecodeError> {
-    let object = match is_of_policies(selection) {
-        true => NETWORK_POLICY.object(serde_json::from_slice(json).map_err(|error| DecodeError(error.to_string()))?)?,
-        false => Object::decode(kind, json)?,
+/// Decodes an object of a key's kind.
+pub(super) fn decode(like: &Key, json: &[u8]) -> Result<Arc<Stored>, ApiError> {
+    let object = match like.is_dynamic() {
+        true => Collection::of(like).decode(serde_json::from_slice(json).unwrap_or_default()),
+        false => Object::decode(like.kind, json),
     };
-    Ok(Stored::new(object.key(), object.meta().resource_version, object))
+    let invalid = |e| ApiError::Unavailable(format!("the server's response is not a {}: {e}", like.kind_names().kind));
+    let object = object.map_err(invalid)?;
+    Ok(Arc::new(Stored::new(object.key(), object.meta().resource_version, object)))
 }
 
-/// Returns the kind and the path of a selection.
-pub(super) fn selection(selection: &Selection) -> Result<(Kind, String), ApiError> {
+/// Returns the kind and the namespace of a selection, as a key without a name.
+pub(super) fn collection(selection: &Selection) -> Result<Key, ApiError> {
     let Some(kind) = selection.scope.kind else {
         return Err(ApiError::NotSupported("remote clients list and watch one kind at a time".into()));
     };
-    let mut path = match is_of_policies(selection) {
-        true => "/apis/networking.k8s.io/v1/networkpolicies".to_owned(),
-        false => collection(kind, selection.scope.namespace.as_deref().unwrap_or_default()),
-    };
-    let mut query = Serializer::new(String::new());
-    if !selection.labels.is_empty() {
-        query.append_pair("labelSelector", &labels(&selection.labels));
-    }
-    if !selection.fields.0.is_empty() {
-        query.append_pair("fieldSelector", &fields(&selection.fields));
-    }
-    let query = query.finish();
-    if !query.is_empty() {
-        path = format!("{path}?{query}");
-    }
-    Ok((kind, path))
+    let key = Key::new(kind, selection.scope.namespace.as_deref().unwrap_or_default(), "");
+    let namespace = selection.fields.0.iter().find(|field| field.equal && field.path == "metadata.namespace");
+    Ok(DynamicKind::of(&key).zip(namespace).map_or(key, |(kind, namespace)| kind.key(&namespace.value, "")))
+}
+
+/// Returns the selectors as parameters of a query.
+pub(super) fn selectors(selection: &Selection) -> Vec<String> {
+    let all = [("labelSelector", labels(&selection.labels)), ("fieldSelector", fields(&selection.fields))];
+    let given = all.into_iter().filter(|(_, text)| !text.is_empty());
+    given.map(|(name, text)| Serializer::new(String::new()).append_pair(name, &text).finish()).collect()
+}
+
+pub(super) fn with_query(path: String, parameters: &[String]) -> String {
+    if parameters.is_empty() { path } else { format!("{path}?{}", parameters.join("&")) }
 }
 
 fn labels(selector: &Selector) -> String {
@@ -119,6 +104,7 @@ fn fields(selector: &FieldSelector) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use steersman_domain::Kind;
 
     #[test]
     fn selectors_round_trip() {
@@ -131,7 +117,10 @@ mod tests {
 
     #[test]
     fn keys_map_to_url_paths() {
-        assert_eq!(object(&Key::new(Kind::Deployment, "d", "a.b")), "/apis/apps/v1/namespaces/d/deployments/a%2Eb");
-        assert_eq!(collection(Kind::Node, ""), "/api/v1/nodes");
+        assert_eq!(
+            of("apps/v1", &Key::new(Kind::Deployment, "d", "a.b")),
+            "/apis/apps/v1/namespaces/d/deployments/a%2Eb"
+        );
+        assert_eq!(of("v1", &Key::cluster(Kind::Node, "")), "/api/v1/nodes");
     }
 }

@@ -1,29 +1,31 @@
 //! Watches over a connection.
 
 use super::{connection, paths, status};
+use crate::wire::body::Body;
 use bytes::BytesMut;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use steersman_application::client::{ApiError, Selection};
+use steersman_application::client::ApiError;
 use steersman_domain::ports::{Change, StoreError, WatchStream};
-use steersman_domain::{Key, Kind, Revision, Stored};
+use steersman_domain::{Key, Revision, Stored};
 
 /// Stream of the changes of a remote watch. `before` of a modified object is the last version that
 /// this stream delivered. If it has delivered none, `before` is the new object.
 pub(super) struct RemoteWatch {
-    selection: Selection,
-    kind: Kind,
-    body: Incoming,
+    /// The kind and the namespace.
+    collection: Key,
+    body: Body,
     buffer: BytesMut,
     seen: BTreeMap<Key, Arc<Stored>>,
     ready: VecDeque<Change>,
     progress: Revision,
     error: Option<StoreError>,
+    /// True once the server has ended the watch without an error.
+    pub(super) has_ended: bool,
 }
 
 #[derive(Deserialize)]
@@ -40,16 +42,16 @@ struct Bookmark {
 }
 
 impl RemoteWatch {
-    pub(super) fn new(selection: Selection, kind: Kind, body: Incoming, after: Revision) -> Self {
+    pub(super) fn new(collection: Key, body: Body, after: Revision) -> Self {
         RemoteWatch {
-            selection,
-            kind,
+            collection,
             body,
             buffer: BytesMut::new(),
             seen: BTreeMap::new(),
             ready: VecDeque::new(),
             progress: after,
             error: None,
+            has_ended: false,
         }
     }
 
@@ -67,7 +69,7 @@ impl RemoteWatch {
                 let code: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
                 let code = code["code"].as_u64().and_then(|c| u16::try_from(c).ok()).unwrap_or(500);
                 let code = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                return Err(match status::error(code, json, &Key::new(self.kind, "", "")) {
+                return Err(match status::error(code, json, &self.collection) {
                     ApiError::Expired(_) => {
                         StoreError::Compacted { wanted: self.progress, oldest: Revision(self.progress.0 + 1) }
                     }
@@ -76,7 +78,7 @@ impl RemoteWatch {
             }
             _ => {}
         }
-        let stored = Arc::new(paths::decode(&self.selection, self.kind, json).map_err(|e| invalid(&e))?);
+        let stored = paths::decode(&self.collection, json).map_err(|e| invalid(&e))?;
         let revision = stored.revision;
         self.progress = self.progress.max(revision);
         let change = match frame.r#type {
@@ -117,7 +119,10 @@ impl WatchStream for RemoteWatch {
             }
             // Cancel-safe: a frame is stored as soon as it has been read.
             match self.body.frame().await {
-                None => self.error = Some(StoreError::Unavailable("the server ended the watch".into())),
+                None => {
+                    self.has_ended = true;
+                    self.error = Some(StoreError::Unavailable("the server ended the watch".into()));
+                }
                 Some(Err(error)) => self.error = Some(StoreError::Unavailable(connection::lost(error).to_string())),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {

@@ -1,12 +1,15 @@
 //! `/apis/steersman.io/v1/diagnosis`: what is wrong in the cluster, or in each `namespace`, now or `at` a revision. It
 //! reads only what the user may read.
 
-use crate::service::Call;
+use crate::service::{Call, Mirrored};
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
+use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::access::user::User;
 use steersman_apiserver::status::Failure;
 use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, examine};
 use steersman_domain::{Key, Object, Revision, Str};
@@ -15,18 +18,25 @@ use steersman_driver::api::logs::LogRequest;
 
 /// The namespaces of one request.
 const MAX_NAMESPACES: usize = 100;
-/// The changes of an object that are read. Most are of its status.
-const MAX_CHANGES: usize = 300;
 /// The wait for a node's log.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
-struct Permitted<'a> {
-    call: &'a Call<'a>,
+struct Permitted {
+    server: ApiServer,
+    /// `None` for the host program, which may read everything.
+    user: Option<User>,
     at: Option<Revision>,
+    mirror: Option<Mirrored>,
 }
 
-impl Permitted<'_> {
+/// Returns the reader of a host program, with history and logs.
+pub fn reader(server: ApiServer) -> Arc<dyn Reader + Send> {
+    Arc::new(Permitted { server, user: None, at: None, mirror: None })
+}
+
+impl Permitted {
     async fn may(&self, verb: &str, key: &Key, subresource: &str) -> Result<(), String> {
+        let Some(user) = &self.user else { return Ok(()) };
         let names = key.kind_names();
         let attributes = Attributes {
             verb,
@@ -37,7 +47,7 @@ impl Permitted<'_> {
             name: key.object_name(),
             ..Attributes::default()
         };
-        match self.call.server().decide(self.call.user, &attributes).await {
+        match self.server.decide(user, &attributes).await {
             Ok(Decision::Allowed(_)) => Ok(()),
             _ => Err("you may not list them".to_owned()),
         }
@@ -45,17 +55,18 @@ impl Permitted<'_> {
 }
 
 #[async_trait::async_trait]
-impl Reader for Permitted<'_> {
+impl Reader for Permitted {
     async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
         self.may("list", collection.key(), "").await?;
+        self.mirror.as_ref().and_then(|mirror| mirror.coverage.borrow().refusal(collection)).map_or(Ok(()), Err)?;
         let query = PageQuery { after: None, limit: 0, at: self.at, cached: self.at.is_none() };
-        let page = self.call.api().list_page(&collection.selection(), &query).await;
+        let page = self.server.api().list_page(&collection.selection(), &query).await;
         Ok(page.map_err(|error| error.to_string())?.items.iter().map(|stored| stored.object.clone()).collect())
     }
 
     async fn history(&self, key: &Key) -> Vec<Edit> {
         let Ok(()) = self.may("get", key, "").await else { return Vec::new() };
-        let Ok(mut history) = self.call.api().history(key, MAX_CHANGES).await else { return Vec::new() };
+        let Ok(mut history) = self.server.api().history(key, Edit::LIMIT).await else { return Vec::new() };
         history.changes.retain(|(_, change)| self.at.is_none_or(|at| change.revision() <= at));
         serde_json::from_value(Value::Array(super::history::items(&history))).unwrap_or_default()
     }
@@ -69,32 +80,55 @@ impl Reader for Permitted<'_> {
             ..LogRequest::default()
         };
         let mut bytes = Vec::new();
-        if self.at.is_none() && self.may("get", &log.pod, "log").await.is_ok() {
-            let read = async {
-                let mut stream = self.call.api().logs(&log.pod, &request).await.ok()?;
-                loop {
-                    bytes.extend(stream.next().await.ok()??);
-                }
-            };
-            let _ended: Result<Option<()>, _> = tokio::time::timeout(LOG_TIMEOUT, read).await;
+        if self.at.is_some() || self.may("get", &log.pod, "log").await.is_err() {
+            return String::new();
         }
+        if let Some(mirror) = &self.mirror {
+            return mirror.source.log(log).await;
+        }
+        let read = async {
+            let mut stream = self.server.api().logs(&log.pod, &request).await.ok()?;
+            loop {
+                bytes.extend(stream.next().await.ok()??);
+            }
+        };
+        let _ended: Option<()> = tokio::select! {
+            biased;
+            ended = read => ended,
+            () = self.server.api().clock().sleep(LOG_TIMEOUT) => None,
+        };
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }
 
 impl Call<'_> {
     pub(crate) async fn diagnosis(self) -> Result<Response<Body>, Failure> {
-        let namespaces: Vec<Str> = self.query.all("namespace").map(Str::from).collect();
+        let mut namespaces: Vec<Str> = self.query.all("namespace").map(Str::from).collect();
         if namespaces.len() > MAX_NAMESPACES {
             return Err(Failure::invalid_parameter("namespace", format!("Too many: at most {MAX_NAMESPACES}")));
+        }
+        let mirror = self.service.mirrored().cloned();
+        let coverage = mirror.as_ref().map(|mirror| mirror.coverage.borrow().clone()).unwrap_or_default();
+        let is_confined = namespaces.is_empty() && !coverage.namespaces.is_empty();
+        let others =
+            is_confined.then(|| format!("all but the mirror's namespaces, {}", coverage.namespaces.join(", ")));
+        if is_confined {
+            namespaces = coverage.namespaces;
         }
         let subject = if namespaces.is_empty() { Subject::Cluster } else { Subject::Namespaces(namespaces) };
         let at = self.revision_param("at").await?;
         let now = match at {
             Some(at) => self.api().point(at).await?.time,
+            // Nothing has waited for longer only because the mirror stands still.
+            None if coverage.lost.is_some() => coverage.seen,
             None => self.api().now(),
         };
-        let diagnosis = examine(&Permitted { call: &self, at }, &subject, now).await;
+        let reader = Permitted { server: self.server().clone(), user: Some(self.user.clone()), at, mirror };
+        let mut diagnosis = examine(&reader, &subject, now).await;
+        diagnosis
+            .unseen
+            .extend(coverage.flaws.iter().map(|(it, why)| format!("{}: {why}", it.key().qualified_plural())));
+        diagnosis.unseen.extend(others);
         Ok(self.json(StatusCode::OK, &json!(diagnosis)))
     }
 }

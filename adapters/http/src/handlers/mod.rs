@@ -9,7 +9,7 @@ pub(crate) mod components;
 pub(crate) mod connect;
 pub(crate) mod dashboard;
 pub(crate) mod delete;
-mod diagnosis;
+pub(crate) mod diagnosis;
 pub(crate) mod discovery;
 pub(crate) mod exposition;
 pub(crate) mod forward;

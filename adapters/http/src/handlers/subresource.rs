@@ -17,7 +17,7 @@ use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::healing::{HEALING_EVENT, HealingEvent};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{Requirement, Selector};
-use steersman_domain::{Event, Key, Kind, Pod, Stored};
+use steersman_domain::{Event, Key, Kind, Pod, Revision, Stored};
 use steersman_driver::api::explain::Explanation;
 
 /// The time between the decision to move a pod and the creation of the new one.
@@ -75,12 +75,29 @@ impl Call<'_> {
             return Ok(response);
         }
         let explanation = match self.revision_param("at").await? {
+            at if self.service.mirrored().is_some() => self.mirrored_explanation(&key, at).await?,
             Some(at) => self.api().explain_at(&key, at).await?,
             None => self.current_explanation(&key).await?,
         };
         let value = serde_json::to_value(explanation)
             .map_err(|e| Failure::from(ApiError::Unavailable(format!("encoding the explanation failed: {e}"))))?;
         Ok(self.json(StatusCode::OK, &value))
+    }
+
+    /// A mirror knows no decisions of its source, but can tell on which nodes a pending pod fits.
+    async fn mirrored_explanation(&self, key: &Key, at: Option<Revision>) -> Result<Explanation, ApiError> {
+        let at = at.unwrap_or(self.api().head().await?.revision);
+        let stored = self.api().get_at(key, at).await?;
+        Ok(match stored.typed::<Pod>().map(|pod| &pod.spec.node_name) {
+            Some(node) if node.is_empty() => {
+                let Explanation { nodes, scores, .. } = self.api().explain_at(key, at).await?;
+                Explanation { phase: "Pending".into(), nodes, scores, ..Explanation::default() }
+            }
+            Some(node) => {
+                Explanation { phase: "Bound".into(), summary: format!("placed on {node}"), ..Explanation::default() }
+            }
+            None => Explanation { phase: "Unknown".into(), ..Explanation::default() },
+        })
     }
 
     async fn current_explanation(&self, key: &Key) -> Result<Explanation, ApiError> {
