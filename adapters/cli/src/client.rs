@@ -7,6 +7,7 @@ mod flags;
 mod kubeconfig;
 mod objects;
 mod plugin;
+mod request;
 mod retries;
 mod target;
 mod websocket;
@@ -21,9 +22,11 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Method, Response, StatusCode};
-pub use kubeconfig::default_state_dir;
+use hyper::{Response, StatusCode};
+pub use kubeconfig::{ContextId, default_state_dir};
 pub use objects::items;
+pub use request::ApiRequest;
+pub(crate) use request::encode;
 use retries::{AttemptError, Retries};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -102,126 +105,6 @@ pub fn has_status(error: &anyhow::Error, code: u16) -> bool {
     error.downcast_ref::<StatusError>().is_some_and(|status| status.code == code)
 }
 
-/// The query parameter for a resource version.
-const RESOURCE_VERSION: &str = "resourceVersion";
-const RESOURCE_VERSION_MATCH: &str = "resourceVersionMatch";
-
-/// An API request.
-#[derive(Debug, Clone)]
-pub struct ApiRequest {
-    method: Method,
-    path: String,
-    query: Vec<(&'static str, String)>,
-    accept: &'static str,
-    body: Option<(&'static str, Bytes)>,
-    /// True if the request carries an idempotency key, so that servers apply it once however often
-    /// it is sent.
-    is_idempotent: bool,
-}
-
-impl ApiRequest {
-    fn new(method: Method, path: impl Into<String>) -> Self {
-        Self {
-            method,
-            path: path.into(),
-            query: Vec::new(),
-            accept: "application/json",
-            body: None,
-            is_idempotent: false,
-        }
-    }
-
-    /// Creates a request that reads a path.
-    pub fn get(path: impl Into<String>) -> Self {
-        Self::new(Method::GET, path)
-    }
-
-    /// Makes the write idempotent: the client retries it when the response is lost.
-    pub(crate) fn idempotent(self) -> Self {
-        Self { is_idempotent: true, ..self }
-    }
-
-    /// Creates a request that creates an object below a path.
-    pub fn post(path: impl Into<String>, body: &Value) -> Self {
-        Self::new(Method::POST, path).body("application/json", body)
-    }
-
-    /// Creates a request that patches a path; `content_type` selects the patch type.
-    pub(crate) fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
-        Self::new(Method::PATCH, path).body(content_type, body)
-    }
-
-    /// Creates a request that deletes a path, with `DeleteOptions`.
-    pub fn delete(path: impl Into<String>, options: &Value) -> Self {
-        Self::new(Method::DELETE, path).body("application/json", options)
-    }
-
-    fn body(mut self, content_type: &'static str, body: &Value) -> Self {
-        self.body = Some((content_type, Bytes::from(body.to_string())));
-        self
-    }
-
-    /// Adds a query parameter, unless its value is empty.
-    pub fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
-        let value = value.into();
-        if !value.is_empty() {
-            self.query.push((name, value));
-        }
-        self
-    }
-
-    /// Adds a query parameter once for each value, also for empty ones.
-    pub(crate) fn queries(mut self, name: &'static str, values: Vec<String>) -> Self {
-        self.query.extend(values.into_iter().map(|value| (name, value)));
-        self
-    }
-
-    /// Reads the state at a revision; an empty one means now.
-    pub fn at(self, revision: &str) -> Self {
-        if revision.is_empty() {
-            self
-        } else {
-            self.query(RESOURCE_VERSION, revision).query(RESOURCE_VERSION_MATCH, "Exact")
-        }
-    }
-
-    /// Requests the next chunk of a list. The continue token includes the revision.
-    fn continue_from(mut self, next: &str) -> Self {
-        if !next.is_empty() {
-            self.query.retain(|(name, _)| ![RESOURCE_VERSION, RESOURCE_VERSION_MATCH].contains(name));
-        }
-        self.query("continue", next)
-    }
-
-    /// Sets the `Accept` header.
-    pub fn accept(mut self, accept: &'static str) -> Self {
-        self.accept = accept;
-        self
-    }
-
-    fn target(&self) -> String {
-        let mut target = self.path.clone();
-        for (at, (name, value)) in self.query.iter().enumerate() {
-            target.push(if at == 0 { '?' } else { '&' });
-            target.push_str(name);
-            target.push('=');
-            encode(value, &mut target);
-        }
-        target
-    }
-}
-
-/// Percent-encodes all but the unreserved characters of RFC 3986.
-pub(crate) fn encode(text: &str, into: &mut String) {
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            into.push(char::from(byte));
-        } else {
-            into.push_str(&format!("%{byte:02X}"));
-        }
-    }
-}
-
 /// A connection to one server of a cluster, opened on first use and kept while idle.
 #[derive(Debug)]
 pub struct Api {
@@ -231,7 +114,8 @@ pub struct Api {
     /// Default namespace.
     pub namespace: String,
     idle: Mutex<Option<SendRequest<Full<Bytes>>>>,
-    warned: Mutex<BTreeSet<String>>,
+    /// The warnings that were printed; `None` prints none.
+    warned: Option<Mutex<BTreeSet<String>>>,
 }
 
 impl Api {
@@ -253,6 +137,9 @@ impl Api {
         if let Some(certificate) = access.ca_certificate {
             entry["certificate-authority-data"] = base64::Engine::encode(&STANDARD, certificate).into();
         }
+        if access.is_insecure {
+            entry["insecure-skip-tls-verify"] = true.into();
+        }
         if let Some(name) = access.tls_server_name {
             entry["tls-server-name"] = name.into();
         }
@@ -265,8 +152,12 @@ impl Api {
             current_server: AtomicUsize::new(0),
             namespace,
             idle: Mutex::default(),
-            warned: Mutex::default(),
+            warned: Some(Mutex::default()),
         }
+    }
+
+    pub(crate) fn without_warnings(self) -> Self {
+        Self { warned: None, ..self }
     }
 
     fn connector(&self) -> &Connector {
@@ -325,7 +216,7 @@ impl Api {
         let connector = self.connector();
         let mut request = hyper::Request::builder()
             .method(call.method.clone())
-            .uri(call.target())
+            .uri(connector.prefix.clone() + &call.target())
             .header(HOST, &connector.authority)
             .header(USER_AGENT, concat!("steer/", env!("CARGO_PKG_VERSION")))
             .header(ACCEPT, call.accept);
@@ -370,7 +261,8 @@ impl Api {
 
     /// Prints the warnings of a response, each distinct text once.
     fn print_warnings(&self, response: &Response<Incoming>) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(warned) = &self.warned else { return };
+        let mut warned = warned.lock().unwrap_or_else(PoisonError::into_inner);
         for value in response.headers().get_all("warning") {
             let value = value.to_str().unwrap_or_default();
             // `299 - "text"`, where the text escapes quotes and backslashes.

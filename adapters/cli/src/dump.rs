@@ -131,6 +131,23 @@ impl Dump {
         Ok(())
     }
 
+    /// Returns its kinds with their objects.
+    pub(crate) fn collections(&self) -> impl Iterator<Item = (&Collection, Vec<&Object>)> {
+        self.kinds.values().map(|all| (all, all.select(&self.snapshot)))
+    }
+
+    /// Returns the log with this path and query in the API.
+    pub fn log_at(&self, path: &str, query: &str) -> Option<&str> {
+        let (namespace, pod) = path.strip_prefix("/api/v1/namespaces/")?.strip_suffix("/log")?.split_once("/pods/")?;
+        let container = query.split('&').find_map(|pair| pair.strip_prefix("container="));
+        let end = format!("{} of pod {namespace}/{pod}", container.unwrap_or_default());
+        let found = self
+            .logs
+            .get(&end)
+            .or_else(|| Some(self.logs.iter().find(|(name, _)| container.is_none() && name.ends_with(&end))?.1));
+        found.map(String::as_str)
+    }
+
     /// Returns an object by the name of its type, as in `deploy/web`.
     ///
     /// # Errors

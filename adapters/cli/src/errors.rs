@@ -5,7 +5,7 @@ use std::fmt;
 
 /// An error that was already printed.
 #[derive(Debug)]
-pub struct AlreadyPrinted(pub(crate) usize);
+pub struct AlreadyPrinted(pub usize);
 
 impl fmt::Display for AlreadyPrinted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

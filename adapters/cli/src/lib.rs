@@ -19,6 +19,7 @@ pub mod errors;
 pub mod files;
 pub mod follow;
 pub mod local;
+pub mod mirror;
 pub mod out;
 pub mod settings;
 pub mod table;

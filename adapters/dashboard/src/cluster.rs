@@ -72,13 +72,11 @@ pub(crate) async fn stream(
                     .to_owned()
             }
         };
-        let Some(namespaces) = namespaces else {
-            sources.push(source(api, name, format!("{path}?{params}&{selector}")).await?);
-            continue;
-        };
         let earlier = sources.len();
         let (version, plural) = path.rsplit_once('/').unwrap_or_default();
-        for namespace in namespaces.iter().filter(|namespace| namespace.is_empty() || name != "nodes") {
+        for namespace in
+            namespaces.unwrap_or(&[String::new()]).iter().filter(|namespace| namespace.is_empty() || name != "nodes")
+        {
             let path =
                 if namespace.is_empty() { path.into() } else { format!("{version}/namespaces/{namespace}/{plural}") };
             match source(api, name, format!("{path}?{params}&{selector}")).await {

@@ -229,6 +229,10 @@ impl Site {
             // Pages list other kinds in each of these namespaces.
             json["namespaces"] = members::namespaces(&self.0.api, user, "list").await.unwrap_or_default().into();
         }
+        if let Some(coverage) = self.0.api.coverage() {
+            json["canWrite"] = false.into();
+            json["mirror"] = json!({"source": coverage.source, "stale": coverage.staleness(None)});
+        }
         if self.1.is_some() {
             json["hasMachines"] = true.into();
         }

@@ -22,6 +22,7 @@ pub mod process;
 #[path = "process/other.rs"]
 pub mod process;
 mod process_metrics;
+mod time_sync;
 mod tree_removal;
 
 pub use directories::{Directories, disk_size};
@@ -33,3 +34,5 @@ pub use process::{
     serve_as_first_process, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
+#[doc(hidden)]
+pub use time_sync::is_clock_synchronized;

@@ -18,6 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Sets the authentication, the audit log and the request limit of a service, and gives its signer to the controllers.
 pub(super) fn with_access_control(service: ApiService, options: &ClusterBuilder, core: &Core) -> ApiService {
     service.set_authentication(options.api_server.authentication.clone());
+    options.api_server.mirror.iter().for_each(|(source, _)| service.set_mirrored(source.clone()));
     options.audit_log.iter().for_each(|log| service.set_audit_log(log.clone()));
     options.max_requests.into_iter().for_each(|requests| service.set_max_requests(requests));
     core.api.token_signer().into_iter().for_each(|signer| core.api_access.set_signer(signer.clone()));

@@ -7,8 +7,8 @@ use steersman_application::pod_security::PodSecurity;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::Service;
 use steersman_driver::api::{ApiBuilder, ServiceCidr};
-use steersman_http::Authentication;
 use steersman_http::auth::pki::ServingTls;
+use steersman_http::{Authentication, Mirrored};
 
 /// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
 /// wait with it.
@@ -27,6 +27,8 @@ pub(super) struct ApiServerSettings {
     closes_host_loopback: bool,
     pod_security: PodSecurity,
     pub(super) authentication: Authentication,
+    /// The source of a mirror, and the limit of its history in bytes.
+    pub(super) mirror: Option<(Mirrored, u64)>,
 }
 
 impl ApiServerSettings {
@@ -46,6 +48,18 @@ impl ClusterBuilder {
     pub fn api_server_only(mut self) -> Self {
         self.api_server.is_alone = true;
         self.nodes(0).simulated_nodes(0).default_runtime("")
+    }
+
+    /// Serves the [store](Self::store) as the read-only copy of another cluster: nothing else writes an object to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mirror(mut self, source: Mirrored, history_bytes: u64) -> Self {
+        self.api_server.mirror = Some((source, history_bytes));
+        // The nodes of Kubernetes announce no runtimes.
+        for profile in &mut self.scheduling.profiles {
+            *profile = profile.clone().without("RuntimeOffered").unwrap_or_else(|_| profile.clone());
+        }
+        self.api_server_only()
     }
 
     /// Accepts pods whose service account does not exist, and gives them no default account.

@@ -59,6 +59,8 @@ pub(crate) struct Core {
     pub(crate) retention: Retention,
     /// True if only the controllers of the API server run, and no scheduler.
     pub(crate) is_api_server_only: bool,
+    /// The limit of a mirror's history in bytes. A mirror runs no controllers.
+    pub(crate) mirror_history: Option<u64>,
     /// Metrics of this process.
     pub(crate) meters: Meters,
     scheduling: Scheduling,
@@ -113,6 +115,7 @@ impl Core {
             acme: None,
             retention: Retention::default(),
             is_api_server_only: false,
+            mirror_history: None,
             meters,
             scheduling,
             records,
@@ -146,6 +149,11 @@ impl Core {
     /// compaction of the store.
     pub(crate) fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
+            if let Some(bytes) = self.mirror_history {
+                let task =
+                    housekeeping::compact_within(self.store.clone(), self.clock.clone(), self.retention, term, bytes);
+                return vec![("housekeeping", Box::pin(task) as Task)];
+            }
             if self.is_api_server_only {
                 return vec![("controllers", self.controllers(Some(term))), ("housekeeping", self.housekeeping(term))];
             }

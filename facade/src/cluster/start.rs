@@ -78,6 +78,7 @@ impl ClusterBuilder {
         core.retention = self.retention;
         core.acme.clone_from(&self.acme);
         core.is_api_server_only = self.api_server.is_alone;
+        core.mirror_history = self.api_server.mirror.as_ref().map(|(_, bytes)| *bytes);
         Arc::new(core)
     }
 }
@@ -126,7 +127,8 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let access =
         api.as_ref().zip(authority.as_deref()).map(|(api, authority)| EndpointPublisher::new(api, authority, &core));
     let mut cluster = Cluster {
-        handle: Handle::new(core.host_client(), core.clock.clone(), Some(functions.board.clone())),
+        handle: Handle::new(core.host_client(), core.clock.clone(), Some(functions.board.clone()))
+            .with_reader(steersman_http::reader(core.server.clone())),
         api: core.api.clone(),
         consensus: core.consensus.clone(),
         admin,
@@ -212,7 +214,9 @@ fn start_backups(
 async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), StartError> {
     core.meters.add(Arc::new(LeaderMeter(core.consensus.clone())));
     core.meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
-    core.api.bootstrap().await?;
+    if core.mirror_history.is_none() {
+        core.api.bootstrap().await?;
+    }
     if has_data_dir {
         core.api.ensure_dns_service().await?;
         core.api.ensure_storage_class().await?;
@@ -291,7 +295,9 @@ async fn core(
         // No proxy serves these addresses. The range is the Kubernetes default.
         (None, _) => options.api_server.service_cidr.unwrap_or(ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?),
     };
-    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network: true };
+    // The webhooks of a mirror's definitions are in the network of its source.
+    let has_network = options.api_server.mirror.is_none();
+    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network };
     Ok(options.core(ports, options.pod_runtime(), service_cidr))
 }
 

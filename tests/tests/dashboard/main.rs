@@ -10,6 +10,7 @@ mod interaction;
 mod kube9;
 mod large_cluster;
 mod members;
+mod mirror;
 mod outages;
 mod shell;
 

@@ -15,6 +15,7 @@ mod get;
 mod jobs;
 mod kinds;
 mod logs;
+mod mirror;
 mod nodes;
 mod objects;
 mod probes;

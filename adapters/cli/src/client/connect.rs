@@ -6,12 +6,13 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_network::tls::{self, Trust};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -24,6 +25,8 @@ pub(super) struct Connector {
     pub(super) server: String,
     /// `host:port`, for the `Host` header.
     pub(super) authority: String,
+    /// The path of the address, as behind a proxy for several clusters.
+    pub(super) prefix: String,
     /// Bearer token from the kubeconfig, if it has one.
     pub(super) token: Option<String>,
     host: String,
@@ -52,10 +55,8 @@ impl Connector {
             Some(("http", rest)) => (false, rest),
             _ => bail!("invalid server address {server:?}: write https://HOST:PORT"),
         };
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        if !path.is_empty() {
-            bail!("server {server:?} has a path, which is not supported: write https://HOST:PORT");
-        }
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let prefix = path.trim_end_matches('/').to_owned();
         let (host, port) = split_port(authority, if secure { 443 } else { 80 })?;
         let tls = if secure {
             let name = access.tls_server_name.clone().unwrap_or_else(|| host.clone());
@@ -65,7 +66,7 @@ impl Connector {
             None
         };
         let authority = authority.to_owned();
-        Ok(Self { server: server.to_owned(), authority, token: access.token.clone(), host, port, tls })
+        Ok(Self { server: server.to_owned(), authority, prefix, token: access.token.clone(), host, port, tls })
     }
 
     /// Opens an HTTP/1.1 connection and spawns the task that drives it.
@@ -137,20 +138,16 @@ fn split_port(authority: &str, default: u16) -> anyhow::Result<(String, u16)> {
 }
 
 fn tls_config(access: &ResolvedConfig) -> anyhow::Result<ClientConfig> {
-    let authority = access
-        .ca_certificate
-        .as_deref()
-        .context("the cluster has no certificate-authority-data, which is needed to verify the server")?;
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(authority) {
-        let certificate = certificate.context("certificate-authority-data is not PEM")?;
-        roots.add(certificate).context("certificate-authority-data has no usable certificate")?;
-    }
-    anyhow::ensure!(!roots.is_empty(), "certificate-authority-data has no certificate");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots);
+    let trust = match access.ca_certificate.as_deref().map(tls::certificates) {
+        Some(_) if access.is_insecure => {
+            bail!("insecure-skip-tls-verify cannot be combined with a certificate authority")
+        }
+        Some(named) if named.is_empty() => bail!("certificate-authority-data has no certificate"),
+        Some(named) => Trust::Only(named),
+        None if access.is_insecure => Trust::Any,
+        None => Trust::SystemAnd(Vec::new()),
+    };
+    let config = tls::client(trust);
     match (&access.certificate, &access.key) {
         (None, None) => Ok(config.with_no_client_auth()),
         (Some(certificate), Some(key)) => {
@@ -198,9 +195,12 @@ mod tests {
             change(&mut access);
             format!("{:#}", Connector::all(&access).expect_err("bad"))
         };
-        assert!(failed(|_| {}).contains("certificate-authority-data"));
         assert!(failed(|access| access.server = "127.0.0.1:1".to_owned()).contains("https://HOST:PORT"));
-        assert!(failed(|access| access.server = "https://h:1/p".to_owned()).contains("has a path"));
+        let both = |access: &mut ResolvedConfig| {
+            access.is_insecure = true;
+            access.ca_certificate = Some(Vec::new());
+        };
+        assert!(failed(both).contains("cannot be combined"));
         assert!(failed(|access| access.ca_certificate = Some(b"rubbish".to_vec())).contains("has no certificate"));
     }
 }

@@ -168,6 +168,11 @@ impl Discovery {
         }
     }
 
+    /// Returns the types that can be watched, once for each version.
+    pub(crate) fn watchable(&self) -> impl Iterator<Item = &Resource> {
+        self.resources.iter().filter(|resource| resource.supports("watch"))
+    }
+
     /// Returns the listable resource types of a category such as `all`, each once.
     pub(crate) fn category(&self, category: &str) -> Vec<&Resource> {
         let mut found: Vec<&Resource> = Vec::new();

@@ -18,7 +18,9 @@ pub(super) struct ResolvedConfig {
     /// Other servers of the same cluster.
     pub(super) other_servers: Vec<String>,
     pub(super) tls_server_name: Option<String>,
-    /// PEM.
+    /// True if any certificate of the server is accepted.
+    pub(super) is_insecure: bool,
+    /// PEM. Without it, the authorities of the system count.
     pub(super) ca_certificate: Option<Vec<u8>>,
     /// PEM.
     pub(super) certificate: Option<Vec<u8>>,
@@ -144,8 +146,36 @@ fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<
     }
 }
 
+/// The names in a context of a kubeconfig.
+#[derive(Clone, Debug)]
+pub struct ContextId {
+    pub name: String,
+    /// The address of its cluster.
+    pub server: String,
+    pub user: String,
+    pub namespace: String,
+}
+
+impl ContextId {
+    /// Returns the context that the flags select. It runs no plugin.
+    ///
+    /// # Errors
+    /// When the kubeconfig is missing or malformed, or lacks the context.
+    pub fn of(flags: &ClientFlags) -> anyhow::Result<Self> {
+        let (file, source) = merged(flags)?;
+        Ok(file.select(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?.0)
+    }
+}
+
 /// Reads the kubeconfig that the flags and `KUBECONFIG` select.
 pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
+    let (file, source) = merged(flags)?;
+    let access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    Ok(ResolvedConfig { source, ..access })
+}
+
+/// Returns the selected files as one, and their names.
+fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
     let paths = match &flags.kubeconfig {
         Some(path) => vec![path.clone()],
         None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
@@ -165,9 +195,7 @@ pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
             named.display()
         );
     }
-    let mut access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
-    access.source = source;
-    Ok(access)
+    Ok((file, source))
 }
 
 fn read(path: &Path) -> anyhow::Result<File> {
@@ -221,7 +249,7 @@ impl File {
         self.contexts.extend(other.contexts);
     }
 
-    fn resolve(self, context: Option<&str>) -> anyhow::Result<ResolvedConfig> {
+    fn select(&self, context: Option<&str>) -> anyhow::Result<(ContextId, &NamedCluster)> {
         let wanted = context.unwrap_or(&self.current_context);
         if wanted.is_empty() {
             bail!("no current-context is set: select one with --context");
@@ -230,6 +258,14 @@ impl File {
         let context = &context.with_context(|| format!("context {wanted:?} not found"))?.context;
         let cluster = self.clusters.iter().find(|cluster| cluster.name == context.cluster);
         let cluster = cluster.with_context(|| format!("cluster {:?} not found", context.cluster))?;
+        let namespace = context.namespace.clone().filter(|namespace| !namespace.is_empty());
+        let namespace = namespace.unwrap_or_else(|| "default".to_owned());
+        let server = cluster.cluster.server.clone();
+        Ok((ContextId { name: wanted.to_owned(), server, user: context.user.clone(), namespace }, cluster))
+    }
+
+    fn resolve(self, context: Option<&str>) -> anyhow::Result<ResolvedConfig> {
+        let (context, cluster) = self.select(context)?;
         let mut access = cluster.cluster.resolve(&cluster.dir)?;
         let user = self.users.iter().find(|user| user.name == context.user);
         match user {
@@ -237,17 +273,13 @@ impl File {
             None if context.user.is_empty() => {}
             None => bail!("user {:?} not found", context.user),
         }
-        let namespace = context.namespace.clone().filter(|namespace| !namespace.is_empty());
-        access.namespace = namespace.unwrap_or_else(|| "default".to_owned());
+        access.namespace = context.namespace;
         Ok(access)
     }
 }
 
 impl Cluster {
     fn resolve(&self, dir: &Path) -> anyhow::Result<ResolvedConfig> {
-        if self.insecure_skip_tls_verify {
-            bail!("insecure-skip-tls-verify is not supported: set certificate-authority-data");
-        }
         if self.proxy_url.is_some() {
             bail!("proxy-url is not supported");
         }
@@ -255,6 +287,7 @@ impl Cluster {
         Ok(ResolvedConfig {
             server: self.server.clone(),
             other_servers: self.other_servers(),
+            is_insecure: self.insecure_skip_tls_verify,
             tls_server_name: self.tls_server_name.clone(),
             ca_certificate: data_or_file(
                 "certificate-authority-data",
@@ -404,7 +437,7 @@ contexts:
         assert!(failed(&GOOD.replace("aGVsbG8=", "'%%'")).contains("certificate-authority-data is not base64"));
         assert!(failed(&GOOD.replace("client-key-data: a2V5", "username: me")).contains("only client certificates"));
         let insecure = GOOD.replace("certificate-authority-data: aGVsbG8=", "insecure-skip-tls-verify: true");
-        assert!(failed(&insecure).contains("insecure-skip-tls-verify is not supported"));
+        assert!(parse(&insecure).and_then(|file| file.resolve(None)).expect("good").is_insecure);
     }
 
     #[test]

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 /// Objects per chunk, as in kubectl.
 const CHUNK_SIZE: &str = "500";
+/// The time that a server may take to end a watch.
+const GRACE: Duration = Duration::from_secs(15);
 /// Maximum consecutive early disconnects without an event before the watch fails.
 const MAX_EARLY_DISCONNECTS: u32 = 5;
 /// Minimum duration of a normal watch. Servers end each watch after some minutes, so a later
@@ -66,6 +68,7 @@ impl Api {
             lines: None,
             opened: Instant::now(),
             early_disconnects: 0,
+            length: None,
         }
     }
 }
@@ -106,9 +109,16 @@ pub struct ResumingWatch<'a> {
     lines: Option<super::Lines>,
     opened: Instant,
     early_disconnects: u32,
+    /// The time after which the server is to end each watch.
+    length: Option<Duration>,
 }
 
 impl ResumingWatch<'_> {
+    /// Has the server end each watch after this time, so that a dead connection shows.
+    pub(crate) fn renewed_every(self, length: Duration) -> Self {
+        Self { call: self.call.query("timeoutSeconds", length.as_secs().to_string()), length: Some(length), ..self }
+    }
+
     /// Returns the next event: its type (`ADDED`, `MODIFIED`, `DELETED`) and its object or table.
     /// The watch ends only with an error.
     ///
@@ -123,7 +133,9 @@ impl ResumingWatch<'_> {
                 self.lines = Some(self.api.lines(call.query("resourceVersion", self.revision.as_str())).await?);
                 continue;
             };
-            let line = match lines.next().await {
+            let left =
+                self.length.map_or(Duration::MAX, |length| (length + GRACE).saturating_sub(self.opened.elapsed()));
+            let line = match tokio::time::timeout(left, lines.next()).await.unwrap_or(Ok(None)) {
                 Ok(Some(line)) => line,
                 disconnect => {
                     self.lines = None;

@@ -88,7 +88,8 @@ struct Getter<'a> {
 /// # Errors
 /// When the server rejects the request, or the arguments select nothing.
 pub async fn run(get: Get) -> anyhow::Result<()> {
-    let api = Api::new(&get.scope.target.client)?;
+    let flags = &get.scope.target.client;
+    let api = if get.at.is_some() { Api::with_history(flags).await? } else { Api::new(flags)? };
     let targets = client::resolve(&get.what, &Discovery::load(&api).await?)?;
     if targets.iter().any(|target| !target.names.is_empty()) && (get.scope.all_namespaces || !get.select.is_empty()) {
         bail!("a selector or --all-namespaces cannot be combined with a name");

@@ -5,6 +5,7 @@ pub mod diff;
 pub mod history;
 
 use crate::client::{Api, ApiRequest};
+use crate::mirror::REVISIONS;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use std::str::FromStr;
@@ -34,12 +35,9 @@ impl FromStr for PointInTime {
     }
 }
 
-/// The endpoint that maps times to revisions.
-const REVISIONS: &str = "/apis/steersman.io/v1/revisions";
-
 impl PointInTime {
     /// Formats the point in time for the server: a revision or a time.
-    fn to_query(&self) -> String {
+    pub(crate) fn to_query(&self) -> String {
         match self {
             PointInTime::Revision(revision) => revision.to_string(),
             PointInTime::Time(time) => time.to_string(),

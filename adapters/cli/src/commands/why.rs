@@ -60,7 +60,14 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
     if !args.files.is_empty() {
         return args.of_dump().await;
     }
-    let api = Api::new(&args.target.client)?;
+    let flags = &args.target.client;
+    let mirror = Api::mirror(flags).await;
+    let is_wide = args.what.is_empty() && !args.connection.is_set();
+    if let Some(mirror) = mirror.as_ref().filter(|_| is_wide && (args.at.is_some() || args.target.namespace.is_none()))
+    {
+        return args.of_mirror(mirror).await;
+    }
+    let api = if args.at.is_some() { Api::with_history(flags).await? } else { Api::new(flags)? };
     if let [url] = &args.what[..]
         && url.contains("://")
     {
@@ -70,7 +77,7 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
         );
         return route::explain_url(&api, url, args.output.is_some()).await;
     }
-    let reader = ApiReader::at(&api, args.at.as_ref()).await?;
+    let reader = ApiReader::at(&api, mirror.as_ref().unwrap_or(&api), args.at.as_ref()).await?;
     if !args.what.is_empty() {
         return args.of_object(&api, &reader).await;
     }
@@ -112,6 +119,14 @@ impl Why {
         }
     }
 
+    /// A mirror has all objects in memory, which saves the lists.
+    async fn of_mirror(&self, mirror: &Api) -> anyhow::Result<()> {
+        let request = ApiRequest::get("/apis/steersman.io/v1/diagnosis");
+        let request = request.query("at", self.at.as_ref().map(PointInTime::to_query).unwrap_or_default());
+        let request = request.query("namespace", self.target.namespace.clone().unwrap_or_default());
+        self.report(&serde_json::from_value(mirror.json(request).await?)?, "")
+    }
+
     async fn of_dump(&self) -> anyhow::Result<()> {
         let dump = Dump::read(&self.files)?;
         let namespace = self.target.namespace.as_deref();
@@ -131,7 +146,7 @@ impl Why {
         if let Some(connection) = self.connection.connection(pod.clone(), &discovery)? {
             return self.connection.explain(api, &connection, &reader.revision, self.output.is_some()).await;
         }
-        let point = ReadPoint { now: reader.now.secs(), revision: &reader.revision };
+        let point = ReadPoint { now: reader.now.secs(), revision: &reader.revision, recorder: reader.recorder };
         let object = match api.json(point.get(&resource.path(Some(&namespace), Some(&name)))).await {
             Err(error) if has_status(&error, 404) && pod.is_some() && self.output.is_none() && !self.exit_code => {
                 return out::print_escaped(

@@ -107,10 +107,15 @@ function show() {
       ? then
         ? `As it was ${span(time - past)} ago`
         : 'Reading the past…'
-      : 'Live';
+      : user?.mirror
+        ? user.mirror.stale
+          ? 'Not live'
+          : 'Mirror'
+        : 'Live';
   const said = messageUntil > time ? message : state;
   if ($('link').textContent !== said) $('link').textContent = said;
-  document.title = `${fresh.querySelector('h1')?.textContent.trim() ?? ''} · Steersman`;
+  $('link').title = user?.mirror ? `A read-only mirror of ${user.mirror.source}; ${user.mirror.stale ?? 'it is current'}` : '';
+  document.title = `${fresh.querySelector('h1')?.textContent.trim() ?? ''} · ${user?.mirror?.source ?? 'Steersman'}`;
   draw(time, past, kept.oldest || Math.min(time, ...now().nodes.map(({since}) => since)), happened({time, events: now().events}));
 }
 

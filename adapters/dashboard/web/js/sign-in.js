@@ -2,7 +2,7 @@
 import {get, send} from './api.js';
 import {h} from './dom.js';
 
-/** The signed-in user: {user, canWrite, hasMachines}. */
+/** The signed-in user: {user, canWrite, hasMachines, mirror}. */
 export let user = null;
 
 const begin = async body => {
@@ -34,6 +34,9 @@ async function who() {
     return false;
   }
 }
+
+// A mirror says there whether it has lost its source.
+setInterval(() => user?.mirror && !document.hidden && who().catch(() => {}), 3000);
 
 export async function signOut() {
   await send('/session', {method: 'DELETE'});

@@ -9,8 +9,9 @@ use crate::envtest::assets;
 use crate::example;
 use crate::maintenance::{backup, image, state};
 use crate::manual;
+use crate::mirror;
 use crate::server;
-use crate::server::{agent, down, test_cluster, up};
+use crate::server::{agent, down, host_check, test_cluster, up};
 use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
@@ -19,7 +20,7 @@ use steersman_cli::commands::{
     rollout, scale, secrets, token, top, version, why,
 };
 
-/// An orchestrator in one binary: it speaks the Kubernetes API, and runs functions and processes as pods
+/// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
 #[derive(Debug, Parser)]
 #[command(name = "steer", version, propagate_version = false, max_term_width = 100, subcommand_required = true)]
 pub(crate) struct Cli {
@@ -30,9 +31,11 @@ pub(crate) struct Cli {
 /// Subcommands of `steer`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Test whether this host has what a cluster needs
+    Check(host_check::Check),
     /// Run a whole cluster in this process
     Up(Box<up::Up>),
-    /// Stop an agent or the cluster in the background, and end pods that a stopped server or agent has left running
+    /// Stop the cluster or an agent in the background. Also ends the pods that a stopped one has left running
     Down(down::Down),
     /// Print the kubeconfig of the cluster on this machine, or merge it into your own
     Kubeconfig(kubeconfig::Kubeconfig),
@@ -77,17 +80,19 @@ pub(crate) enum Command {
     PortForward(Box<port_forward::PortForward>),
     /// List events
     Events(Box<events::Events>),
-    /// Print a one-time sign-in link for the dashboard
+    /// Print a one-time sign-in link for the dashboard. For Kubernetes or a dump, serve one until Ctrl-C
     Dashboard(dashboard::Dashboard),
+    /// Record a Kubernetes cluster for `history`, `diff` and `--at`. It changes nothing there
+    Mirror(Box<mirror::Mirror>),
     /// Show the past changes of an object, and who made them
     History(Box<past::history::History>),
     /// Show the differences between two points in time
     Diff(Box<past::diff::Diff>),
     /// Show the CPU and memory usage of pods or nodes
     Top(Box<top::Top>),
-    /// Name the causes of failures in a cluster or an object, or say whether a connection works
+    /// Name the causes of failures. It also says whether a connection works
     Why(Box<why::Why>),
-    /// Simulate a cluster: run manifests, jobs and failures on virtual nodes in virtual time
+    /// Run manifests, jobs and failures on virtual nodes in virtual time
     Simulate(Box<simulate::Simulate>),
     /// Run an isolated cluster in memory for tests, and print its kubeconfig
     TestCluster(test_cluster::TestCluster),

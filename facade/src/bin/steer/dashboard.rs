@@ -26,18 +26,33 @@ pub(crate) struct Dashboard {
     /// Create a read-only link
     #[arg(long)]
     view: bool,
+    /// Show the output of `kubectl get -o yaml` or `kubectl cluster-info dump` instead of a cluster; can be repeated
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-", conflicts_with_all = ["kubeconfig", "context"])]
+    pub(crate) files: Vec<std::path::PathBuf>,
     #[command(flatten)]
-    client: ClientFlags,
+    pub(crate) client: ClientFlags,
 }
 
-/// Runs `dashboard`.
-///
-/// # Errors
-/// When the server rejects the request, or has no dashboard.
-pub(crate) async fn run(dashboard: Dashboard) -> anyhow::Result<()> {
-    let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": dashboard.view}));
-    let response = Api::new(&dashboard.client)?.json(request).await?;
-    out::println(response["url"].as_str().context("the response has no link: does the server run another version?")?)
+impl Dashboard {
+    /// Prints a link to the dashboard of a Steersman server or a running mirror. Returns `false` if there is neither.
+    ///
+    /// # Errors
+    /// When the server rejects the request, or has its dashboard turned off.
+    pub(crate) async fn print_link(&self) -> anyhow::Result<bool> {
+        if !self.files.is_empty() {
+            return Ok(false);
+        }
+        let api = Api::mirror(&self.client).await.map_or_else(|| Api::new(&self.client), Ok)?;
+        if !api.has_history().await? {
+            return Ok(false);
+        }
+        let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": self.view}));
+        let response = api.json(request).await?;
+        out::println(
+            response["url"].as_str().context("the response has no link: does the server run another version?")?,
+        )?;
+        Ok(true)
+    }
 }
 
 /// Binds the port of the dashboard before anything else starts. If the default port is in use, a

@@ -9,8 +9,10 @@ mod config;
 mod dashboard;
 mod envtest;
 mod example;
+mod help;
 mod maintenance;
 mod manual;
+mod mirror;
 mod server;
 mod simulate;
 
@@ -59,7 +61,7 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
     if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
         return server::network::run().map(|()| ExitCode::SUCCESS);
     }
-    run(config::command_line::<Cli>(&kclone::expand_alias(line))?.command)
+    run(config::command_line::<Cli>(&kclone::expand_alias(line), help::arrange)?.command)
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {
@@ -69,6 +71,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Example(example) => return example::run(*example),
         Command::Kclone(kclone) => return kclone::run(*kclone, Cli::command()),
+        Command::Check(check) => check.run(),
         Command::Up(up) => up::run_up(up.options()?),
         Command::Kube9(kube9) => kube9::run(*kube9),
         Command::Server(server) => server::run_server(&server.options()?),
@@ -88,7 +91,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Secrets(args) => run_client(secrets::run(args)),
         Command::Demo(demo) => demo::run(demo),
         Command::Kubeconfig(options) => kubeconfig::run(&options),
-        Command::Man(options) => manual::run(&options, Cli::command()),
+        Command::Man(options) => manual::run(&options, help::arrange(Cli::command())),
         Command::Completion { shell } => out::print(cli::completion(shell)),
         Command::Apply(apply) => run_client(apply::run(*apply)),
         Command::Get(get) => run_client(get::run(*get)),
@@ -101,7 +104,11 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Logs(logs) => run_client(logs::run(*logs)),
         Command::Exec(args) => return run_client(exec::run(*args)),
         Command::PortForward(args) => run_client(port_forward::run(*args)),
-        Command::Dashboard(args) => run_client(dashboard::run(args)),
+        Command::Dashboard(args) => match run_client(args.print_link())? {
+            true => Ok(()),
+            false => mirror::Mirror::of(args.client, args.files)?.run(),
+        },
+        Command::Mirror(args) => args.run(),
         Command::Events(events) => run_client(events::run(*events)),
         Command::History(history) => run_client(past::history::run(*history)),
         Command::Diff(diff) => run_client(past::diff::run(*diff)),

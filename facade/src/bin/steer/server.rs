@@ -6,6 +6,7 @@ pub(crate) mod agent;
 pub(crate) mod authentication_flags;
 pub(crate) mod down;
 mod eviction_flags;
+pub(crate) mod host_check;
 pub(crate) mod image_flags;
 pub(crate) mod network;
 pub(crate) mod notify;

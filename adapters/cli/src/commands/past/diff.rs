@@ -37,7 +37,7 @@ pub struct Diff {
 /// # Errors
 /// When the server rejects the request, or the arguments select nothing.
 pub async fn run(diff: Diff) -> anyhow::Result<()> {
-    let api = Api::new(&diff.target.client)?;
+    let api = Api::with_history(&diff.target.client).await?;
     let targets = match diff.what.is_empty() {
         true => Vec::new(),
         false => client::resolve(&diff.what, &Discovery::load(&api).await?)?,

@@ -41,7 +41,7 @@ pub enum Output {
 /// # Errors
 /// When the server rejects the request.
 pub async fn run(history: History) -> anyhow::Result<()> {
-    let api = Api::new(&history.target.client)?;
+    let api = Api::with_history(&history.target.client).await?;
     let namespace = history.target.namespace(&api.namespace);
     let (resource, name) = client::resolve_one(&history.what, &Discovery::load(&api).await?)?;
     let path = resource.path(Some(&namespace), Some(&name));

@@ -14,6 +14,8 @@ const MAX_EVENTS: usize = 10;
 pub(super) struct ReadPoint<'a> {
     pub(super) now: i64,
     pub(super) revision: &'a str,
+    /// The cluster, or its mirror.
+    pub(super) recorder: &'a Api,
 }
 
 impl ReadPoint<'_> {
@@ -22,15 +24,18 @@ impl ReadPoint<'_> {
     }
 
     /// Returns the decisions about an object; null from Kubernetes, which records none.
-    async fn explained(self, api: &Api, path: &str) -> Value {
-        api.json(ApiRequest::get(format!("{path}/explain")).query("at", self.revision)).await.unwrap_or_default()
+    async fn explained(self, path: &str) -> Value {
+        self.recorder
+            .json(ApiRequest::get(format!("{path}/explain")).query("at", self.revision))
+            .await
+            .unwrap_or_default()
     }
 }
 
 /// Returns the placement and the events of a pod. The table of nodes is shown on request, or if none fits.
 pub(super) async fn explain_pod(api: &Api, pod: &Value, has_scores: bool, now: ReadPoint<'_>) -> String {
     let [namespace, name] = ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
-    let mut explained = now.explained(api, &format!("/api/v1/namespaces/{namespace}/pods/{name}")).await;
+    let mut explained = now.explained(&format!("/api/v1/namespaces/{namespace}/pods/{name}")).await;
     if explained.is_null() {
         explained = serde_json::json!({"phase": pod["status"]["phase"]});
     }
@@ -53,7 +58,7 @@ pub(super) async fn explain_missing_pod(
     if let Some(others) = expected_instead(&set["spec"], ordinal) {
         return Ok(Some(format!("pod/{pod}: does not exist\n  statefulset/{name} {others}\n")));
     }
-    let explained = now.explained(api, &path).await;
+    let explained = now.explained(&path).await;
     let decisions = section("Decisions", &history(&explained, now.now));
     Ok(Some(format!("pod/{pod}: does not exist yet\n  statefulset/{name} will create it\n{decisions}")))
 }
@@ -95,7 +100,7 @@ pub(super) async fn explain_object(
         text.push_str(&route::explain_object(api, kind, namespace, name).await?);
     }
     let path = resource.path(object["metadata"]["namespace"].as_str(), Some(name));
-    let decisions = history(&now.explained(api, &path).await, now.now);
+    let decisions = history(&now.explained(&path).await, now.now);
     if decisions.len() > 1 {
         text.push_str(&section("Decisions", &decisions));
     }

@@ -13,8 +13,6 @@ use steersman_domain::{Key, Kind, Object, Time};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-/// The changes of an object that are read. Most are of its status.
-const MAX_CHANGES: &str = "300";
 /// The wait for a node, which may be gone.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which a node reports that a pod has refused a connection.
@@ -22,6 +20,8 @@ const REFUSAL_TIME: Duration = Duration::from_millis(300);
 
 pub(super) struct ApiReader<'a> {
     api: &'a Api,
+    /// The server with the history: the same, or its mirror.
+    pub(super) recorder: &'a Api,
     /// Empty for the present.
     pub(super) revision: String,
     pub(super) now: Time,
@@ -30,13 +30,17 @@ pub(super) struct ApiReader<'a> {
 }
 
 impl<'a> ApiReader<'a> {
-    pub(super) async fn at(api: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
-        let mut reader =
-            ApiReader { api, revision: String::new(), now: Time::from_secs(out::now()), discovery: OnceCell::new() };
+    pub(super) async fn at(api: &'a Api, recorder: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
+        let mut reader = ApiReader {
+            api,
+            recorder,
+            revision: String::new(),
+            now: Time::from_secs(out::now()),
+            discovery: OnceCell::new(),
+        };
         if let Some(at) = at {
             reader.revision = at.revision(api).await?;
-            let range =
-                api.json(ApiRequest::get("/apis/steersman.io/v1/revisions").query("at", &reader.revision)).await?;
+            let range = api.json(ApiRequest::get(crate::mirror::REVISIONS).query("at", &reader.revision)).await?;
             reader.now = serde_json::from_value(range["at"]["time"].clone())?;
         }
         Ok(reader)
@@ -110,8 +114,9 @@ impl Reader for ApiReader<'_> {
 
     async fn history(&self, key: &Key) -> Vec<Edit> {
         let read = async {
-            let request = ApiRequest::get(format!("{}/history", self.path(key).await?)).query("limit", MAX_CHANGES);
-            let mut items: Vec<Value> = serde_json::from_value(self.api.json(request).await?["items"].take())?;
+            let request =
+                ApiRequest::get(format!("{}/history", self.path(key).await?)).query("limit", Edit::LIMIT.to_string());
+            let mut items: Vec<Value> = serde_json::from_value(self.recorder.json(request).await?["items"].take())?;
             let number = |text: Option<&str>| text.and_then(|text| text.parse::<u64>().ok());
             items.retain(|item| {
                 number(Some(&self.revision)).is_none_or(|at| number(item["resourceVersion"].as_str()) <= Some(at))
@@ -125,10 +130,7 @@ impl Reader for ApiReader<'_> {
     async fn log(&self, log: &Log) -> String {
         let read = async {
             anyhow::ensure!(self.revision.is_empty(), "logs are of the present");
-            let request = ApiRequest::get(format!("{}/log", self.path(&log.pod).await?)).accept("*/*");
-            let request = request.query("container", &*log.container).query("previous", log.previous.to_string());
-            let request =
-                request.query("tailLines", Log::LINES.to_string()).query("limitBytes", Log::BYTES.to_string());
+            let request = ApiRequest::get(log.path()).accept("*/*");
             anyhow::Ok(self.api.send(request).await?.into_body().collect().await?.to_bytes())
         };
         let bytes = timeout(NODE_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default();

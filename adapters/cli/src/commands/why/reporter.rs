@@ -35,7 +35,7 @@ impl Reporter {
         let mut text = String::new();
         for key in workloads.iter().take(MAX_WORKLOADS) {
             let diagnosis = async {
-                let reader = ApiReader::at(api, None).await?;
+                let reader = ApiReader::at(api, api, None).await?;
                 let object = api.json(ApiRequest::get(reader.path(key).await?)).await?;
                 anyhow::Ok(examine(&reader, &Subject::Object(Collection::of(key).decode(object)?), reader.now).await)
             };

@@ -287,8 +287,8 @@ fn config_argument(args: &[OsString]) -> Option<OsString> {
 ///
 /// # Errors
 /// Invalid settings; several are printed first. Invalid arguments and `--help` exit the process.
-pub(crate) fn command_line<Cli: Parser>(args: &[OsString]) -> anyhow::Result<Cli> {
-    let mut command = with_variables(Cli::command());
+pub(crate) fn command_line<Cli: Parser>(args: &[OsString], arrange: fn(Command) -> Command) -> anyhow::Result<Cli> {
+    let mut command = arrange(with_variables(Cli::command()));
     let name =
         args.get(1).and_then(|word| word.to_str()).and_then(|word| COMMANDS.into_iter().find(|name| *name == word));
     let mut file = None;

@@ -54,6 +54,10 @@ fn add(text: &mut String, command: &Command) {
     let usage = usage.trim_start_matches("Usage:").lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let _ = write!(text, "\n## {name}\n\n{}.\n\n```\n{usage}\n```\n", about.replace('<', "&lt;"));
+    let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if let Some(example) = after.strip_prefix("Example:\n").and_then(|rest| rest.lines().next()) {
+        let _ = write!(text, "\nExample: `{}`\n", example.trim());
+    }
     let arguments: Vec<&Arg> =
         command.get_arguments().filter(|arg| !arg.is_hide_set() && !matches!(arg.get_id().as_str(), "help")).collect();
     if !arguments.is_empty() {
@@ -68,7 +72,7 @@ fn add(text: &mut String, command: &Command) {
 }
 
 fn page() -> String {
-    let mut command = Cli::command().disable_help_subcommand(true);
+    let mut command = crate::help::arrange(Cli::command()).disable_help_subcommand(true);
     command.build();
     let mut text = HEAD.to_owned();
     add(&mut text, &command);

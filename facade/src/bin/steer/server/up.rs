@@ -9,12 +9,13 @@ use crate::server::image_flags::{self, ImageFlags};
 use crate::server::network::NetworkFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
-use crate::server::{notify, stop};
+use crate::server::{host_check, notify, stop};
 use anyhow::Context as _;
 use clap::Args;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
+use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::commands::{apply, why};
@@ -220,6 +221,7 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
             builder.tunnel_port(options.tunnel_port).runtimes(&runtimes).metrics(metrics(&options.metrics_source));
         let has_leftovers = options.strict && has_leftover_pods(&options.serve.data_dir).await;
         let listener = dashboard::bind(options.serve.dashboard, options.serve.listen).await?;
+        let began = Time::from_secs(out::now());
         let started = stop::start(builder, &mut stop).await;
         let Some(cluster) = started.map_err(|error| background::suggest_apply(error, &options))? else { return Ok(()) };
         let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal(), None)?;
@@ -231,7 +233,7 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
             biased;
             result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &documents, &options) => {
+            Err(error) = apply_and_follow(&cluster, &documents, &options, began) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -253,9 +255,17 @@ fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
 }
 
 /// Applies the manifests and shows the progress of workloads; returns only on errors.
-async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], options: &UpOptions) -> anyhow::Result<()> {
+async fn apply_and_follow(
+    cluster: &Cluster,
+    documents: &[files::Document],
+    options: &UpOptions,
+    started: Time,
+) -> anyhow::Result<()> {
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), context: None };
     let api = Arc::new(Api::new(&flags)?);
+    if options.runtimes.iter().any(|name| name.ends_with("container")) {
+        host_check::warn_of_gaps(cluster, started).await;
+    }
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
     let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;

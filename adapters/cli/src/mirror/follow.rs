@@ -1,0 +1,142 @@
+//! Lists and watches one collection, and lists again after every failure.
+
+use super::record::Batch;
+use super::source::Source;
+use crate::client::{Api, ApiRequest, StatusError};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_diagnosis::Collection;
+use steersman_domain::Key;
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::ports::Store;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// The pause after a refusal, which a new role or definition may end. It is also the interval of lists without a watch.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+/// The pauses after other failures double from the first to the second.
+const FAILURE_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
+/// The time for which changes are collected for one commit.
+const BATCH_TIME: Duration = Duration::from_millis(20);
+/// The length of one watch. A connection that is silent for longer is dead, as after a suspend.
+const WATCH_TIME: Duration = Duration::from_secs(90);
+
+/// The state of a collection's copy.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Health {
+    Starting,
+    /// Also for a kind that the source lacks.
+    Current,
+    Flawed(String),
+    Refused(String),
+    Lost(String),
+}
+
+pub(super) struct Follower {
+    pub(super) source: Arc<Source>,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) collection: Collection,
+    pub(super) path: String,
+    pub(super) health: watch::Sender<Health>,
+}
+
+impl Follower {
+    pub(super) async fn run(self) {
+        let mut pause = FAILURE_PAUSES[0];
+        let mut has_failed = false;
+        loop {
+            let started = Instant::now();
+            let mut is_listed = false;
+            let Err(error) = self.follow(has_failed, &mut is_listed).await;
+            let code = error.downcast_ref::<StatusError>().map(|status| status.code);
+            let (health, is_refusal) = match code {
+                Some(404) => (Health::Current, true),
+                Some(403 | 405) if is_listed => {
+                    let seconds = REFUSAL_PAUSE.as_secs();
+                    (Health::Flawed(format!("you may not watch them, so they are listed every {seconds} s")), true)
+                }
+                Some(403) => (Health::Refused("you may not list them".into()), true),
+                // Routine: a revision or a token has expired.
+                Some(401 | 410) if is_listed && started.elapsed() > FAILURE_PAUSES[1] => {
+                    (self.health.borrow().clone(), false)
+                }
+                Some(410) => (self.health.borrow().clone(), false),
+                _ => (Health::Lost(format!("{error:#}")), false),
+            };
+            has_failed = matches!(code, None | Some(401));
+            self.health.send_replace(health);
+            pause = if started.elapsed() > FAILURE_PAUSES[1] {
+                FAILURE_PAUSES[0]
+            } else {
+                FAILURE_PAUSES[1].min(pause * 2)
+            };
+            tokio::time::sleep(if is_refusal { REFUSAL_PAUSE } else { pause }).await;
+        }
+    }
+
+    async fn follow(&self, has_failed: bool, is_listed: &mut bool) -> anyhow::Result<std::convert::Infallible> {
+        let api = self.source.api(has_failed).await?;
+        let revision = self.list(&api).await?;
+        *is_listed = true;
+        let mut watch = api.watch(ApiRequest::get(&self.path), &revision).renewed_every(WATCH_TIME);
+        let mut batch = Batch::new(&*self.store);
+        let mut due = Instant::now();
+        loop {
+            let event = match tokio::time::timeout_at(due, watch.next()).await {
+                Ok(Ok(event)) => event,
+                Ok(Err(error)) => return batch.commit().await.and(Err(error)),
+                Err(_) => {
+                    batch.commit().await?;
+                    let event = watch.next().await?;
+                    due = Instant::now() + BATCH_TIME;
+                    event
+                }
+            };
+            let flaw = match event {
+                (kind, object) if kind == "DELETED" => batch.delete(self.key(&object)).await.map(|()| None)?,
+                (_, object) => self.put(&mut batch, object).await?,
+            };
+            flaw.into_iter().for_each(|flaw| drop(self.health.send_replace(Health::Flawed(flaw))));
+        }
+    }
+
+    /// Makes the copy equal to a list, and returns the list's revision.
+    async fn list(&self, api: &Api) -> anyhow::Result<String> {
+        let mut batch = Batch::new(&*self.store);
+        let mut gone: BTreeSet<Key> = batch.keys(&self.collection).await?.into_iter().collect();
+        let mut revision = String::new();
+        let mut flaw = None;
+        let mut chunks = api.in_chunks(ApiRequest::get(&self.path));
+        while let Some(mut chunk) = chunks.next().await? {
+            chunk["metadata"]["resourceVersion"].as_str().unwrap_or_default().clone_into(&mut revision);
+            for object in chunk["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
+                gone.remove(&self.key(&object));
+                flaw = self.put(&mut batch, object).await?.or(flaw);
+            }
+        }
+        for key in gone {
+            batch.delete(key).await?;
+        }
+        batch.commit().await?;
+        self.health.send_replace(flaw.map_or(Health::Current, Health::Flawed));
+        Ok(revision)
+    }
+
+    fn key(&self, object: &Value) -> Key {
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
+        let like = self.collection.key();
+        DynamicKind::of(like).map_or(Key::new(like.kind, namespace, name), |kind| kind.key(namespace, name))
+    }
+
+    /// Returns the flaw if the object cannot be read. One such object must not hide all others.
+    async fn put(&self, batch: &mut Batch<'_>, json: Value) -> anyhow::Result<Option<String>> {
+        let key = self.key(&json);
+        match self.collection.decode(json) {
+            Ok(object) => batch.put(object).await.map(|()| None),
+            Err(error) => Ok(Some(format!("{} is unreadable: {error}", key.object_name()))),
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Starts a follower for each kind of the source, and sums their health up as the coverage of the mirror.
+
+use super::follow::{Follower, Health};
+use super::record::{builtin_kinds, now};
+use super::source::Source;
+use crate::client::{ApiRequest, Discovery, Resource, has_status};
+use crate::out;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_diagnosis::{Collection, Coverage};
+use steersman_domain::dynamic::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
+use steersman_domain::dynamic::{Dynamic, definition};
+use steersman_domain::ports::{ListQuery, Store};
+use steersman_domain::{Key, Kind, Revision, Stored, Str, Time};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+const TICK: Duration = Duration::from_millis(500);
+/// The shortest interruption that counts as a gap.
+const MIN_GAP: Duration = Duration::from_secs(5);
+/// The gaps that are remembered.
+const MAX_GAPS: usize = 100;
+
+/// A running follower, which ends when it is dropped.
+struct Following {
+    path: String,
+    health: watch::Receiver<Health>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Following {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Keeps a store equal to a cluster.
+pub struct Recorder {
+    source: Arc<Source>,
+    store: Arc<dyn Store>,
+    /// The file with `seen` and `gaps` of the coverage. It exists once the first list is complete.
+    times: PathBuf,
+    followers: BTreeMap<Collection, Following>,
+    /// The revisions of the definitions that the followers are for.
+    definitions: Option<Vec<Revision>>,
+    coverage: watch::Sender<Coverage>,
+}
+
+/// Returns a key of the kind that a definition establishes, whether it has namespaces, and the version to read.
+fn custom_kind(stored: &Stored) -> Option<(Key, bool, Str)> {
+    let kind = definition::defined_kind(&stored.object)?;
+    let json = Dynamic::of(&stored.object)?.value();
+    let served = json["spec"]["versions"].as_array()?.iter().filter(|version| version["served"] == true);
+    // The source needs no webhook to convert to it, and the mirror has none.
+    let version = served.max_by_key(|version| version["storage"] == true)?["name"].as_str()?;
+    Some((kind.key("", ""), kind.namespaced, version.into()))
+}
+
+impl Recorder {
+    /// Returns once the store has the source's objects, or has those of an earlier run while the source is away.
+    /// Without `namespaces` it takes all, or that of the context if the user may not list all pods.
+    ///
+    /// # Errors
+    /// When there is neither a source nor a recording.
+    pub async fn start(
+        source: Arc<Source>,
+        store: Arc<dyn Store>,
+        namespaces: Vec<Str>,
+        times: PathBuf,
+    ) -> anyhow::Result<Self> {
+        let earlier = std::fs::read(&times).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let is_first = !times.exists();
+        let (seen, gaps, earlier_namespaces): (Time, _, _) = earlier.unwrap_or_else(|| (now(), Vec::new(), Vec::new()));
+        let probe = async { source.api(false).await?.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await };
+        let namespaces = match probe.await {
+            Err(error) if is_first && !has_status(&error, 403) => return Err(error),
+            _ if !namespaces.is_empty() => namespaces,
+            Err(error) if has_status(&error, 403) => vec![source.context.namespace.as_str().into()],
+            Err(_) => earlier_namespaces,
+            Ok(_) => Vec::new(),
+        };
+        let coverage = Coverage { source: source.context.name.clone(), namespaces, seen, gaps, ..Coverage::default() };
+        let coverage = watch::Sender::new(coverage);
+        let mut this = Recorder { source, store, times, followers: BTreeMap::new(), definitions: None, coverage };
+        // The second round is for the kinds that the first has found defined.
+        for _ in 0..2 {
+            this.start_followers().await?;
+            for follower in this.followers.values_mut() {
+                follower.health.wait_for(|health| *health != Health::Starting).await?;
+            }
+        }
+        if is_first {
+            // The objects were not created now, and no earlier revision is complete.
+            this.store.compact(this.store.head().await?.revision).await?;
+            this.coverage.send_modify(|coverage| coverage.seen = now());
+        }
+        this.print_notes(&Coverage::default(), &this.publish());
+        this.print_left_out().await;
+        Ok(this)
+    }
+
+    /// Returns the state of the copy.
+    pub fn coverage(&self) -> watch::Receiver<Coverage> {
+        self.coverage.subscribe()
+    }
+
+    /// Follows new kinds, and reports what changes in the coverage.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn run(mut self) -> anyhow::Result<()> {
+        loop {
+            tokio::time::sleep(TICK).await;
+            self.start_followers().await?;
+            let before = self.coverage.borrow().clone();
+            self.print_notes(&before, &self.publish());
+        }
+    }
+
+    async fn start_followers(&mut self) -> anyhow::Result<()> {
+        let query = ListQuery { scope: CUSTOM_RESOURCE_DEFINITION.scope(), ..ListQuery::default() };
+        let definitions = self.store.list(query).await?.items;
+        let revisions = Some(definitions.iter().map(|stored| stored.revision).collect());
+        if std::mem::replace(&mut self.definitions, revisions) == self.definitions {
+            return Ok(());
+        }
+        let builtin = builtin_kinds().map(|(key, is_namespaced)| {
+            let version = builtin::api_version(&key).unwrap_or_default();
+            (key, is_namespaced, version.rsplit('/').next().unwrap_or_default().into())
+        });
+        let namespaces = self.coverage.borrow().namespaces.clone();
+        let mut old = std::mem::take(&mut self.followers);
+        for (key, is_namespaced, version) in builtin.chain(definitions.iter().filter_map(|it| custom_kind(it))) {
+            let names = key.kind_names();
+            let resource = Resource {
+                group: names.group.into(),
+                version: version.into(),
+                plural: names.plural.into(),
+                namespaced: true,
+                ..Resource::default()
+            };
+            let own: Vec<_> = namespaces.iter().filter(|_| is_namespaced).map(|it| Some(it.as_str())).collect();
+            for namespace in if own.is_empty() { vec![None] } else { own } {
+                let collection = Collection::of(&key).within(namespace.unwrap_or_default());
+                let path = resource.path(namespace, None);
+                let running = old.remove(&collection).filter(|running| running.path == path);
+                let running = running.unwrap_or_else(|| self.spawn(collection.clone(), path));
+                self.followers.insert(collection, running);
+            }
+        }
+        Ok(())
+    }
+
+    fn spawn(&self, collection: Collection, path: String) -> Following {
+        let (sender, health) = watch::channel(Health::Starting);
+        let source = self.source.clone();
+        let follower = Follower { source, store: self.store.clone(), collection, path: path.clone(), health: sender };
+        Following { path, health, task: tokio::spawn(follower.run()) }
+    }
+
+    fn publish(&self) -> Coverage {
+        let mut coverage = self.coverage.borrow().clone();
+        coverage.unseen.clear();
+        coverage.flaws.clear();
+        coverage.lost = None;
+        let mut behind = BTreeMap::new();
+        for (collection, follower) in &self.followers {
+            let collection = collection.clone();
+            match follower.health.borrow().clone() {
+                Health::Starting | Health::Current => {}
+                Health::Flawed(why) => drop(coverage.flaws.insert(collection, why)),
+                Health::Refused(why) => drop(coverage.unseen.insert(collection, why)),
+                // Pods stand for the server. Another kind may fail alone, such as for its webhook.
+                Health::Lost(why) if collection.key().kind == Kind::Pod => coverage.lost = Some(why),
+                Health::Lost(why) => drop(behind.insert(collection, why)),
+            }
+        }
+        // All kinds fail and return within seconds of each other.
+        if coverage.lost.is_none() && behind.len() * 2 > self.followers.len() {
+            coverage.lost = behind.values().next().cloned();
+        }
+        if coverage.lost.is_none() {
+            coverage.flaws.extend(behind);
+            let now = now();
+            coverage.gaps.extend((now.since(coverage.seen) > MIN_GAP).then_some([coverage.seen, now]));
+            coverage.gaps.drain(..coverage.gaps.len().saturating_sub(MAX_GAPS));
+            coverage.seen = now;
+            // Without the file, the next run reports too long a gap. A full disk shows in the followers.
+            let times = serde_json::json!([coverage.seen, coverage.gaps, coverage.namespaces]).to_string();
+            let new = self.times.with_extension("new");
+            let _saved = std::fs::write(&new, times).and_then(|()| std::fs::rename(&new, &self.times));
+        }
+        self.coverage.send_replace(coverage.clone());
+        coverage
+    }
+
+    fn print_notes(&self, before: &Coverage, after: &Coverage) {
+        let name = &after.source;
+        match (&before.lost, &after.lost) {
+            (None, Some(why)) => out::eprintln(format!("lost {name}, and keeps trying: {why}")),
+            (Some(_), None) => out::eprintln(format!("{name} is back")),
+            _ => {}
+        }
+        if before.namespaces != after.namespaces {
+            out::eprintln(format!("note: the mirror has only the namespaces {}", after.namespaces.join(", ")));
+        }
+        let mut by_reason: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for (old, new) in [(&before.unseen, &after.unseen), (&before.flaws, &after.flaws)] {
+            for (collection, why) in new.iter().filter(|(collection, _)| !old.contains_key(collection)) {
+                by_reason.entry(why).or_default().insert(collection.names().plural.into());
+            }
+        }
+        // An outage fails each kind in turn, and has one line of its own.
+        for (why, kinds) in by_reason.into_iter().filter(|_| before.lost.is_none()) {
+            out::eprintln(format!("note: {why}: {}", Vec::from_iter(kinds).join(", ")));
+        }
+    }
+
+    /// Names the kinds of the source that have no follower.
+    async fn print_left_out(&self) {
+        let Ok(discovery) = async { Discovery::load(&*self.source.api(false).await?).await }.await else { return };
+        let followed: BTreeSet<String> = self.followers.keys().map(|it| it.key().qualified_plural()).collect();
+        let watchable = discovery.watchable().map(Resource::qualified);
+        let left: BTreeSet<String> =
+            watchable.filter(|it| !followed.contains(it) && it != "events.events.k8s.io").collect();
+        if !left.is_empty() {
+            let kinds = Vec::from_iter(left).join(", ");
+            out::eprintln(format!(
+                "note: left out, since neither Steersman nor a readable definition has them: {kinds}"
+            ));
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! `steer mirror` of a Steersman cluster and of a dump. `cargo xtask kubernetes` has the same for Kubernetes.
+
+use crate::{TIMEOUT, apply, has};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use steersman_tests::kubectl::{Kubectl, Running};
+use steersman_tests::process::Signal;
+use steersman_tests::steer::{Options, SteerUp, binary, free_address};
+use steersman_tests::wait::eventually;
+
+const SHOP: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: large}
+spec: {containers: [{name: main, image: web, resources: {requests: {cpu: 1000}}}]}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {colour: blue}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {password: open-sesame}}
+";
+
+/// A kubeconfig, and a directory for recordings.
+struct User(PathBuf, tempfile::TempDir);
+
+impl User {
+    fn new(kubeconfig: &Path) -> Self {
+        User(kubeconfig.into(), tempfile::tempdir().expect("a directory"))
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(binary());
+        command.args(line.split(' ')).env("KUBECONFIG", &self.0).env("XDG_STATE_HOME", self.1.path());
+        command
+    }
+
+    /// Waits until a command prints a text, and returns all that it has printed.
+    fn sees(&self, line: &str, text: &str) -> String {
+        eventually(TIMEOUT, &format!("steer {line} prints {text:?}"), || {
+            let output = self.command(line).output().expect("steer starts");
+            let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            if printed.contains(text) { Ok(printed) } else { Err(printed) }
+        })
+    }
+
+    /// Returns a running mirror and its kubeconfig.
+    fn mirror(&self, flags: &str) -> (Running, PathBuf) {
+        let mirror = Running::start(self.command(format!("mirror --dashboard=127.0.0.1:0 {flags}").trim()));
+        mirror.wait_for_output(TIMEOUT * 2, "dashboard: ");
+        let ready = mirror.stdout();
+        let kubeconfig = ready.lines().find_map(|line| line.split_once("kubeconfig: ")).expect(&ready).1.into();
+        (mirror, kubeconfig)
+    }
+}
+
+fn options() -> Options {
+    Options::with(&["--nodes=0", "--simulated-nodes=1", "--default-runtime=simulated"])
+}
+
+fn kubectl(kubeconfig: &Path) -> Kubectl {
+    Kubectl::new(steersman_tests::kubectl::binaries().last().expect("a kubectl"), kubeconfig)
+}
+
+#[test]
+fn a_recording_outlasts_its_source_and_its_mirror() {
+    let listen = Some(free_address());
+    let mut up = SteerUp::start_with(Options { listen: listen.clone(), ..options() });
+    let k = up.kubectl();
+    apply(&k, SHOP);
+    let user = User::new(up.kubeconfig());
+    let (mirror, own) = user.mirror("");
+    user.sees("history configmap/settings", "has not changed since");
+    user.sees("mirror", "cannot record");
+    k.ok(&["patch", "configmap", "settings", "-p", r#"{"data": {"colour": "green"}}"#]);
+    has(&user.sees("history configmap/settings", "data.colour: blue -> green"), "kubectl-patch");
+    user.sees("why", "fits on no node");
+    user.sees("why pod/large", "Insufficient cpu");
+    let copy = kubectl(&own);
+    copy.fails(&["delete", "configmap", "settings"], &["read-only mirror"]);
+    copy.fails(&["exec", "large", "--", "true"], &[]);
+    assert_eq!(copy.ok(&["get", "secret", "key", "-o", "jsonpath={.data}"]), r#"{"password":""}"#);
+
+    let data = Some(up.data());
+    up.stop(Signal::TERM);
+    has(&user.sees("why", "Warning: this is the state of"), "fits on no node");
+    drop(mirror);
+    let (_mirror, _) = user.mirror("");
+    user.sees("history configmap/settings", "blue -> green");
+    let up = SteerUp::start_with(Options { data, listen, ..options() });
+    up.kubectl().ok(&["delete", "configmap", "settings"]);
+    user.sees("history configmap/settings", "deleted");
+    for file in std::fs::read_dir(own.parent().expect("a directory")).expect("readable").flatten() {
+        let content = String::from_utf8_lossy(&std::fs::read(file.path()).unwrap_or_default()).into_owned();
+        assert!(!content.contains("open-sesame") && !content.contains("b3Blbi1zZXNhbWU"), "{file:?}");
+    }
+}
+
+#[test]
+fn a_mirror_says_what_it_may_not_see_and_keeps_its_size() {
+    let up = SteerUp::start_with(options());
+    let k = up.kubectl();
+    apply(&k, SHOP);
+    let created = User::new(up.kubeconfig()).command("access grant ann --role view --namespace default").output();
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("ann"), created.expect("steer starts").stdout).expect("written");
+    let ann = User::new(&dir.path().join("ann"));
+    let (_mirror, _) = ann.mirror("--history-size=1Mi");
+    ann.sees("get secrets --at 0s", "secrets are not mirrored: you may not list them");
+    ann.sees("get pods -A --at 0s", "Warning: the mirror has only the namespaces default");
+    ann.sees("why", "Not checked: ");
+
+    k.ok(&["label", "configmap", "settings", "early=change"]);
+    ann.sees("history configmap/settings", "early");
+    for round in 0..4 {
+        let text = round.to_string().repeat(400_000);
+        let map = format!(
+            r#"{{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {{"name": "large-{round}"}}, "data": {{"a": "{text}"}}}}"#
+        );
+        k.ok_with(&["create", "-f", "-"], &map);
+    }
+    ann.sees("history configmap/settings", "has not changed since");
+}
+
+#[test]
+fn a_dump_is_served_with_its_logs() {
+    let user = User::new(Path::new("/absent"));
+    let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [{"name": "main"}]}}"#;
+    let log = "logs for container main of pod default/web ====";
+    let dump = user.1.path().join("dump.txt");
+    std::fs::write(&dump, format!("{pod}\n==== START {log}\nlistening\n==== END {log}\n")).expect("written");
+    let (_mirror, own) = user.mirror(&format!("-f {}", dump.display()));
+    let copy = kubectl(&own);
+    has(&copy.ok(&["get", "pods"]), "web");
+    has(&copy.ok(&["logs", "web"]), "listening");
+    copy.fails(&["get", "nodes"], &["the dump has none"]);
+}
