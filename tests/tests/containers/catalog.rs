@@ -86,7 +86,7 @@ pub(crate) fn busybox() -> Image {
     IMAGE.clone()
 }
 
-fn nginx() -> Image {
+pub(crate) fn nginx() -> Image {
     let config = "user nginx; pid /run/nginx.pid; error_log /var/log/nginx/error.log notice; events {}\n\
         http { access_log /var/log/nginx/access.log; include /etc/nginx/conf.d/*.conf; }";
     let files = Layer::new()

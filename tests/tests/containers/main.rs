@@ -27,6 +27,7 @@ mod routed;
 mod router;
 mod runtime;
 mod sharing;
+mod tutorial;
 
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
