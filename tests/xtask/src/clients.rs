@@ -29,13 +29,21 @@ const OPENSSL: Tool = Tool { program: "openssl", version: (&["version"], "OpenSS
 pub(crate) const GO: Tool = Tool { program: "go", version: (&["version"], "go version"), packages: &["go-nocgo=1.26"] };
 const MAVEN: Tool = Tool { program: "mvn", version: (&["--version"], ""), packages: &["maven=3.9", "openjdk=17"] };
 
+/// Returns whether this machine has the programs that the tests would otherwise take from conda-forge.
+pub(crate) fn has_programs() -> bool {
+    [HELM, KUSTOMIZE, OPENSSL].iter().all(|tool| tool.installed().is_some())
+}
+
 impl Tool {
-    /// Returns the directory of the program: that on `PATH` if its version fits, else a download.
-    pub(crate) fn dir(&self) -> Result<PathBuf> {
+    fn installed(&self) -> Option<PathBuf> {
         let (args, prefix) = self.version;
         let fits = |program: &PathBuf| capture(Command::new(program).args(args)).is_ok_and(|v| v.starts_with(prefix));
-        let installed = on_path(self.program, std::env::var_os("PATH").as_deref()).filter(fits);
-        match installed.as_deref().and_then(Path::parent) {
+        on_path(self.program, std::env::var_os("PATH").as_deref()).filter(fits)
+    }
+
+    /// Returns the directory of the program: that on `PATH` if its version fits, else a download.
+    pub(crate) fn dir(&self) -> Result<PathBuf> {
+        match self.installed().as_deref().and_then(Path::parent) {
             Some(dir) => Ok(dir.to_owned()),
             None => conda::programs(&self.packages.join("-").replace('=', "-"), self.packages).with_context(|| {
                 format!("{} is not available; install {}, or micromamba to fetch it", self.program, self.packages[0])

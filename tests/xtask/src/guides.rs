@@ -36,7 +36,7 @@ struct Program<'a> {
 pub(crate) fn check() -> Result<()> {
     let dir = root()?.join("target/guides");
     std::fs::create_dir_all(&dir)?;
-    for entry in std::fs::read_dir(root()?.join("docs/guides"))? {
+    for entry in std::fs::read_dir(root()?.join("docs/guides"))?.chain(std::fs::read_dir(root()?.join("docs"))?) {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "md") {
             for program in programs(&std::fs::read_to_string(&path)?) {

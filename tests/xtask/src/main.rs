@@ -1,23 +1,4 @@
-//! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
-//! fuzz | layers | conformance | applications | gateway | vm | released | semver | schema | dist`.
-//!
-//! - `verify` checks the tree without changing it.
-//! - `fix` applies automatic corrections.
-//! - `test` downloads the required tools and runs all tests of the workspace.
-//! - `clients` runs the example operators in Go and Java.
-//! - `simulate` runs clusters of several servers with any number of seeds.
-//! - `compare` compares with a real Kubernetes.
-//! - `fuzz` gives changed inputs to the parsers.
-//! - `layers` compares unpacked images with those of containerd.
-//! - `conformance` runs Kubernetes' conformance tests.
-//! - `applications` runs real applications on two hosts.
-//! - `gateway` runs the conformance tests of the Gateway API.
-//! - `vm` runs some of the tests in an emulated machine.
-//! - `released` runs the earlier releases beside this tree, `semver` compares their public API.
-//! - `schema` generates the field tables.
-//! - `dist` builds the packages.
-//!
-//! They need only cargo and, on a machine without kubectl 1.20, Debian's `apt-get` and `dpkg-deb`.
+//! Steersman's tasks, which [`USAGE`] lists.
 //!
 //! The rules for the tree are in `tests/tests/architecture.rs` and in the lint files.
 
@@ -36,16 +17,20 @@ mod fuzz;
 mod gateway;
 mod guides;
 mod kubectl;
+mod kubernetes;
 mod layers;
 mod npm;
 mod packages;
+mod pictures;
 mod postgres;
+mod prerequisites;
 mod python;
 mod released;
 mod run;
 mod schema;
 mod semver_report;
 mod simulate;
+mod site;
 mod suite;
 mod tally;
 mod targets;
@@ -58,7 +43,8 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  verify            format, lints, combinations of features, documentation, licences, field tables: reads only
+  verify [--all]    format, lints, features, documentation, licences, field tables: reads only. --all adds every
+                    combination of features, and macOS
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
@@ -76,10 +62,14 @@ usage: cargo xtask TASK
                     as root, run Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed network
   gateway [--test NAME]
                     as root, run the conformance tests of the Gateway API on two hosts
+  kubernetes [--seed N] [--pods N] [--steer FILE]
+                    as root, run the mirror and the library against a real Kubernetes, and compare with its scheduler
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
   semver            compare the public API with that of each released commit
+  site              build the documents as a web site in target/site/book, and check its links
+  pictures          as root, take the screenshots in docs/pictures from a running cluster
   schema [--check]  generate the field tables of the served kinds, or only say whether they are up to date
   dist [--target x86_64|aarch64] [--profile NAME] [--local] [--check]
                     build a Debian package and a tar archive for glibc 2.28 and newer, or with --local for this machine's;
@@ -89,8 +79,16 @@ usage: cargo xtask TASK
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    let provided = if matches!(argv[..], ["test" | "verify", ..]) { prerequisites::provide() } else { Ok(None) };
+    if let Ok(Some(code)) = provided {
+        return code;
+    }
     let outcome = match argv.as_slice() {
-        ["verify"] => verify::verify(),
+        _ if provided.is_err() => provided.map(drop),
+        ["verify"] => verify::verify(false),
+        ["verify", "--all"] => verify::verify(true),
+        ["site"] => site::site(),
+        ["pictures"] => pictures::pictures(),
         ["fix"] => verify::fix(),
         ["test"] => suite::test(None),
         ["test", "--filter", name] => suite::test(Some(name)),
@@ -102,6 +100,7 @@ fn main() -> ExitCode {
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
         ["gateway", options @ ..] => gateway::gateway(options),
+        ["kubernetes", options @ ..] => kubernetes::kubernetes(options),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
