@@ -1,4 +1,4 @@
-//! Lints the library with every combination of its features.
+//! Lints the library with combinations of its features.
 //!
 //! Each feature also changes the features of third-party crates such as `syn`, so cargo would check
 //! nearly the whole workspace again for each combination. The commands here therefore give all other
@@ -27,16 +27,18 @@ const SELECTION: [&str; 7] = [
         steersman-raft/testing,steersman-raft/tls",
 ];
 
-/// Lints every combination.
+/// Lints every combination, or only each feature alone. Other steps have none and all.
 ///
 /// # Errors
 /// When a combination has an error or a warning.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check(is_thorough: bool) -> Result<()> {
     let features = library_features()?;
     // `redis` includes `postgres`.
-    for combination in
-        combinations(&features).into_iter().filter(|it| it.contains(&"postgres") || !it.contains(&"redis"))
-    {
+    let is_wanted = |it: &Vec<&str>| match is_thorough {
+        true => it.contains(&"postgres") || !it.contains(&"redis"),
+        false => it.len() == 1,
+    };
+    for combination in combinations(&features).into_iter().filter(is_wanted) {
         run(&mut clippy(&combination, "human")?).with_context(|| format!("features = {combination:?}"))?;
     }
     Ok(())

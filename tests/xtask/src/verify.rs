@@ -4,16 +4,16 @@ use crate::run::{Steps, cargo, run};
 use crate::{features, guides, python, schema, tools};
 use anyhow::Result;
 
-/// Checks formatting, lints, every combination of the library's features, the programs of the guides,
-/// the documentation, the licences, bans and sources of all dependencies, that each is used, and that
-/// the generated field tables are current.
+/// Checks formatting, lints, the library's features, the programs of the guides, the documentation and its site, the
+/// licences, bans and sources of all dependencies, that each is used, and that the generated field tables are current.
+/// `is_thorough` adds what compiles the library many more times.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
 ///
 /// # Errors
 /// Names the failed steps; all steps run.
-pub(crate) fn verify() -> Result<()> {
+pub(crate) fn verify(is_thorough: bool) -> Result<()> {
     let mut steps = Steps::default();
     steps.step("lock file", || {
         run(cargo(&["metadata", "--locked", "--format-version", "1"])?.stdout(std::process::Stdio::null()))
@@ -22,7 +22,7 @@ pub(crate) fn verify() -> Result<()> {
     steps.step("lints", || {
         run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "--deny", "warnings"])?)
     });
-    steps.step("combinations of features", features::check);
+    steps.step("combinations of features", || features::check(is_thorough));
     steps.step("programs of the guides", guides::check);
     // The embeddable crate alone, with only those features of its dependencies that it asks for.
     steps.step("small crate", || {
@@ -37,7 +37,10 @@ pub(crate) fn verify() -> Result<()> {
             "warnings",
         ])?)
     });
-    steps.step("macOS", crate::targets::check_macos);
+    if is_thorough {
+        steps.step("macOS", crate::targets::check_macos);
+    }
+    steps.step("site", crate::site::site);
     steps.step("documentation", || {
         run(cargo(&["doc", "--quiet", "--workspace", "--no-deps"])?.env("RUSTDOCFLAGS", "--deny warnings"))
     });
