@@ -269,6 +269,7 @@ impl ApiService {
     /// Makes this the read-only API of a copy of another cluster. Later calls have no effect.
     #[doc(hidden)]
     pub fn set_mirrored(&self, mirrored: Mirrored) {
+        self.server().rbac().without_defaults();
         self.0.mirrored.get_or_init(|| mirrored);
     }
 

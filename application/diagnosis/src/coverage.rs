@@ -19,8 +19,8 @@ pub struct Coverage {
     pub seen: Time,
     /// The reason why it is not current now.
     pub lost: Option<String>,
-    /// Start and end of the earlier times in which it was not.
-    pub gaps: Vec<[Time; 2]>,
+    /// The earlier times in which it was not: start, end, and the kinds or `anything`.
+    pub gaps: Vec<(Time, Time, String)>,
 }
 
 impl Coverage {
@@ -58,8 +58,9 @@ impl Coverage {
         let current = self.lost.as_ref().filter(|_| at.is_none_or(|at| at > self.seen));
         let current = current.map(|why| format!("this is the state of {}: {why}", self.seen));
         current.or_else(|| {
-            let [from, to] = self.gaps.iter().find(|[from, to]| at.is_some_and(|at| *from < at && at < *to))?;
-            Some(format!("the mirror did not record from {from} to {to}: it dates those changes at the end"))
+            let (from, to, what) =
+                self.gaps.iter().find(|(from, to, _)| at.is_some_and(|at| *from < at && at < *to))?;
+            Some(format!("the mirror did not record {what} from {from} to {to}: it dates those changes at the end"))
         })
     }
 }
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn times_in_a_gap_and_after_the_loss_are_stale() {
         let time = Time::from_secs;
-        let gaps = vec![[time(10), time(20)]];
+        let gaps = vec![(time(10), time(20), "pods".into())];
         let coverage = Coverage { seen: time(30), lost: Some("refused".into()), gaps, ..Coverage::default() };
         assert_eq!([5, 15, 25, 35].map(|at| coverage.staleness(Some(time(at))).is_some()), [false, true, false, true]);
         assert!(coverage.staleness(None).is_some());

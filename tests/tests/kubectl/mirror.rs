@@ -76,6 +76,8 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     user.sees("why pod/large", "Insufficient cpu");
     let copy = kubectl(&own);
     copy.fails(&["delete", "configmap", "settings"], &["read-only mirror"]);
+    k.ok(&["patch", "secret", "key", "-p", r#"{"stringData": {"password": "open-sesame-2"}}"#]);
+    user.sees("history secret/key", "source-revision");
     copy.fails(&["exec", "large", "--", "true"], &[]);
     assert_eq!(copy.ok(&["get", "secret", "key", "-o", "jsonpath={.data}"]), r#"{"password":""}"#);
 
@@ -83,6 +85,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     up.stop(Signal::TERM);
     has(&user.sees("why", "Warning: this is the state of"), "fits on no node");
     drop(mirror);
+    user.sees("mirror -n default", "the recording is of other namespaces");
     let (_mirror, _) = user.mirror("");
     user.sees("history configmap/settings", "blue -> green");
     let up = SteerUp::start_with(Options { data, listen, ..options() });
@@ -131,5 +134,8 @@ fn a_dump_is_served_with_its_logs() {
     let copy = kubectl(&own);
     has(&copy.ok(&["get", "pods"]), "web");
     has(&copy.ok(&["logs", "web"]), "listening");
+    // The mirror adds nothing of its own, such as the default roles.
+    copy.ok(&["get", "--raw", "/apis/steersman.io/v1/diagnosis"]);
+    has(&copy.ok(&["get", "--raw", "/apis/steersman.io/v1/revisions"]), r#""newest":{"resourceVersion":"1""#);
     copy.fails(&["get", "nodes"], &["the dump has none"]);
 }

@@ -3,16 +3,17 @@
 use super::record::Batch;
 use super::source::Source;
 use crate::client::{Api, ApiRequest, StatusError};
+use anyhow::Context as _;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_diagnosis::Collection;
-use steersman_domain::Key;
 use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::ports::Store;
+use steersman_domain::{Key, Kind};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The pause after a refusal, which a new role or definition may end. It is also the interval of lists without a watch.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
@@ -34,6 +35,9 @@ pub(super) enum Health {
     Lost(String),
 }
 
+/// The objects that could not be decoded, with the reason.
+type Unreadable = BTreeMap<Key, String>;
+
 pub(super) struct Follower {
     pub(super) source: Arc<Source>,
     pub(super) store: Arc<dyn Store>,
@@ -46,13 +50,16 @@ impl Follower {
     pub(super) async fn run(self) {
         let mut pause = FAILURE_PAUSES[0];
         let mut has_failed = false;
+        let mut was_listed = false;
         loop {
             let started = Instant::now();
             let mut is_listed = false;
             let Err(error) = self.follow(has_failed, &mut is_listed).await;
             let code = error.downcast_ref::<StatusError>().map(|status| status.code);
+            let is_empty = Batch::new(&*self.store).keys(&self.collection).await.is_ok_and(|keys| keys.is_empty());
+            was_listed |= is_listed;
             let (health, is_refusal) = match code {
-                Some(404) => (Health::Current, true),
+                Some(404) if is_empty => (Health::Current, true),
                 Some(403 | 405) if is_listed => {
                     let seconds = REFUSAL_PAUSE.as_secs();
                     (Health::Flawed(format!("you may not watch them, so they are listed every {seconds} s")), true)
@@ -63,6 +70,10 @@ impl Follower {
                     (self.health.borrow().clone(), false)
                 }
                 Some(410) => (self.health.borrow().clone(), false),
+                // It must not look empty.
+                Some(500..) if is_empty && !was_listed && self.collection.key().kind != Kind::Pod => {
+                    (Health::Refused(format!("{error:#}")), false)
+                }
                 _ => (Health::Lost(format!("{error:#}")), false),
             };
             has_failed = matches!(code, None | Some(401));
@@ -78,50 +89,47 @@ impl Follower {
 
     async fn follow(&self, has_failed: bool, is_listed: &mut bool) -> anyhow::Result<std::convert::Infallible> {
         let api = self.source.api(has_failed).await?;
-        let revision = self.list(&api).await?;
+        let mut unreadable = Unreadable::new();
+        let revision = self.list(&api, &mut unreadable).await?;
         *is_listed = true;
         let mut watch = api.watch(ApiRequest::get(&self.path), &revision).renewed_every(WATCH_TIME);
         let mut batch = Batch::new(&*self.store);
-        let mut due = Instant::now();
         loop {
-            let event = match tokio::time::timeout_at(due, watch.next()).await {
-                Ok(Ok(event)) => event,
-                Ok(Err(error)) => return batch.commit().await.and(Err(error)),
-                Err(_) => {
-                    batch.commit().await?;
-                    let event = watch.next().await?;
-                    due = Instant::now() + BATCH_TIME;
-                    event
+            self.health.send_replace(unreadable.values().next().cloned().map_or(Health::Current, Health::Flawed));
+            let mut next = Ok(watch.next().await);
+            let due = Instant::now() + BATCH_TIME;
+            while let Ok(event) = next {
+                match event {
+                    Ok((kind, object)) if kind == "DELETED" => {
+                        unreadable.remove(&self.key(&object));
+                        batch.delete(self.key(&object)).await?;
+                    }
+                    Ok((_, object)) => self.put(&mut batch, object, &mut unreadable).await?,
+                    Err(error) => return batch.commit().await.and(Err(error)),
                 }
-            };
-            let flaw = match event {
-                (kind, object) if kind == "DELETED" => batch.delete(self.key(&object)).await.map(|()| None)?,
-                (_, object) => self.put(&mut batch, object).await?,
-            };
-            flaw.into_iter().for_each(|flaw| drop(self.health.send_replace(Health::Flawed(flaw))));
+                next = timeout_at(due, watch.next()).await;
+            }
+            batch.commit().await?;
         }
     }
 
     /// Makes the copy equal to a list, and returns the list's revision.
-    async fn list(&self, api: &Api) -> anyhow::Result<String> {
+    async fn list(&self, api: &Api, unreadable: &mut Unreadable) -> anyhow::Result<String> {
         let mut batch = Batch::new(&*self.store);
         let mut gone: BTreeSet<Key> = batch.keys(&self.collection).await?.into_iter().collect();
         let mut revision = String::new();
-        let mut flaw = None;
         let mut chunks = api.in_chunks(ApiRequest::get(&self.path));
-        while let Some(mut chunk) = chunks.next().await? {
+        while let Some(mut chunk) = timeout(WATCH_TIME, chunks.next()).await.context("the list has stalled")?? {
             chunk["metadata"]["resourceVersion"].as_str().unwrap_or_default().clone_into(&mut revision);
             for object in chunk["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
                 gone.remove(&self.key(&object));
-                flaw = self.put(&mut batch, object).await?.or(flaw);
+                self.put(&mut batch, object, unreadable).await?;
             }
         }
         for key in gone {
             batch.delete(key).await?;
         }
-        batch.commit().await?;
-        self.health.send_replace(flaw.map_or(Health::Current, Health::Flawed));
-        Ok(revision)
+        batch.commit().await.map(|()| revision)
     }
 
     fn key(&self, object: &Value) -> Key {
@@ -131,12 +139,14 @@ impl Follower {
         DynamicKind::of(like).map_or(Key::new(like.kind, namespace, name), |kind| kind.key(namespace, name))
     }
 
-    /// Returns the flaw if the object cannot be read. One such object must not hide all others.
-    async fn put(&self, batch: &mut Batch<'_>, json: Value) -> anyhow::Result<Option<String>> {
+    /// One object that cannot be read must not hide all others.
+    async fn put(&self, batch: &mut Batch<'_>, json: Value, unreadable: &mut Unreadable) -> anyhow::Result<()> {
         let key = self.key(&json);
+        unreadable.remove(&key);
         match self.collection.decode(json) {
-            Ok(object) => batch.put(object).await.map(|()| None),
-            Err(error) => Ok(Some(format!("{} is unreadable: {error}", key.object_name()))),
+            Ok(object) => batch.put(object).await?,
+            Err(error) => _ = unreadable.insert(key.clone(), format!("{} is unreadable: {error}", key.object_name())),
         }
+        Ok(())
     }
 }

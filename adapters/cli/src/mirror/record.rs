@@ -28,8 +28,9 @@ fn reduce(object: &mut Object) {
             let keys = secret.data.keys().chain(secret.string_data.keys());
             secret.data = keys.map(|key| (key.clone(), Default::default())).collect();
             secret.string_data = Default::default();
-            // `kubectl apply` and others repeat the values there.
-            secret.metadata.annotations = Default::default();
+            // `kubectl apply` and others repeat the values there. The revision shows that a value has changed.
+            let revision = secret.metadata.resource_version.to_string();
+            secret.metadata.annotations = [("steersman.io/source-revision", revision.into())].into_iter().collect();
         }
         Object::Lease(lease) => {
             let lease = std::sync::Arc::make_mut(lease);

@@ -5,6 +5,7 @@ use super::record::{builtin_kinds, now};
 use super::source::Source;
 use crate::client::{ApiRequest, Discovery, Resource, has_status};
 use crate::out;
+use anyhow::ensure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +18,10 @@ use steersman_domain::{Key, Kind, Revision, Stored, Str, Time};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-const TICK: Duration = Duration::from_millis(500);
+/// The pause between two checks that the source responds. Watches are silent both when it is idle and when it is gone.
+const TICK: Duration = Duration::from_secs(1);
+/// The time after which a source that does not respond counts as lost.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest interruption that counts as a gap.
 const MIN_GAP: Duration = Duration::from_secs(5);
 /// The gaps that are remembered.
@@ -27,6 +31,8 @@ const MAX_GAPS: usize = 100;
 struct Following {
     path: String,
     health: watch::Receiver<Health>,
+    /// The time since which this kind alone is not recorded.
+    stuck: Option<Time>,
     task: JoinHandle<()>,
 }
 
@@ -60,27 +66,36 @@ fn custom_kind(stored: &Stored) -> Option<(Key, bool, Str)> {
 
 impl Recorder {
     /// Returns once the store has the source's objects, or has those of an earlier run while the source is away.
-    /// Without `namespaces` it takes all, or that of the context if the user may not list all pods.
+    /// Without `namespaces` it takes those of the recording, else all, or that of the context if the user may not list all
+    /// pods.
     ///
     /// # Errors
-    /// When there is neither a source nor a recording.
+    /// When there is neither a source nor a recording, or the recording is of other namespaces.
     pub async fn start(
         source: Arc<Source>,
         store: Arc<dyn Store>,
-        namespaces: Vec<Str>,
+        mut namespaces: Vec<Str>,
         times: PathBuf,
     ) -> anyhow::Result<Self> {
+        namespaces.sort();
+        namespaces.dedup();
         let earlier = std::fs::read(&times).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let is_first = !times.exists();
-        let (seen, gaps, earlier_namespaces): (Time, _, _) = earlier.unwrap_or_else(|| (now(), Vec::new(), Vec::new()));
-        let probe = async { source.api(false).await?.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await };
-        let namespaces = match probe.await {
-            Err(error) if is_first && !has_status(&error, 403) => return Err(error),
-            _ if !namespaces.is_empty() => namespaces,
-            Err(error) if has_status(&error, 403) => vec![source.context.namespace.as_str().into()],
-            Err(_) => earlier_namespaces,
-            Ok(_) => Vec::new(),
-        };
+        let (seen, gaps, recorded) = earlier.unwrap_or_else(|| (now(), Vec::new(), namespaces.clone()));
+        // The objects of other namespaces would seem to stand still, or to be new.
+        let dir = times.parent().unwrap_or(&times).display();
+        ensure!(
+            namespaces.is_empty() || namespaces == recorded,
+            "the recording is of other namespaces: leave out --namespace, or delete {dir}"
+        );
+        let mut namespaces: Vec<Str> = recorded;
+        if is_first {
+            match source.api(false).await?.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await {
+                Err(error) if !has_status(&error, 403) => return Err(error),
+                Err(_) if namespaces.is_empty() => namespaces.push(source.context.namespace.as_str().into()),
+                _ => {}
+            }
+        }
         let coverage = Coverage { source: source.context.name.clone(), namespaces, seen, gaps, ..Coverage::default() };
         let coverage = watch::Sender::new(coverage);
         let mut this = Recorder { source, store, times, followers: BTreeMap::new(), definitions: None, coverage };
@@ -96,7 +111,8 @@ impl Recorder {
             this.store.compact(this.store.head().await?.revision).await?;
             this.coverage.send_modify(|coverage| coverage.seen = now());
         }
-        this.print_notes(&Coverage::default(), &this.publish());
+        let first = this.publish(None);
+        this.print_notes(&Coverage::default(), &first);
         this.print_left_out().await;
         Ok(this)
     }
@@ -113,9 +129,19 @@ impl Recorder {
     pub async fn run(mut self) -> anyhow::Result<()> {
         loop {
             tokio::time::sleep(TICK).await;
-            self.start_followers().await?;
+            let probe = async { self.source.api(false).await?.json(ApiRequest::get("/version")).await };
+            let silence =
+                tokio::time::timeout(PROBE_TIMEOUT, probe).await.err().map(|_| "it does not respond".to_owned());
             let before = self.coverage.borrow().clone();
-            self.print_notes(&before, &self.publish());
+            // After a silence or a suspend, the connections may be dead without an error.
+            let has_slept = before.lost.is_none() && now().since(before.seen) > PROBE_TIMEOUT * 2;
+            if silence.is_some() || has_slept {
+                self.followers.clear();
+                self.definitions = None;
+            }
+            self.start_followers().await?;
+            let after = self.publish(silence);
+            self.print_notes(&before, &after);
         }
     }
 
@@ -157,24 +183,25 @@ impl Recorder {
         let (sender, health) = watch::channel(Health::Starting);
         let source = self.source.clone();
         let follower = Follower { source, store: self.store.clone(), collection, path: path.clone(), health: sender };
-        Following { path, health, task: tokio::spawn(follower.run()) }
+        Following { path, health, stuck: None, task: tokio::spawn(follower.run()) }
     }
 
-    fn publish(&self) -> Coverage {
+    fn publish(&mut self, silence: Option<String>) -> Coverage {
         let mut coverage = self.coverage.borrow().clone();
         coverage.unseen.clear();
         coverage.flaws.clear();
-        coverage.lost = None;
+        coverage.lost = silence;
         let mut behind = BTreeMap::new();
         for (collection, follower) in &self.followers {
             let collection = collection.clone();
-            match follower.health.borrow().clone() {
-                Health::Starting | Health::Current => {}
-                Health::Flawed(why) => drop(coverage.flaws.insert(collection, why)),
-                Health::Refused(why) => drop(coverage.unseen.insert(collection, why)),
-                // Pods stand for the server. Another kind may fail alone, such as for its webhook.
-                Health::Lost(why) if collection.key().kind == Kind::Pod => coverage.lost = Some(why),
-                Health::Lost(why) => drop(behind.insert(collection, why)),
+            // Pods stand for the server. Another kind may fail alone, such as for its webhook.
+            match (follower.health.borrow().clone(), collection.key().kind == Kind::Pod) {
+                (Health::Starting, true) => _ = coverage.lost.get_or_insert_with(|| "it is being listed again".into()),
+                (Health::Starting | Health::Current, _) => {}
+                (Health::Flawed(why), _) => _ = coverage.flaws.insert(collection, why),
+                (Health::Refused(why), _) => _ = coverage.unseen.insert(collection, why),
+                (Health::Lost(why), true) => coverage.lost = Some(why),
+                (Health::Lost(why), false) => _ = behind.insert(collection, why),
             }
         }
         // All kinds fail and return within seconds of each other.
@@ -184,7 +211,16 @@ impl Recorder {
         if coverage.lost.is_none() {
             coverage.flaws.extend(behind);
             let now = now();
-            coverage.gaps.extend((now.since(coverage.seen) > MIN_GAP).then_some([coverage.seen, now]));
+            let mut gaps = BTreeMap::from([(coverage.seen, vec!["anything"])]);
+            for (collection, follower) in &mut self.followers {
+                if matches!(*follower.health.borrow(), Health::Refused(_) | Health::Lost(_)) {
+                    follower.stuck.get_or_insert(now);
+                } else if let Some(since) = follower.stuck.take() {
+                    gaps.entry(since).or_default().push(collection.names().plural);
+                }
+            }
+            gaps.retain(|since, _| now.since(*since) > MIN_GAP);
+            coverage.gaps.extend(gaps.into_iter().map(|(since, kinds)| (since, now, kinds.join(", "))));
             coverage.gaps.drain(..coverage.gaps.len().saturating_sub(MAX_GAPS));
             coverage.seen = now;
             // Without the file, the next run reports too long a gap. A full disk shows in the followers.

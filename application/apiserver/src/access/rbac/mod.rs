@@ -75,6 +75,12 @@ impl Rbac {
         }
     }
 
+    /// Leaves the roles and bindings as they are, since they are those of another cluster.
+    #[doc(hidden)]
+    pub fn without_defaults(&self) {
+        self.has_defaults.store(true, Ordering::Release);
+    }
+
     /// Returns the roles and bindings as this server knows them.
     pub async fn policy(&self, api: &Api) -> Result<Policy, ApiError> {
         let bindings = self.bindings.get(api).await?;
