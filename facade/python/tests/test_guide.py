@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from unittest import mock
 
 PACKAGE = pathlib.Path(__file__).resolve().parents[1]
-GUIDE = PACKAGE.parents[1] / "guides" / "k4s.md"
+GUIDE = PACKAGE.parents[1] / "docs" / "guides" / "k4s.md"
 #: How long output may take to appear, in seconds.
 TIMEOUT = 60
 

@@ -57,7 +57,8 @@ fn limits_are_not_enforced_but_never_silently() {
         let conditions = fixture.runtime().conditions().await;
         let of = |kind: &str| conditions.iter().find(|c| c.kind == kind).unwrap();
         assert_eq!(of("ResourceLimits").status, "False");
-        assert!(of("ResourceLimits").message.contains("memory: "), "{}", of("ResourceLimits").message);
+        let message = &of("ResourceLimits").message;
+        assert!(message.split_once(": ").is_some_and(|(controllers, _)| controllers.contains("memory")), "{message}");
         assert_eq!(of("VolumeMounts").status, "False");
         let pod = fixture.pod("limited").await;
         let limits = Limits { memory_limit_bytes: 64 << 20, pids_limit: 100, ..Limits::default() };
