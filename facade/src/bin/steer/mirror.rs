@@ -139,7 +139,7 @@ impl Mirror {
         let store = Arc::new(SqlStore::sqlite(&dir.join("recording.db")).await.with_context(failed)?);
         let recorder = Recorder::start(source.clone(), store.clone(), self.namespace.clone(), dir.join("times.json"));
         let recorder = recorder.await?;
-        self.serve(store, Arc::new(Live(source)), recorder.coverage(), &dir, recorder.run()).await
+        self.serve(store, Arc::new(Live(source)), recorder.coverage(), &dir, Box::pin(recorder.run())).await
     }
 
     async fn serve(
