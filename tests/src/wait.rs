@@ -12,7 +12,12 @@ const MAX_INTERVAL: Duration = Duration::from_millis(500);
 /// # Panics
 /// After `deadline`, with the expected condition and the last error.
 #[track_caller]
-pub fn eventually<T>(deadline: Duration, description: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
+pub fn eventually<T>(deadline: Duration, description: &str, probe: impl FnMut() -> Result<T, String>) -> T {
+    poll(deadline, description, probe)
+}
+
+#[track_caller]
+fn poll<T, E: std::fmt::Display>(deadline: Duration, description: &str, mut probe: impl FnMut() -> Result<T, E>) -> T {
     let start = Instant::now();
     loop {
         match probe() {
@@ -31,7 +36,7 @@ pub fn eventually<T>(deadline: Duration, description: &str, mut probe: impl FnMu
 /// As [`eventually`].
 #[track_caller]
 pub fn until(deadline: Duration, description: &str, mut holds: impl FnMut() -> bool, state: impl Fn() -> String) {
-    eventually(deadline, description, || if holds() { Ok(()) } else { Err(state()) });
+    poll(deadline, description, || if holds() { Ok(()) } else { Err(std::fmt::from_fn(|to| to.write_str(&state()))) });
 }
 
 #[cfg(test)]

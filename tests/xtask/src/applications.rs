@@ -33,9 +33,9 @@ pub(crate) fn applications(options: &[&str]) -> Result<()> {
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([servers, kubernetes()?].into_iter().chain(std::env::split_paths(&installed)))?;
     unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
-    build_steer(&["--test", "clients"])?;
+    let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");
     tests.arg(script).arg("--tools").arg(&tools).args(options);
-    tests.arg("--output").arg(target_dir()?.join("applications")).arg("--steer").arg(target_dir()?.join("debug/steer"));
+    tests.arg("--output").arg(target_dir()?.join("applications")).arg("--steer").arg(steer);
     run(tests.env("PATH", &path).stdin(Stdio::null()))
 }

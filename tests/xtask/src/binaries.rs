@@ -1,13 +1,23 @@
 //! Test binaries built by cargo.
 
-use crate::run::{capture, cargo, run};
+use crate::run::{capture, cargo, root, run, target_dir};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-/// The packages of all tests except the simulator's. Every task uses the same selection, since
+/// The profile of the tests.
+const PROFILE: &str = "suite";
+
+/// Prepares a command of cargo on the build of the tests. Every task selects the whole workspace, since
 /// cargo unifies features and would otherwise compile the same crates again.
-pub(crate) const SELECTED: [&str; 3] = ["--workspace", "--exclude", "steersman-simulator"];
+///
+/// # Errors
+/// When the root of the workspace is unknown.
+pub(crate) fn cargo_suite(args: &[&str]) -> Result<Command> {
+    let mut command = cargo(&[args, &["--workspace", "--profile", PROFILE]].concat())?;
+    command.env("RUSTC_WORKSPACE_WRAPPER", root()?.join("tests/xtask/rustc-wrapper"));
+    Ok(command)
+}
 
 /// A program built by cargo.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,12 +30,15 @@ pub(crate) struct Binary {
     is_test: bool,
 }
 
-/// Builds `steer` and further targets in `target/debug`, with the profile and the features of the tests.
+/// Builds `steer` and further targets with the profile and the features of the tests. Returns `steer`; other programs
+/// are beside it.
 ///
 /// # Errors
 /// When the build fails.
-pub(crate) fn build_steer(further: &[&str]) -> Result<()> {
-    run(&mut cargo(&[&["build", "--quiet", "--profile", "test", "--bin", "steer"][..], further, &SELECTED].concat())?)
+pub(crate) fn build_steer(further: &[&str]) -> Result<PathBuf> {
+    // A test among the targets selects the features of the tests.
+    run(cargo_suite(&["build", "--quiet", "--bin", "steer", "--test", "architecture"])?.args(further))?;
+    Ok(target_dir()?.join(PROFILE).join("steer"))
 }
 
 /// Builds the tests of some targets and returns all resulting programs, including those already up
@@ -35,7 +48,7 @@ pub(crate) fn build_steer(further: &[&str]) -> Result<()> {
 /// When a build fails.
 pub(crate) fn build(targets: &[&str]) -> Result<Vec<Binary>> {
     let args = ["test", "--no-run", "--message-format", "json-render-diagnostics"];
-    let messages = capture(cargo(&[&args[..], &SELECTED, targets].concat())?.stderr(Stdio::inherit()))?;
+    let messages = capture(cargo_suite(&args)?.args(targets).stderr(Stdio::inherit()))?;
     messages.lines().filter_map(|line| parse(line).transpose()).collect()
 }
 

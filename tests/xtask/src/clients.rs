@@ -129,12 +129,12 @@ fn node_libraries(name: &str, project: &str) -> Result<PathBuf> {
 /// # Errors
 /// When a tool is not available, or a build or a test fails.
 pub(crate) fn clients() -> Result<()> {
-    build_steer(&["--test", "clients"])?;
+    let steer = build_steer(&[])?;
     // A copy, since Maven builds beside its sources.
     let dir = empty_dir(target_dir()?.join("clients"))?;
     run(Command::new("cp").arg("-R").arg(root()?.join(EXAMPLES).join(".")).arg(&dir))?;
     let assets = dir.join("assets");
-    capture(Command::new(target_dir()?.join("debug/steer")).arg("envtest-assets").arg(&assets))?;
+    capture(Command::new(steer).arg("envtest-assets").arg(&assets))?;
     let test = |tool: &Tool, example: &str, args: &[&str]| {
         let bin = tool.dir()?;
         let path = std::env::var_os("PATH").unwrap_or_default();

@@ -1,10 +1,10 @@
 //! `compare`: sends the same requests to `steer` and to a real kube-apiserver. See `tests/compare`
 //! for the requests and the comparison.
 
-use crate::binaries::{SELECTED, build_steer};
+use crate::binaries::{build_steer, cargo_suite};
 use crate::conda;
 use crate::kubectl::on_path;
-use crate::run::{cargo, run, target_dir};
+use crate::run::run;
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
@@ -26,18 +26,16 @@ pub(crate) fn kubernetes() -> Result<PathBuf> {
 pub(crate) fn compare(files: &[&str]) -> Result<()> {
     let programs = kubernetes()?;
     let is_all = files.is_empty();
-    build_steer(&["--tests", "--bin", "compare"])?;
-    let debug = target_dir()?.join("debug");
+    let steer = build_steer(&["--bin", "compare"])?;
     let cwd = std::env::current_dir().context("cannot read the current directory")?;
     let files: Vec<PathBuf> = files.iter().map(|file| cwd.join(file)).collect();
     let kubectl =
         on_path("kubectl", Some(programs.as_os_str())).context("conda-forge's kubernetes-client has no kubectl")?;
-    let mut compare = Command::new(debug.join("compare"));
-    compare.args(files).env("STEERSMAN_KUBERNETES", &programs).env("STEERSMAN_BIN", debug.join("steer"));
+    let mut compare = Command::new(steer.with_file_name("compare"));
+    compare.args(files).env("STEERSMAN_KUBERNETES", &programs).env("STEERSMAN_BIN", &steer);
     run(compare.env("STEERSMAN_KUBECTLS", kubectl))?;
     if !is_all {
         return Ok(());
     }
-    let lives = [&["test", "--quiet", "--test", "wire"][..], &SELECTED, &["lives"]].concat();
-    run(cargo(&lives)?.env("STEERSMAN_RECORD_LIVES", programs))
+    run(cargo_suite(&["test", "--quiet", "--test", "wire", "lives"])?.env("STEERSMAN_RECORD_LIVES", programs))
 }

@@ -43,10 +43,10 @@ pub(crate) fn conformance(options: &[&str]) -> Result<()> {
     unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
     println!("-- building the tests of Kubernetes, which takes some minutes the first time");
     run(Command::new(scripts.join("programs.sh")).arg(tools.join("bin")).env("PATH", &path))?;
-    build_steer(&["--test", "clients"])?;
+    let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");
     tests.arg(scripts.join("run.py")).arg("--tools").arg(&tools).args(options);
-    tests.arg("--output").arg(target_dir()?.join("conformance")).arg("--steer").arg(target_dir()?.join("debug/steer"));
+    tests.arg("--output").arg(target_dir()?.join("conformance")).arg("--steer").arg(steer);
     run(tests.env("PATH", &path).stdin(Stdio::null()))
 }
 

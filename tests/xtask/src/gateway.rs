@@ -19,9 +19,9 @@ pub(crate) fn gateway(options: &[&str]) -> Result<()> {
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([kubernetes()?, GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
     unpack_packages(&["docker-registry"], &tools.join("sysroot"))?;
-    build_steer(&["--test", "clients"])?;
+    let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");
     tests.arg(root()?.join("tests/conformance/gateway_api.py")).arg("--tools").arg(&tools).args(options);
-    tests.arg("--output").arg(target_dir()?.join("gateway")).arg("--steer").arg(target_dir()?.join("debug/steer"));
+    tests.arg("--output").arg(target_dir()?.join("gateway")).arg("--steer").arg(steer);
     run(tests.env("PATH", &path).stdin(Stdio::null()))
 }

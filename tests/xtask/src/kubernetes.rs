@@ -13,10 +13,10 @@ use std::process::{Command, Stdio};
 pub(crate) fn kubernetes(options: &[&str]) -> Result<()> {
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = [crate::compare::kubernetes()?].into_iter().chain(std::env::split_paths(&installed));
-    build_steer(&["--test", "embedding"])?;
+    let steer = build_steer(&[])?;
     let library = build_tests(&["--test", "embedding"])?.pop().context("cargo built no tests of the library")?;
     let mut tests = Command::new("python3");
     tests.arg(root()?.join("tests/conformance/mirror.py")).arg("--library").arg(library.program);
-    tests.arg("--output").arg(target_dir()?.join("kubernetes")).arg("--steer").arg(target_dir()?.join("debug/steer"));
+    tests.arg("--output").arg(target_dir()?.join("kubernetes")).arg("--steer").arg(steer);
     run(tests.args(options).env("PATH", std::env::join_paths(path)?).stdin(Stdio::null()))
 }

@@ -2,7 +2,7 @@
 
 use crate::binaries::build_steer;
 use crate::packages::with_libraries;
-use crate::run::{is_root, run, target_dir};
+use crate::run::{is_root, run};
 use anyhow::{Context, Result, bail, ensure};
 use std::process::Command;
 
@@ -25,11 +25,12 @@ pub(crate) fn layers(options: &[&str]) -> Result<()> {
     let package = with_libraries("busybox-static")?;
     let mut places = ["usr/bin/busybox", "bin/busybox"].into_iter().map(|path| package.join(path));
     let busybox = places.find(|path| path.exists()).context("busybox-static has no busybox")?;
-    build_steer(&["--test", "architecture", "--bin", "layers"])?;
-    let debug = target_dir()?.join("debug");
+    let steer = build_steer(&["--bin", "layers"])?;
     // No mount outlives the run, and neither program reaches a network.
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "sh", "-c", r#""$2" ip link set lo up && exec "$0" "$@""#]);
-    command.args([debug.join("layers"), tools, busybox]).args([first, count].map(|number| number.to_string()));
-    run(command.env("STEERSMAN_BIN", debug.join("steer")))
+    command
+        .args([steer.with_file_name("layers"), tools, busybox])
+        .args([first, count].map(|number| number.to_string()));
+    run(command.env("STEERSMAN_BIN", &steer))
 }

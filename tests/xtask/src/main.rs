@@ -48,6 +48,7 @@ usage: cargo xtask TASK
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
+  build             only build `steer` and the tests
   clients           run the example operators in Go and Java against `steer envtest-assets`
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
         ["fix"] => verify::fix(),
         ["test"] => suite::test(None),
         ["test", "--filter", name] => suite::test(Some(name)),
+        ["build"] => binaries::build_steer(&["--tests"]).map(drop),
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),

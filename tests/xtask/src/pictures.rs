@@ -13,8 +13,8 @@ use std::process::{Command, Stdio};
 /// When Chromium is not available, or a build or the cluster fails.
 pub(crate) fn pictures() -> Result<()> {
     let chromium = with_libraries("chromium")?;
-    build_steer(&["--test", "clients"])?;
+    let steer = build_steer(&[])?;
     let mut script = Command::new("python3");
-    script.arg(root()?.join("tests/conformance/pictures.py")).arg(target_dir()?.join("debug/steer")).arg(chromium);
+    script.arg(root()?.join("tests/conformance/pictures.py")).arg(steer).arg(chromium);
     run(script.arg(target_dir()?.join("pictures")).stdin(Stdio::null()))
 }

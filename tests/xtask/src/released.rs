@@ -28,14 +28,13 @@ const CRATES: [&str; 6] = [
 /// When a build or a scenario fails; all commits are tried.
 pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
     println!("-- building steer and the scenarios");
-    build_steer(&["--test", "architecture", "--bin", "mixed"])?;
-    let debug = target_dir()?.join("debug");
+    let steer = build_steer(&["--bin", "mixed"])?;
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
     let mut steps = Steps::default();
     for commit in COMMITS {
         steps.step(commit, || {
-            let mut scenarios = Command::new(debug.join("mixed"));
-            scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", debug.join("steer"));
+            let mut scenarios = Command::new(steer.with_file_name("mixed"));
+            scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", &steer);
             run(scenarios.env("STEERSMAN_RELEASED", released_binary(commit)?))
         });
     }

@@ -7,17 +7,16 @@ use crate::npm;
 use crate::packages::{programs, with_libraries};
 use crate::postgres::postgres;
 use crate::python;
-use crate::run::{cargo, is_root, target_dir};
+use crate::run::is_root;
 use crate::tally::Tally;
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// The simulator covers minutes of virtual time per seed, which is only fast with optimization.
-const SIMULATOR: [&str; 4] = ["--package", "steersman-simulator", "--profile", "simulation"];
+/// The tests of the simulator.
+const SIMULATOR: &str = "simulator: seeds";
 
 /// The accessibility checker.
 const AXE: &str = "axe-core@4.14.1";
@@ -34,7 +33,7 @@ const THREADS_PER_CORE: usize = 3;
 /// Tests that need root have `#[ignore = "needs root"]`. As root they run with the others.
 /// Otherwise they are listed and counted, and with `CI=true` this is a failure.
 ///
-/// The simulator is built and run in parallel with the lowest priority: it needs CPU but has no
+/// The simulator runs in parallel with the lowest priority: it needs CPU but has no
 /// deadlines, while the other tests have deadlines and leave the CPU idle.
 ///
 /// # Errors
@@ -49,15 +48,19 @@ pub(crate) fn test(filter: Option<&str>) -> Result<()> {
     };
     let root = is_root()?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let simulator = simulator(filter, cores, root)?;
+    let command = |binary: &Binary, niceness: &str, threads: usize| {
+        let mut command = Command::new("nice");
+        command.args(["-n", niceness]).arg(&binary.program).current_dir(&binary.dir).args(filter);
+        command.arg(format!("--test-threads={threads}")).args(root.then_some("--include-ignored")).stdin(Stdio::null());
+        command
+    };
+    let seeds = binaries.iter().find(|binary| binary.name == SIMULATOR).context("cargo built no simulator")?;
+    let simulator = command(seeds, "19", cores).stdout(Stdio::piped()).spawn().context("cannot start the simulator")?;
     let mut tally = Tally::default();
-    for binary in &binaries {
-        let mut command = Command::new(&binary.program);
-        command.current_dir(&binary.dir).args(filter).arg(format!("--test-threads={}", THREADS_PER_CORE * cores));
-        command.args(root.then_some("--include-ignored")).stdin(Stdio::null());
-        run_suite(&binary.name, &mut command, &environment, &mut tally)?;
+    for binary in binaries.iter().filter(|binary| binary.name != SIMULATOR) {
+        run_suite(&binary.name, &mut command(binary, "0", THREADS_PER_CORE * cores), &environment, &mut tally)?;
     }
-    let mut documentation = cargo(&[&["test", "--doc", "--no-fail-fast"][..], &binaries::SELECTED].concat())?;
+    let mut documentation = binaries::cargo_suite(&["test", "--doc", "--no-fail-fast"])?;
     documentation.args(filter);
     run_suite("documentation", &mut documentation, &environment, &mut tally)?;
     let started = Instant::now();
@@ -69,20 +72,6 @@ pub(crate) fn test(filter: Option<&str>) -> Result<()> {
     }
     tally.end("simulator, after the others", started.elapsed(), output.status.success());
     verdict(&tally, filter, std::env::var("CI").is_ok_and(|ci| ci == "true"))
-}
-
-/// Starts the build and the run of the simulator tests.
-fn simulator(filter: Option<&str>, cores: usize, root: bool) -> Result<std::process::Child> {
-    let cargo = cargo(&[&["test", "--quiet", "--no-fail-fast"][..], &SIMULATOR].concat())?;
-    let mut command = Command::new("nice");
-    // Variables that the command removes.
-    for (name, _) in cargo.get_envs() {
-        command.env_remove(name);
-    }
-    command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args()).args(filter);
-    command.arg("--").arg(format!("--test-threads={cores}")).args(root.then_some("--include-ignored"));
-    command.current_dir(crate::run::root()?).stdin(Stdio::null()).stdout(Stdio::piped());
-    command.spawn().context("cannot start the simulator")
 }
 
 /// Runs a test suite, shows its output and counts its tests.
@@ -178,14 +167,8 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
     let clients = clients::environment()?;
     let images = image_packages(&postgres).context("the programs of the test images are not available")?;
     println!("-- building steer and the tests");
-    // Built together, so that both use the same crates; separate builds would compile each crate
-    // twice.
-    binaries::build_steer(&["--tests"])?;
+    let steer = binaries::build_steer(&["--tests"])?;
     let binaries = binaries::build_tests(&["--tests"])?;
-    let steer: PathBuf = target_dir()?.join("debug/steer");
-    if !steer.is_file() {
-        bail!("cargo built no {}", steer.display());
-    }
     let joined = std::env::join_paths(&kubectls).context("a path to kubectl holds a colon")?;
     let environment = vec![
         ("STEERSMAN_KUBECTLS", joined),

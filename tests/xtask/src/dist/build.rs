@@ -24,8 +24,7 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
     println!("-- building steer for {target} with the profile {}", plan.profile);
     let built = if plan.local && plan.profile == "test" {
         // The binary that the tests use, which may exist already.
-        build_steer(&["--test", "clients"])?;
-        target_dir()?.join(dir).join("steer")
+        build_steer(&[])?
     } else if plan.local {
         run(cargo(&["build", "--quiet", "--profile", &plan.profile])?.args(STEER))?;
         target_dir()?.join(dir).join("steer")
