@@ -7,8 +7,9 @@ use super::index::class::{Class, Group};
 use super::index::demands::FilterSelection;
 use super::index::node_info::NodeInfo;
 use super::index::order::{FreeResources, Order, PackedResources, Rank};
-use super::index::ranking::entry;
+use super::index::ranking::{Ranking, entry};
 use super::index::siblings::Spread;
+use super::packing::Packer;
 use super::plugin::{Basis, CycleInput, Filter, PreparedFilter, PreparedScore, Reason};
 use super::profile::Profile;
 
@@ -28,6 +29,10 @@ pub(super) struct CycleState<'a> {
     scores: Vec<(usize, i64, Box<dyn PreparedScore + 'a>)>,
     /// Default topology spreading of the pod, with the index and weight of its score.
     spread: Option<(usize, i64, Spread<'a>)>,
+    /// The packer behind the first score, with its weight.
+    packer: Option<(i64, &'a dyn Packer)>,
+    /// Varies the sample of nodes that the packer rates.
+    seed: u64,
     /// Upper bound for the sum of all scores that do not depend on the node object alone.
     max_score: i64,
 }
@@ -43,6 +48,8 @@ impl<'a> CycleState<'a> {
             filters,
             scores,
             spread: None,
+            packer: None,
+            seed: input.nodes.changed,
             max_score: profile.max_resource_score,
         };
         if selection.ignores_other_pods && input.nodes.topology.is_idle() {
@@ -67,6 +74,13 @@ impl<'a> CycleState<'a> {
         let score = self.profile.default_spread;
         self.spread = spread.zip(score).map(|(spread, (index, weight))| (index, weight, spread));
         self.max_score += self.spread.as_ref().map_or(0, |(_, weight, _)| 100 * weight);
+        self
+    }
+
+    /// Adds the score of the profile's packer.
+    pub(super) fn with_packer(mut self, packer: Option<&'a dyn Packer>) -> Self {
+        self.packer = self.profile.method().map(|(_, weight)| weight).zip(packer);
+        self.max_score += self.packer.map_or(0, |(weight, _)| 100 * weight);
         self
     }
 
@@ -134,6 +148,11 @@ impl<'a> CycleState<'a> {
         if let Some((n, weight, spread)) = &self.spread {
             candidate.add(*n, spread.points(info.index), *weight);
         }
+        if let Some((weight, packer)) = self.packer {
+            let rating = packer.rate(self.demand, info);
+            candidate.add(0, rating.points, weight);
+            candidate.rank = Rank::of_cost(rating.cost, info.order);
+        }
     }
 
     /// Evaluates a node that may be infeasible.
@@ -157,7 +176,7 @@ impl<'a> CycleState<'a> {
         &self,
         infos: &[NodeInfo],
         class: &Class,
-        order: &mut Order,
+        ranking: &mut Ranking,
         found: &mut Vec<Candidate>,
     ) -> bool {
         let need = if self.profile.checks_resources() { self.demand.need } else { FreeResources::NOTHING };
@@ -171,7 +190,10 @@ impl<'a> CycleState<'a> {
             }
             let first = found.len();
             let search = GroupSearch { infos, group, need, limit };
-            self.gather(&search, order, |_| true, found);
+            match self.packer {
+                Some((_, packer)) if !all => self.sample(&search, ranking, packer, found),
+                _ => self.gather(&search, &mut ranking.order, |_| true, found),
+            }
             // The first nodes of the order may have more siblings than others that score hardly
             // worse.
             if let Some((.., spread)) = self.spread.as_ref().filter(|_| !all)
@@ -179,9 +201,9 @@ impl<'a> CycleState<'a> {
                     spread.lowest(found[first..].iter().map(|c| c.node)).filter(|lowest| *lowest > spread.min_cost)
             {
                 let before = found.len();
-                self.gather(&search, order, |node| spread.cost(node) <= spread.min_cost, found);
+                self.gather(&search, &mut ranking.order, |node| spread.cost(node) <= spread.min_cost, found);
                 if found.len() == before {
-                    self.gather(&search, order, |node| spread.cost(node) < lowest, found);
+                    self.gather(&search, &mut ranking.order, |node| spread.cost(node) < lowest, found);
                 }
             }
             for candidate in &mut found[first..] {
@@ -190,6 +212,23 @@ impl<'a> CycleState<'a> {
             }
         }
         all
+    }
+
+    /// Appends the feasible nodes of a group that a packer wants to rate.
+    fn sample(&self, search: &GroupSearch<'_>, ranking: &mut Ranking, packer: &dyn Packer, found: &mut Vec<Candidate>) {
+        let GroupSearch { infos, group, need, .. } = *search;
+        let cost = |free: i64| packer.device_cost(free, self.demand.gpus.milli);
+        if group.members.len() <= MAX_FULL_SEARCH || cost(0).is_none() {
+            return self.gather(&GroupSearch { limit: usize::MAX, ..*search }, &mut ranking.order, |_| true, found);
+        }
+        ranking.buckets(infos).sample(self.demand.gpus, self.seed, cost, |node| {
+            let info = &infos[node as usize];
+            let is_feasible = need.fits(&info.free()) && group.contains(node) && self.passes(info);
+            if is_feasible && found.iter().all(|other| other.node != node) {
+                found.push(Candidate::new(node, Rank::of_cost(0, 0), group.total.into(), pack_scores(group.scores)));
+            }
+            is_feasible
+        });
     }
 
     /// Appends the first nodes of a group, in order, that are wanted and feasible.

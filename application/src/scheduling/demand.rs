@@ -1,5 +1,6 @@
 //! Scheduling requirements of pods.
 
+use super::index::gpus::GpuRequest;
 use super::index::order::FreeResources;
 use super::index::terms::Terms;
 use super::runtime_classes::RuntimeClasses;
@@ -56,6 +57,7 @@ pub struct Demand {
     /// Nodes that the required affinity names; `None`: it names none.
     pub pinned: Option<Vec<Str>>,
     pub(super) need: FreeResources,
+    pub(super) gpus: GpuRequest,
     /// True if it requests resources that the node order does not track.
     pub(super) needs_untracked: bool,
     /// True for containers that a NetworkPolicy selects.
@@ -72,6 +74,7 @@ impl Demand {
         let load = Arc::new(Load::of(pod));
         Demand {
             need: need(&load.request),
+            gpus: GpuRequest::of(&load.request),
             needs_untracked: load.request.storage_bytes > 0 || !load.request.extended.is_empty(),
             is_isolated: runtimes.isolates(pod),
             load,

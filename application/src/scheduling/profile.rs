@@ -6,6 +6,7 @@ use super::index::class::{ClassRules, StaticScore};
 use super::index::demands::FilterSelection;
 use super::index::node_info::NodeInfo;
 use super::index::ranking::Preference;
+use super::packing::Method;
 use super::plugin::{Basis, Filter, Score};
 use super::scores;
 use std::sync::Arc;
@@ -45,6 +46,8 @@ pub struct Profile {
     /// Index and weight of the score for default topology spread constraints, if the profile has
     /// it.
     pub(super) default_spread: Option<(usize, i64)>,
+    /// The method behind the first score, if that is a packer's.
+    method: Option<Method>,
 }
 
 /// An invalid scheduler profile.
@@ -112,7 +115,26 @@ impl Profile {
 
     /// Creates a profile that fills one node after the other (bin packing).
     pub fn packing(name: &str) -> Self {
-        Profile::new(name, scores::packing())
+        Profile::new(name, scores::packing(Arc::new(scores::MostAllocated)))
+    }
+
+    /// Creates a profile that keeps the most room usable for pods like the recent ones: GPUs first, then cpu and memory.
+    pub fn look_ahead(name: &str) -> Self {
+        Profile::with_method(name, Method::LookAhead)
+    }
+
+    /// Creates a profile that packs GPUs by Fragmentation Gradient Descent (USENIX ATC 2023). It scores every node.
+    pub fn fragmentation_gradient(name: &str) -> Self {
+        Profile::with_method(name, Method::Gradient)
+    }
+
+    fn with_method(name: &str, method: Method) -> Self {
+        Profile { method: Some(method), ..Profile::new(name, scores::packing(Arc::new(method))) }
+    }
+
+    /// Returns the method of packing with its weight, unless it is disabled.
+    pub(super) fn method(&self) -> Option<(Method, i64)> {
+        Some((self.method?, self.scores[0].1)).filter(|(_, weight)| *weight > 0)
     }
 
     fn new(name: &str, scores: Vec<(Arc<dyn Score>, i64)>) -> Self {
@@ -131,6 +153,7 @@ impl Profile {
             pods_scores: Vec::new(),
             spreads: false,
             default_spread: None,
+            method: None,
         };
         profile.prepare();
         profile
@@ -305,7 +328,12 @@ impl Profile {
 }
 
 /// Returns the built-in profiles: `default-scheduler` spreads pods, `bin-packing` fills one node
-/// after the other.
+/// after the other, and `look-ahead` and `fragmentation-gradient` keep room usable for the next pods.
 pub fn default_profiles() -> Vec<Profile> {
-    vec![Profile::spreading("default-scheduler"), Profile::packing("bin-packing")]
+    vec![
+        Profile::spreading("default-scheduler"),
+        Profile::packing("bin-packing"),
+        Profile::look_ahead("look-ahead"),
+        Profile::fragmentation_gradient("fragmentation-gradient"),
+    ]
 }

@@ -278,7 +278,7 @@ impl<'a> Balance<'a> {
             return None;
         };
         self.record_move(nodes, &before, to);
-        nodes.place(before.pod.clone(), before.load.clone(), before.terms.clone(), to);
+        nodes.place(before.pod.clone(), before.load.clone(), before.terms.clone(), to, None);
         Some(before)
     }
 

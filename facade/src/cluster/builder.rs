@@ -424,8 +424,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the scheduler. By default the built-in one with the profiles `default-scheduler` and
-    /// `bin-packing`.
+    /// Sets the scheduler. By default the built-in one with its profiles.
     #[must_use]
     pub fn scheduling(mut self, scheduling: Scheduling) -> Self {
         self.scheduling = scheduling;

@@ -32,8 +32,7 @@ impl std::fmt::Debug for Scheduling {
 }
 
 impl Default for Scheduling {
-    /// Returns the built-in scheduler with two profiles: `default-scheduler` spreads pods,
-    /// `bin-packing` fills nodes.
+    /// Returns the built-in scheduler with the [`default_profiles`].
     fn default() -> Self {
         Scheduling { scheduler: Arc::new(DefaultScheduler), profiles: default_profiles() }
     }

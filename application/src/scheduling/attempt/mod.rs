@@ -4,7 +4,7 @@
 //! are walked in the order that the profile prefers, one group of equal static scores after the
 //! other. Only the first feasible nodes of each group are scored: nodes further down the order
 //! score lower on the resource score that defines the order. Pods whose scores depend on other pods
-//! are the exception: every feasible node is scored for them.
+//! are the exception: every feasible node is scored for them. A packer scores a sample in place of the first nodes.
 
 mod diagnosis;
 mod preemption;
@@ -17,6 +17,8 @@ use super::eligible::eligible;
 use super::index::candidate::{Candidate, best};
 use super::index::class::{Class, Hint};
 use super::index::demands::{Failure, FilterSelection};
+use super::index::gpus::Device;
+use super::index::mix::{Excluded, Shape};
 use super::index::node_info::NodeInfo;
 use super::index::nodes::Nodes;
 use super::index::siblings::controller;
@@ -38,6 +40,8 @@ const MAX_VERDICTS: usize = 100;
 /// Result of a search for a node.
 struct SearchResult {
     node: Option<u32>,
+    /// The GPU that the packer wants for the share.
+    device: Option<Device>,
     verdicts: NodeVerdicts,
 }
 
@@ -110,13 +114,17 @@ impl Attempt<'_> {
         let load = self.demand.load.clone();
         let count = nodes.node_count();
         let nominated = nodes.unreserve(&pod);
+        // A pod with a condition has been tried before.
+        if self.profile.method().is_some() && self.demand.pinned.is_none() && pod.status.conditions.is_empty() {
+            self.observe(nodes);
+        }
         let mut failure = match cached.take().filter(|failure| self.is_still_valid(failure, nodes, nominated)) {
             Some(failure) => failure,
             None => {
                 let found = self.find(nodes);
                 if let Some(at) = found.node {
                     let terms = (!self.demand.terms.is_empty()).then(|| self.demand.clone());
-                    nodes.place_deferred(placed, load, terms, at);
+                    nodes.place_deferred(placed, load, terms, at, found.device);
                     let placement = Placement::Node(nodes.infos[at as usize].name.clone());
                     decisions.push(Decision { pod, placement, verdicts: found.verdicts, nodes: count });
                     return;
@@ -134,6 +142,19 @@ impl Attempt<'_> {
         let verdicts = failure.verdicts.clone();
         *cached = Some(failure);
         decisions.push(Decision { pod, placement, verdicts, nodes: count });
+    }
+
+    /// Adds the pod to the mix that packers learn from. The mix begins with the placed pods, as after a restart.
+    fn observe(&self, nodes: &mut Nodes) {
+        if nodes.packers.mix.total() == 0 {
+            for placed in nodes.bound.iter().flatten() {
+                nodes.packers.mix.add(Shape::new(&placed.load.request, Excluded::default()));
+            }
+        }
+        let mut class = self.take_class(nodes);
+        let shape = Shape::new(self.demand.request(), class.excluded(&nodes.infos));
+        self.put_class(nodes, class);
+        nodes.packers.observe(shape, nodes.infos.len());
     }
 
     /// Removes the class of the pod from the cache, up to date. The caller must put it back.
@@ -192,13 +213,16 @@ impl Attempt<'_> {
             Some(class.eligible(|demand| eligible(demand, &nodes.infos)))
         };
         let feasible = self.uses_default_spread().then(|| class.feasible_nodes(&nodes.siblings));
+        let packer = self.profile.method().map(|(method, _)| nodes.packers.get(method, &nodes.infos));
         let empty = Eligible::default();
         let input =
             CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: eligible.as_deref().unwrap_or(&empty) };
         let spread = feasible.and_then(|feasible| nodes.siblings.spread(self.pod, &feasible));
-        let cycle = self.prepare(&input).with_spread(spread);
-        let all = cycle.candidates(&nodes.infos, &class, &mut ranking.order, &mut candidates);
+        let cycle = self.prepare(&input).with_spread(spread).with_packer(packer.as_deref());
+        let all = cycle.candidates(&nodes.infos, &class, &mut ranking, &mut candidates);
         let best = best(&candidates).map(|c| c.node);
+        let sharing = packer.as_deref().zip(best).filter(|_| self.demand.gpus.milli > 0);
+        let device = sharing.and_then(|(packer, at)| packer.rate(self.demand, &nodes.infos[at as usize]).device);
         let verdicts = match best {
             None => NodeVerdicts::default(),
             Some(_) if nodes.node_count() <= MAX_FULL_SEARCH => self.every_verdict(nodes, &cycle),
@@ -209,7 +233,7 @@ impl Attempt<'_> {
         nodes.candidates = candidates;
         self.put_class(nodes, class);
         nodes.rankings.put_back(self.profile.order(), ranking);
-        SearchResult { node: best, verdicts }
+        SearchResult { node: best, device, verdicts }
     }
 
     /// Returns whether the pod gets the default topology spread constraints.
@@ -228,7 +252,11 @@ impl Attempt<'_> {
         let evaluated: Vec<_> = named().map(|info| (info, cycle.evaluate(info))).collect();
         let candidates: Vec<Candidate> = evaluated.iter().filter_map(|(_, l)| l.as_ref().ok().copied()).collect();
         let verdicts = evaluated.into_iter().map(|(info, evaluated)| self.verdict(info, evaluated));
-        SearchResult { node: best(&candidates).map(|c| c.node), verdicts: NodeVerdicts::each(verdicts.collect()) }
+        SearchResult {
+            node: best(&candidates).map(|c| c.node),
+            device: None,
+            verdicts: NodeVerdicts::each(verdicts.collect()),
+        }
     }
 
     /// Returns the verdicts to store with the decision: all if every node was evaluated, else the
@@ -241,8 +269,10 @@ impl Attempt<'_> {
         all: bool,
     ) -> NodeVerdicts {
         if candidates.len() > MAX_EXPLAINED_NODES {
+            let kept = if all { MAX_VERDICTS } else { MAX_EXPLAINED_NODES }.min(candidates.len());
+            candidates.select_nth_unstable_by_key(kept - 1, |c| Reverse(c.sort_key()));
+            candidates.truncate(kept);
             candidates.sort_unstable_by_key(|c| Reverse(c.sort_key()));
-            candidates.truncate(if all { MAX_VERDICTS } else { MAX_EXPLAINED_NODES });
         }
         if candidates.len() > MAX_EXPLAINED_NODES || self.profile.scores().len() > MAX_COMPACT_SCORES {
             let info = |c: &Candidate| &nodes.infos[c.node as usize];

@@ -170,7 +170,7 @@ impl Attempt<'_> {
             // Pods on other nodes do not matter, so a copy of this node suffices.
             (!cycle.has_pod_filters()).then(|| {
                 let mut info = nodes.infos[plan.node as usize].clone();
-                evicted.iter().for_each(|candidate| info.remove_load(&candidate.load));
+                evicted.iter().for_each(|candidate| info.remove_load(&candidate.load, candidate.device));
                 cycle.evaluate(&info).is_ok()
             })
         });

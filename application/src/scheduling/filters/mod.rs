@@ -22,6 +22,7 @@ mod node_name;
 mod node_ports;
 mod node_resources_fit;
 mod node_unschedulable;
+mod one_device;
 mod pod_topology_spread;
 mod runtime_offered;
 mod taint_toleration;
@@ -37,6 +38,7 @@ pub use node_ports::NodePorts;
 pub(in crate::scheduling) use node_resources_fit::NAME as FIT;
 pub use node_resources_fit::NodeResourcesFit;
 pub use node_unschedulable::NodeUnschedulable;
+use one_device::OneDevice;
 pub use pod_topology_spread::PodTopologySpread;
 pub use runtime_offered::RuntimeOffered;
 use std::sync::Arc;
@@ -55,6 +57,7 @@ pub fn built_in() -> Vec<Arc<dyn Filter>> {
         Arc::new(NetworkPolicyEnforced),
         Arc::new(NodePorts),
         Arc::new(NodeResourcesFit),
+        Arc::new(OneDevice),
         Arc::new(VolumeRestrictions),
         Arc::new(VolumeBinding),
         Arc::new(PodTopologySpread),

@@ -1,7 +1,8 @@
 //! Rejects nodes with too few free resources. Normally the node order skips nodes without enough
 //! cpu, memory or pod capacity, and this filter only checks other resources.
 
-use crate::scheduling::{Basis, Demand, Filter, NodeInfo, Reason};
+use crate::scheduling::{Basis, Demand, Filter, GPU, GPU_MILLI, NodeInfo, Reason};
+use steersman_domain::ledger::Resources;
 
 /// The `NodeResourcesFit` filter.
 #[derive(Clone, Copy, Debug)]
@@ -20,20 +21,7 @@ impl Filter for NodeResourcesFit {
     }
 
     fn passes(&self, pod: &Demand, node: &NodeInfo) -> bool {
-        if !pod.need.fits(&node.free()) {
-            return false;
-        }
-        if !pod.needs_untracked {
-            return true;
-        }
-        let storage = node.allocatable.storage_bytes.saturating_sub(node.taken.allocated.storage_bytes);
-        let enough = pod.request().storage_bytes <= 0 || pod.request().storage_bytes <= storage;
-        enough
-            && pod.request().extended.iter().all(|(name, amount)| {
-                let allocatable = node.allocatable.extended.get(name).copied().unwrap_or(0);
-                let taken = node.taken.allocated.extended.get(name).copied().unwrap_or(0);
-                *amount <= 0 || *amount <= allocatable.saturating_sub(taken)
-            })
+        pod.need.fits(&node.free()) && (!pod.needs_untracked || untracked_shortages(pod, node).next().is_none())
     }
 
     fn explain(&self, pod: &Demand, node: &NodeInfo) -> Reason {
@@ -44,12 +32,31 @@ impl Filter for NodeResourcesFit {
         if !pod.needs_untracked {
             return if known.is_empty() { "Insufficient resources".into() } else { known.into() };
         }
-        let others = node.taken.allocated.shortages(&node.allocatable, pod.request()).into_iter();
-        let others = others.filter(|s| !["pods", "cpu", "memory"].contains(&s.resource.as_str()));
-        let others = others.map(|s| format!("Insufficient {}", s.resource));
-        let known = Some(known.to_owned()).filter(|known| !known.is_empty());
-        known.into_iter().chain(others).collect::<Vec<_>>().join(", ").into()
+        let mut reason = Reason::from(known);
+        for resource in untracked_shortages(pod, node) {
+            reason = [&*reason, if reason.is_empty() { "" } else { ", " }, "Insufficient ", resource].concat().into();
+        }
+        reason
     }
+}
+
+/// Returns the resources besides cpu, memory and pods of which the node has too little.
+fn untracked_shortages<'a>(pod: &'a Demand, node: &'a NodeInfo) -> impl Iterator<Item = &'a str> {
+    let allocatable = &node.allocatable;
+    let taken = &node.taken.allocated;
+    let storage = allocatable.storage_bytes.saturating_sub(taken.storage_bytes);
+    let extended = pod.request().extended.iter().map(|(name, amount)| {
+        let of = |resources: &Resources| resources.extended.get(name).copied().unwrap_or(0);
+        let free = match name.as_str() {
+            // The same amounts, without the cache misses of two maps.
+            GPU => node.gpus().free.whole,
+            GPU_MILLI => node.gpus().free.milli,
+            _ => of(allocatable).saturating_sub(of(taken)),
+        };
+        (name.as_str(), *amount, free)
+    });
+    let all = [("ephemeral-storage", pod.request().storage_bytes, storage)].into_iter().chain(extended);
+    all.filter(|(_, amount, free)| *amount > 0 && amount > free).map(|(name, ..)| name)
 }
 
 /// Messages by bit set of the missing resources: pods 1, cpu 2, memory 4.

@@ -2,6 +2,7 @@
 //! Feasible nodes and their static scores are computed once per class and cached. A class
 //! reevaluates changed nodes when it is next used.
 
+use super::mix::Excluded;
 use super::node_info::NodeInfo;
 use super::siblings::{FeasibleNodes, Siblings};
 use super::topology::Eligible;
@@ -143,6 +144,7 @@ pub(crate) struct Class {
     pub(crate) len: usize,
     eligible: Option<Arc<Eligible>>,
     feasible: Option<Arc<FeasibleNodes>>,
+    excluded: Option<Excluded>,
     /// Nodes to reevaluate.
     dirty: Vec<u32>,
     /// Unique identifier of the class.
@@ -162,6 +164,7 @@ impl Class {
             len: 0,
             eligible: None,
             feasible: None,
+            excluded: None,
             dirty: infos.iter().map(|i| i.index).collect(),
             id,
             last_used: id,
@@ -173,7 +176,7 @@ impl Class {
         if self.dirty.is_empty() {
             return;
         }
-        (self.eligible, self.feasible) = (None, None);
+        (self.eligible, self.feasible, self.excluded) = (None, None, None);
         self.group_of.resize(infos.len(), INFEASIBLE);
         for node in std::mem::take(&mut self.dirty) {
             let new = score(&self.demand, &infos[node as usize]);
@@ -233,6 +236,22 @@ impl Class {
     /// Returns the nodes that count for topology spread of the class.
     pub(crate) fn eligible(&mut self, find: impl FnOnce(&Demand) -> Eligible) -> Arc<Eligible> {
         self.eligible.get_or_insert_with(|| Arc::new(find(&self.demand))).clone()
+    }
+
+    /// Returns the nodes that exist and are infeasible for the class.
+    pub(crate) fn excluded(&mut self, infos: &[NodeInfo]) -> Excluded {
+        let find = || {
+            let mut bits = Vec::new();
+            let infeasible =
+                infos.iter().zip(&self.group_of).filter(|(it, group)| it.node.is_some() && **group == INFEASIBLE);
+            for (info, _) in infeasible {
+                let word = info.index as usize / 64;
+                bits.resize(word + 1, 0);
+                bits[word] |= 1 << (info.index % 64);
+            }
+            bits.into()
+        };
+        self.excluded.get_or_insert_with(find).clone()
     }
 
     /// Returns the feasible nodes as default spreading needs them.

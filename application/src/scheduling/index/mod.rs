@@ -1,8 +1,11 @@
 //! Nodes and pods in the order that makes a scheduling decision fast.
 
+pub(crate) mod buckets;
 pub(crate) mod candidate;
 pub(crate) mod class;
 pub(crate) mod demands;
+pub(crate) mod gpus;
+pub(crate) mod mix;
 pub(crate) mod names;
 pub(crate) mod node_info;
 pub(crate) mod nodes;

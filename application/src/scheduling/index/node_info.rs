@@ -1,5 +1,6 @@
 //! Resource accounting of one node.
 
+use super::gpus::{Device, GpuRequest, Gpus};
 use super::order::{FreeResources, free_resources};
 use super::victim::VictimCandidate;
 use crate::scheduling::demand::Load;
@@ -39,6 +40,8 @@ pub struct NodeInfo {
     /// Details for preemption; `None` while all pods have the same priority and no preemption has
     /// needed more.
     levels: Option<Box<Levels>>,
+    /// `None` while neither the node nor a pod has had GPUs.
+    gpus: Option<Box<Gpus>>,
     /// Slots of its pods, unordered.
     pub(crate) pods: Vec<u32>,
     /// Name of the node.
@@ -67,7 +70,20 @@ impl NodeInfo {
             node: None,
             pods: Vec::new(),
             levels: None,
+            gpus: None,
         }
+    }
+
+    pub(crate) fn set_allocatable(&mut self, allocatable: Resources) {
+        let gpus = GpuRequest::of(&allocatable);
+        if gpus != self.gpus().capacity {
+            self.gpus.get_or_insert_default().set_capacity(gpus);
+        }
+        self.allocatable = allocatable;
+    }
+
+    pub(crate) fn gpus(&self) -> &Gpus {
+        self.gpus.as_deref().unwrap_or(Gpus::NONE)
     }
 
     /// Returns free cpu, memory and pod capacity. Negative if the node shrank below what its pods
@@ -99,8 +115,14 @@ impl NodeInfo {
         }
     }
 
-    /// Adds the resources of a pod.
-    pub(crate) fn add_load(&mut self, load: &Load) {
+    /// Adds the resources of a pod. Returns the GPU of its share, which is the wanted one if possible.
+    pub(crate) fn add_load(&mut self, load: &Load, wanted: Option<Device>) -> Device {
+        self.add_resources(load);
+        let gpus = GpuRequest::of(&load.request);
+        if gpus.total() > 0 { self.gpus.get_or_insert_default().add(gpus, wanted) } else { 0 }
+    }
+
+    fn add_resources(&mut self, load: &Load) {
         if self.taken.allocated.pods == 0 {
             self.sole_priority = load.priority;
         } else if self.sole_priority != load.priority {
@@ -128,7 +150,10 @@ impl NodeInfo {
     }
 
     /// Subtracts the resources of a pod.
-    pub(crate) fn remove_load(&mut self, load: &Load) {
+    pub(crate) fn remove_load(&mut self, load: &Load, device: Device) {
+        if let Some(gpus) = &mut self.gpus {
+            gpus.remove(GpuRequest::of(&load.request), device);
+        }
         self.taken.allocated.subtract(&load.request);
         for key in &load.host_ports {
             if let Ok(at) = self.taken.host_ports.binary_search(key) {

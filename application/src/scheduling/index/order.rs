@@ -90,6 +90,11 @@ impl Rank {
     pub(crate) fn new(share: u64, pods: u64, order: u64) -> Self {
         Rank(share << 50 | pods << 38 | order)
     }
+
+    /// Sorts by a cost, of which 26 bits count, then by name.
+    pub(crate) fn of_cost(cost: i64, order: u64) -> Self {
+        Rank(cost.unsigned_abs().min((1 << 26) - 1) << 38 | order)
+    }
 }
 
 /// Rank and free resources of a node.

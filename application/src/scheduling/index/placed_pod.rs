@@ -1,5 +1,6 @@
 //! Pods that occupy resources on nodes.
 
+use super::gpus::Device;
 use crate::lookup::FoldHasher;
 use crate::scheduling::demand::{Demand, Load};
 use std::hash::Hasher;
@@ -16,6 +17,8 @@ pub(crate) struct PlacedPod {
     pub(crate) node: u32,
     /// Index in the pod list of the node.
     pub(crate) at: u32,
+    /// The GPU of its share, if it has one.
+    pub(crate) device: Device,
     pub(crate) state: PlacementState,
     /// Index of the group in which its siblings are counted.
     pub(crate) siblings: u32,

@@ -1,6 +1,7 @@
 //! Node orders of the profiles, updated with the resources in use. A changed node is only marked.
 //! It moves to its new position when the order is next used, once for any number of changes.
 
+use super::buckets::Buckets;
 use super::node_info::NodeInfo;
 use super::order::{Entry, Order, PackedResources, Rank};
 
@@ -20,6 +21,8 @@ pub enum Preference {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ranking {
     pub(crate) order: Order,
+    /// The same nodes by their GPUs, once a packer has asked for them.
+    buckets: Option<Buckets>,
     dirty: Vec<u32>,
     is_dirty: Vec<bool>,
 }
@@ -40,7 +43,16 @@ impl Ranking {
             let info = &infos[node as usize];
             self.is_dirty[node as usize] = false;
             self.order.put(node, info.node.is_some().then(|| entry(info, preference)));
+            self.buckets.iter_mut().for_each(|buckets| buckets.put(info));
         }
+    }
+
+    pub(crate) fn buckets(&mut self, infos: &[NodeInfo]) -> &Buckets {
+        self.buckets.get_or_insert_with(|| {
+            let mut buckets = Buckets::default();
+            infos.iter().for_each(|info| buckets.put(info));
+            buckets
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Pods of a node as preemption sees them.
 
+use super::gpus::Device;
 use crate::scheduling::demand::Load;
 use std::sync::Arc;
 use steersman_domain::Time;
@@ -9,6 +10,7 @@ use steersman_domain::Time;
 pub(crate) struct VictimCandidate {
     pub(crate) slot: u32,
     pub(crate) load: Arc<Load>,
+    pub(crate) device: Device,
     pub(crate) started: Option<Time>,
     /// True if it terminates already, or is about to be preempted.
     pub(crate) is_terminating: bool,

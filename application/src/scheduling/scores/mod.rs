@@ -6,7 +6,7 @@
 //! 1. Create `NAME.rs` in this folder with a type that implements [`Score`]. `least_allocated.rs`
 //!    is the simplest one to copy.
 //! 2. Declare the module and its export below, and add the type with its weight to `spreading`,
-//!    `packing` or both: the lists of the two built-in profiles.
+//!    `packing` or both: the lists of the built-in profiles.
 //! 3. If it reads a field of pods that no other plug-in reads, see step 3 of the
 //!    [filters](super::filters).
 //! 4. Test it in `scheduling/tests`.
@@ -50,11 +50,11 @@ pub(super) fn spreading() -> Vec<(Arc<dyn Score>, i64)> {
     ]
 }
 
-/// Returns the scores of the profile that fills one node after the other, with their weights.
-/// Balanced allocation is missing, because it would keep nodes from being filled.
-pub(super) fn packing() -> Vec<(Arc<dyn Score>, i64)> {
+/// Returns the scores of a profile that packs by `first`, with their weights. Balanced allocation is
+/// missing, because it would keep nodes from being filled.
+pub(super) fn packing(first: Arc<dyn Score>) -> Vec<(Arc<dyn Score>, i64)> {
     vec![
-        (Arc::new(MostAllocated), 1),
+        (first, 1),
         (Arc::new(NodeAffinity), 2),
         (Arc::new(TaintToleration), 3),
         (Arc::new(PodTopologySpread), 2),

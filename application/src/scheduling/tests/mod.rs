@@ -3,6 +3,7 @@
 mod equivalence;
 mod gangs;
 mod inter_pod;
+mod packing;
 mod preemption;
 mod rebalancing;
 mod siblings;

@@ -22,6 +22,7 @@ use crate::lookup::HashIndex;
 use crate::network::policy::is_enforced_on;
 use crate::scheduling::budget::Budget;
 use crate::scheduling::demand::Demand;
+use crate::scheduling::packing::Packers;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub struct Nodes {
     pub(crate) demands: Demands,
     pub(crate) classes: Classes,
     pub(crate) rankings: Rankings,
+    pub(in crate::scheduling) packers: Packers,
     pub(crate) name_tables: NameTables,
     pub(crate) topology: Topology,
     pub(crate) siblings: Siblings,
@@ -155,7 +157,7 @@ impl Nodes {
         let info = &mut self.infos[at as usize];
         let old = info.node.replace(node.clone());
         self.node_count += usize::from(old.is_none());
-        info.allocatable = Resources::of_list(&node.status.allocatable);
+        info.set_allocatable(Resources::of_list(&node.status.allocatable));
         let is_relevant = old.is_none_or(|old| {
             old.spec != node.spec
                 || old.metadata.labels != node.metadata.labels

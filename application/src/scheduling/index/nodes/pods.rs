@@ -2,6 +2,7 @@
 
 use super::Nodes;
 use crate::scheduling::demand::{Demand, Load};
+use crate::scheduling::index::gpus::Device;
 use crate::scheduling::index::node_info::NodeInfo;
 use crate::scheduling::index::placed_pod::{PlacedPod, PlacementState, hash_of};
 use crate::scheduling::index::siblings::controller;
@@ -71,36 +72,45 @@ impl Nodes {
             }
             return false;
         }
-        let freed = self.remove_pod(&pod.key());
-        let node = pod.spec.node_name.clone();
+        let old = self.take_pod(&pod.key());
+        let at = self.entry(&pod.spec.node_name);
         let terms = !Terms::of(pod).is_empty();
         let demand = terms.then(|| Arc::new(Demand::new(pod, &RuntimeClasses::default())));
         let load = demand.as_ref().map_or_else(|| Arc::new(Load::of(pod)), |d| d.load.clone());
-        self.place_by_name(pod.clone(), load, demand, &node);
-        freed
+        self.place(pod.clone(), load, demand, at, old.as_ref().filter(|old| old.node == at).map(|old| old.device));
+        old.is_some()
     }
 
-    pub(crate) fn place_by_name(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, node: &Str) {
-        let at = self.entry(node);
-        self.place(pod, load, terms, at);
-    }
-
-    /// Adds a pod to a node, given by its index.
-    pub(crate) fn place(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) {
+    /// Adds a pod to a node, given by its index. Its share goes to `device` if it fits there.
+    pub(crate) fn place(
+        &mut self,
+        pod: Arc<Pod>,
+        load: Arc<Load>,
+        terms: Option<Arc<Demand>>,
+        at: u32,
+        device: Option<Device>,
+    ) {
         // Remove an older pod of the same name first. Removing it later would also drop the volumes
         // promised to the new pod.
         self.take_pod(&pod.key());
-        let bound = self.count_pod(pod, load, terms, at);
+        let bound = self.count_pod(pod, load, terms, at, device);
         self.index_pod(bound.hash(), &mut Some(bound));
     }
 
     /// Counts a pod on its node, which is all that the next decision needs. [`Nodes::flush`] does
     /// the rest, for many pods at once.
-    pub(crate) fn place_deferred(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) {
+    pub(crate) fn place_deferred(
+        &mut self,
+        pod: Arc<Pod>,
+        load: Arc<Load>,
+        terms: Option<Arc<Demand>>,
+        at: u32,
+        device: Option<Device>,
+    ) {
         if load.has_claims {
-            return self.place(pod, load, terms, at);
+            return self.place(pod, load, terms, at, device);
         }
-        let bound = self.count_pod(pod, load, terms, at);
+        let bound = self.count_pod(pod, load, terms, at, device);
         self.deferred.push(Some(bound));
     }
 
@@ -126,8 +136,15 @@ impl Nodes {
         black_box((taken, likely));
     }
 
-    fn count_pod(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) -> PlacedPod {
-        self.infos[at as usize].add_load(&load);
+    fn count_pod(
+        &mut self,
+        pod: Arc<Pod>,
+        load: Arc<Load>,
+        terms: Option<Arc<Demand>>,
+        at: u32,
+        device: Option<Device>,
+    ) -> PlacedPod {
+        let device = self.infos[at as usize].add_load(&load, device);
         if !self.topology.is_idle() || terms.is_some() {
             self.topology.add_pod(at, &pod, terms.as_ref().map_or(&NO_TERMS, |d| &d.terms));
         }
@@ -137,7 +154,7 @@ impl Nodes {
         let siblings = self.siblings.add_pod(at, &pod);
         self.rankings.changed(at);
         self.changed += 1;
-        PlacedPod { pod, load, terms, node: at, at: 0, state: PlacementState::Bound, siblings }
+        PlacedPod { pod, load, terms, node: at, at: 0, device, state: PlacementState::Bound, siblings }
     }
 
     /// Adds a counted pod to the lookup tables. It is swapped into its slot, because moving freshly
@@ -200,7 +217,7 @@ impl Nodes {
             self.volumes.remove_pod(&bound.pod);
         }
         let info = &mut self.infos[bound.node as usize];
-        info.remove_load(&bound.load);
+        info.remove_load(&bound.load, bound.device);
         info.pods.swap_remove(bound.at as usize);
         if let Some(moved) = info.pods.get(bound.at as usize).copied()
             && let Some(moved) = &mut self.bound[moved as usize]
@@ -222,7 +239,7 @@ impl Nodes {
     pub(crate) fn restore(&mut self, bound: PlacedPod) {
         let key = bound.pod.key();
         let state = bound.state;
-        self.place(bound.pod, bound.load, bound.terms, bound.node);
+        self.place(bound.pod, bound.load, bound.terms, bound.node, Some(bound.device));
         self.set_state(&key, state);
     }
 

@@ -12,7 +12,7 @@ impl Nodes {
     /// Reserves resources for a pod that waits for its victims to terminate.
     pub(crate) fn reserve(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) {
         let key = pod.key();
-        self.place(pod, load, terms, at);
+        self.place(pod, load, terms, at, None);
         self.set_state(&key, PlacementState::Reserved);
     }
 
@@ -61,8 +61,9 @@ impl Nodes {
     pub fn assume(&mut self, pod: &Arc<Pod>, node: &Str, classes: &RuntimeClasses) {
         self.update_context(classes);
         let demand = self.demands.of(pod, classes);
-        self.remove_pod(&pod.key());
+        let device = self.take_pod(&pod.key()).map(|old| old.device);
         let terms = (!demand.terms.is_empty()).then(|| demand.clone());
-        self.place_by_name(pod.clone(), demand.load.clone(), terms, node);
+        let at = self.entry(node);
+        self.place(pod.clone(), demand.load.clone(), terms, at, device);
     }
 }

@@ -18,6 +18,7 @@ impl Nodes {
             .map(|(slot, bound)| VictimCandidate {
                 slot,
                 load: bound.load.clone(),
+                device: bound.device,
                 started: bound.pod.status.start_time.or(bound.pod.metadata.creation_timestamp),
                 is_terminating: bound.is_terminating(),
             })
