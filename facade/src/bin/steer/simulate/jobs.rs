@@ -1,7 +1,7 @@
 //! Jobs of a trace, with their arrival times, requests and durations.
 
 use super::csv::{self, Row};
-use super::gpus::{GPU, GPU_MILLI, MILLI_PER_GPU};
+use super::gpus::MILLI_PER_GPU;
 use super::nodes::GPU_MODEL;
 use super::runner::MAX_SIMULATED_TIME;
 use anyhow::{Context as _, bail, ensure};
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use steersman::application::driver::agent::RUN_FOR;
+use steersman::application::scheduling::{GPU, GPU_MILLI};
 
 /// The label of jobs from a trace.
 pub(super) const TRACE: &str = "steersman.io/trace";

@@ -1,6 +1,7 @@
 //! `steer simulate`: simulates manifests, jobs and node failures on a cluster with the given nodes.
 //! It runs the production engine in virtual time.
 
+mod compare;
 mod csv;
 mod faults;
 mod gpus;
@@ -25,6 +26,8 @@ use report::Report;
 use runner::Script;
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman::Scheduling;
+use steersman::application::scheduling::Profile;
 use steersman::domain::spans;
 use steersman_cli::client::ClientFlags;
 use steersman_cli::{dump, out};
@@ -57,6 +60,9 @@ pub(crate) struct Simulate {
     /// Drain a node, or those with LABEL=VALUE, at this time; can be repeated
     #[arg(long, value_name = "NODE@TIME")]
     drain: Vec<Fault>,
+    /// Run once with each of these scheduler profiles for all pods, and show the results side by side
+    #[arg(long, value_name = "PROFILE,PROFILE", value_delimiter = ',', value_parser = compare::profile)]
+    compare: Vec<Profile>,
     /// Exit with 1 unless everything fits at the end
     #[arg(long)]
     exit_code: bool,
@@ -84,6 +90,15 @@ pub(crate) struct Simulate {
 enum Format {
     Table,
     Json,
+}
+
+impl Format {
+    fn render(self, data: &impl serde::Serialize, table: impl FnOnce() -> String) -> serde_json::Result<String> {
+        match self {
+            Format::Table => Ok(table()),
+            Format::Json => Ok(serde_json::to_string_pretty(data)? + "\n"),
+        }
+    }
 }
 
 fn parse_heartbeat(text: &str) -> Result<Duration, String> {
@@ -124,16 +139,22 @@ pub(crate) fn run(simulate: Simulate) -> anyhow::Result<()> {
         span: simulate.span,
     };
     ensure!(script.span != Some(Duration::ZERO), "--for 0s: the simulated time must be above 0");
-    let result = runner::run(&script)?;
-    let report = Report::of(&script, &result);
-    if let Some(path) = &simulate.svg {
-        let document = svg::render(&report, &result);
-        std::fs::write(path, document).with_context(|| format!("cannot write {}", path.display()))?;
-    }
-    out::print(&match simulate.output {
-        Format::Table => table::render(&report, out::coloured()),
-        Format::Json => serde_json::to_string_pretty(&report)? + "\n",
-    })?;
-    ensure!(report.fits || !simulate.exit_code, "not everything fits");
+    let write_svg = |render: &dyn Fn() -> String| match &simulate.svg {
+        Some(path) => std::fs::write(path, render()).with_context(|| format!("cannot write {}", path.display())),
+        None => Ok(()),
+    };
+    let fits = if simulate.compare.is_empty() {
+        let result = runner::run(&script, Scheduling::default())?;
+        let report = Report::of(&script, &result);
+        write_svg(&|| svg::render(&report, &result))?;
+        out::print(&simulate.output.render(&report, || table::render(&report, out::coloured()))?)?;
+        report.fits
+    } else {
+        let all = compare::run(&script, &simulate.compare)?;
+        write_svg(&|| svg::render_comparison(&all))?;
+        out::print(&simulate.output.render(&all, || compare::table(&all, out::coloured()))?)?;
+        all.iter().all(|it| it.report.fits)
+    };
+    ensure!(fits || !simulate.exit_code, "not everything fits");
     Ok(())
 }

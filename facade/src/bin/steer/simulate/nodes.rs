@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use steersman::application::scheduling::GPU;
 use steersman::domain::ledger::Resources;
 use steersman::domain::validate::validate_create;
 use steersman::domain::{Kind, Node, Object, Resource as _};
@@ -117,7 +118,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
         let name = row.text("name").or_else(|| row.text("sn")).context("the column name (or sn) is missing")?;
         let mut amounts = row.amounts()?;
         if let Some(count) = row.number("gpu")?.filter(|count| *count > 0.0) {
-            amounts.insert(gpus::GPU.into(), csv::round_up(count).into());
+            amounts.insert(GPU.into(), csv::round_up(count).into());
         }
         let mut labels = Map::new();
         if let Some(model) = row.text("model") {

@@ -141,6 +141,7 @@ pub(super) struct Point {
     /// Requested share, from 0 to 1.
     pub(super) cpu: f64,
     pub(super) memory: f64,
+    pub(super) gpu: f64,
     /// Active pods on ready nodes.
     pub(super) placed: usize,
     pub(super) waiting: usize,
@@ -305,6 +306,7 @@ fn timeline(counts: &Counts, since: impl Fn(Duration) -> f64) -> Vec<Point> {
             at: since(sample.at),
             cpu: permille(sample.cpu),
             memory: permille(sample.memory),
+            gpu: permille(sample.gpu),
             placed: sample.placed,
             waiting: sample.waiting,
             lost: sample.lost,

@@ -2,7 +2,6 @@
 //! failures.
 
 use super::faults::Fault;
-use super::gpus::{GPU_MILLI, Gpus};
 use super::import::Import;
 use super::jobs::Job;
 use super::nodes::Spec;
@@ -10,12 +9,12 @@ use super::progress::Progress;
 use super::stats::Stats;
 use anyhow::Context as _;
 use std::time::Duration;
-use steersman::Handle;
 use steersman::application::driver::world::Snapshot;
 use steersman::domain::ports::Scope;
 use steersman::domain::selector::{FieldRequirement, FieldSelector};
 use steersman::domain::{Kind, Node, Pod};
 use steersman::simulation::{SimulatedCluster, Simulation};
+use steersman::{Handle, Scheduling};
 use steersman_application::client::{DeleteOptions, Selection, Write, WriteOptions};
 use steersman_cli::files::Document;
 
@@ -99,37 +98,26 @@ impl Script {
         events.sort_by_key(|(at, _)| *at);
         events
     }
-
-    /// Returns whether any pod requests a fraction of a GPU. Whole GPUs count like any other
-    /// resource.
-    fn shares_gpus(&self) -> bool {
-        let mut objects = self.jobs.iter().map(|job| &job.object).chain(self.manifests.iter().map(|m| &m.object));
-        objects.any(|object| object.to_string().contains(GPU_MILLI))
-    }
 }
 
 /// Runs the simulation.
 ///
 /// # Errors
 /// When the cluster rejects an object; the error names its source.
-pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
+pub(super) fn run(script: &Script, scheduling: Scheduling) -> anyhow::Result<SimulationResult> {
     let stats = Stats::default();
     let recorder = stats.clone();
-    let gpus = script.shares_gpus().then(Gpus::default);
     let mut builder = Simulation::builder()
         .seed(script.seed)
         .heartbeat(script.heartbeat)
         .stand_in_for(&RUNTIMES)
         .limit(MAX_SIMULATED_TIME)
+        .scheduling(scheduling)
         .untraced();
-    if let Some(gpus) = &gpus {
-        builder = builder.scheduling(gpus.scheduling()?);
-    }
     let progress = Progress::new();
     builder = builder.observe(move |at, change| {
         recorder.observe(at, change);
         progress.print_if_due(at, &recorder);
-        gpus.iter().for_each(|gpus| gpus.observe(change));
     });
     for spec in &script.nodes {
         builder = builder.machine(spec.node.clone());

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman::application::driver::agent::RUN_FOR;
 use steersman::application::reconcile::fnv64;
+use steersman::application::scheduling::GPU;
 use steersman::domain::ledger::Resources;
 use steersman::domain::ports::Change;
 use steersman::domain::{Key, Kind, Node, Pod, PodPhase, Str};
@@ -52,6 +53,7 @@ pub(super) struct Sample {
     /// Requested share of these nodes' CPU, in thousandths.
     pub(super) cpu: i64,
     pub(super) memory: i64,
+    pub(super) gpu: i64,
     pub(super) waiting: usize,
     /// Pods on these nodes.
     pub(super) placed: usize,
@@ -407,10 +409,12 @@ impl Counts {
     }
 
     fn sample(&mut self, at: Duration) {
+        let gpus = |resources: &Resources| resources.extended.get(GPU).copied().unwrap_or(0);
         let sample = Sample {
             at,
             cpu: permille(self.used.cpu_milli, self.capacity.cpu_milli),
             memory: permille(self.used.memory_bytes, self.capacity.memory_bytes),
+            gpu: if gpus(&self.capacity) > 0 { permille(gpus(&self.used), gpus(&self.capacity)) } else { 0 },
             waiting: self.waiting,
             placed: self.placed(),
             lost: self.lost(),

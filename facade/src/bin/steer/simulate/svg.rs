@@ -1,6 +1,8 @@
-//! The report as an SVG image: requests over time, pending pods, and the load of each node.
+//! The report as an SVG image: requests over time, pending pods, and the load of each node, or a
+//! comparison of profiles.
 
-use super::report::Report;
+use super::compare::Compared;
+use super::report::{Point, Report};
 use super::runner::SimulationResult;
 use super::stats::NodeLoad;
 use super::table::span;
@@ -24,6 +26,7 @@ const STEPS: u32 = 480;
 const BLUE: &str = "#2a6fbb";
 const ORANGE: &str = "#d9822b";
 const GREY: &str = "#8a8f98";
+const GREEN: &str = "#2e8b57";
 const RED: &str = "#c8372d";
 
 /// Returns the complete SVG document.
@@ -34,10 +37,7 @@ pub(super) fn render(report: &Report, result: &SimulationResult) -> String {
     let lanes_top = TOP + 2.0 * (CHART + GAP);
     #[expect(clippy::cast_precision_loss, reason = "40 at most")]
     let height = lanes_top + LANE * lanes as f64 + 36.0;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" \
-         font-family=\"system-ui, sans-serif\" font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
-    );
+    let mut svg = begin(height);
     let time = TimeAxis { start: result.start, seconds: report.simulated_seconds.max(0.001) };
     let title = format!(
         "{} nodes, {} pods, {}; seed {}",
@@ -53,6 +53,55 @@ pub(super) fn render(report: &Report, result: &SimulationResult) -> String {
     lanes_of(&mut svg, &nodes, lanes, lanes_top, &time);
     svg.push_str("</svg>\n");
     svg
+}
+
+/// Returns a document with a chart for each measure, and in it a line for each profile.
+#[expect(clippy::cast_precision_loss, reason = "a picture")]
+pub(super) fn render_comparison(all: &[Compared]) -> String {
+    type Measure = fn(&Point) -> f64;
+    let measures: [(&str, Measure); 4] = [
+        ("GPUs requested, %", |point| point.gpu * 100.0),
+        ("cpu requested, %", |point| point.cpu * 100.0),
+        ("memory requested, %", |point| point.memory * 100.0),
+        ("pending pods", |point| point.waiting as f64),
+    ];
+    let highest = |of: Measure| all.iter().flat_map(|it| &it.report.timeline).map(of).fold(0.0, f64::max);
+    let measures: Vec<_> = measures.iter().filter(|(_, of)| highest(*of) > 0.0).collect();
+    let height = TOP + (CHART + GAP) * measures.len() as f64;
+    let mut svg = begin(height);
+    let seconds = all.iter().map(|it| it.report.simulated_seconds).fold(0.001, f64::max);
+    let time = TimeAxis { start: Duration::ZERO, seconds };
+    time.axis(&mut svg, height - 14.0, TOP, height - GAP);
+    let coloured = || all.iter().zip([BLUE, ORANGE, GREEN, RED].into_iter().cycle());
+    legend(&mut svg, 24.0, &coloured().map(|(it, colour)| (it.profile.as_str(), colour)).collect::<Vec<_>>());
+    for (at, (title, of)) in measures.into_iter().enumerate() {
+        let top = TOP + (CHART + GAP) * at as f64;
+        let max = highest(*of).ceil();
+        let y = |value: f64| top + CHART * (1.0 - value / max);
+        text(&mut svg, LEFT, top - 8.0, "start", "#1b1f24", title);
+        for value in [0.0, max] {
+            line(&mut svg, LEFT, y(value), LEFT + PLOT, y(value), "#d5d8dd");
+            text(&mut svg, LEFT - 8.0, y(value) + 4.0, "end", GREY, &value.to_string());
+        }
+        for (it, colour) in coloured() {
+            steps(
+                &mut svg,
+                it.report.timeline.iter().map(|point| (time.x(point.at), y(of(point)))),
+                colour,
+                false,
+                0.0,
+            );
+        }
+    }
+    svg + "</svg>\n"
+}
+
+/// Returns the start of a document.
+fn begin(height: f64) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" \
+         font-family=\"system-ui, sans-serif\" font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
+    )
 }
 
 /// The time axis.
@@ -171,7 +220,7 @@ fn shares(svg: &mut String, report: &Report, time: &TimeAxis) {
         line(svg, LEFT, y(share), LEFT + PLOT, y(share), "#d5d8dd");
         text(svg, LEFT - 8.0, y(share) + 4.0, "end", GREY, &format!("{:.0} %", share * 100.0));
     }
-    let points = |of: fn(&super::report::Point) -> f64| report.timeline.iter().map(move |p| (time.x(p.at), y(of(p))));
+    let points = |of: fn(&Point) -> f64| report.timeline.iter().map(move |p| (time.x(p.at), y(of(p))));
     steps(svg, points(|p| p.cpu), BLUE, false, base);
     steps(svg, points(|p| p.memory), ORANGE, false, base);
 }

@@ -1,8 +1,8 @@
 //! The report as text tables.
 
-use super::gpus::GPU;
 use super::report::{Failure, NodeReport, Report};
 use std::collections::BTreeMap;
+use steersman::application::scheduling::GPU;
 use steersman_cli::out;
 
 /// Maximum nodes to show; the most loaded ones come first.
@@ -15,7 +15,7 @@ fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
 }
 
 /// `12.3 %`.
-fn percent(share: f64) -> String {
+pub(super) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 

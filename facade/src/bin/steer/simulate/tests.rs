@@ -4,10 +4,11 @@ use super::faults::Fault;
 use super::import::Import;
 use super::report::Report;
 use super::runner::{Script, SimulationResult, run};
-use super::{jobs, nodes, svg, table};
+use super::{compare, jobs, nodes, svg, table};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use steersman::Scheduling;
 use steersman::domain::{Kind, Pod};
 use steersman_cli::files;
 
@@ -31,7 +32,7 @@ fn script() -> Script {
 }
 
 fn run_and_report(script: &Script) -> (Report, SimulationResult) {
-    let result = run(script).expect("it can be played");
+    let result = run(script, Scheduling::default()).expect("it can be played");
     (Report::of(script, &result), result)
 }
 
@@ -120,6 +121,23 @@ fn jobs_on(nodes: &str, jobs: &str, faults: Vec<Fault>) -> Script {
 }
 
 #[test]
+fn profiles_are_compared_side_by_side() {
+    // Spreading leaves no node with two idle GPUs.
+    let jobs = "name,creation_time,cpu_milli,num_gpu\na,0,1000,1\nb,1,1000,1\nlarge,2,1000,2\n";
+    let script = jobs_on("name,cpu_milli,memory_mib,gpu\nm,8000,8192,2\nn,8000,8192,2\n", jobs, Vec::new());
+    let profiles = ["default-scheduler", "bin-packing"].map(|name| compare::profile(name).expect("built in"));
+    let all = compare::run(&script, &profiles).expect("it can be played");
+    let table = compare::table(&all, false);
+    let lines: Vec<String> = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    assert_eq!(lines[..2], ["PROFILE default-scheduler bin-packing", "Fits no yes"]);
+    assert!(lines.contains(&"nvidia.com/gpu, peak 50.0 % 100.0 %".to_owned()), "{table}");
+    let picture = svg::render_comparison(&all);
+    assert!(picture.contains(">bin-packing<") && picture.contains("GPUs requested") && !picture.contains("NaN"));
+    assert_eq!(picture.matches("<path").count(), 2 * 3, "GPUs, cpu and pending pods: {picture}");
+    assert!(compare::profile("best").expect_err("unknown").contains("default-scheduler, bin-packing, look-ahead"));
+}
+
+#[test]
 fn a_gpu_fraction_never_spans_two_devices() {
     // Two devices of 1000 each: 600 + 300 and 600 leave 500 in total, but no device has 450 free.
     let jobs = "name,creation_time,duration,cpu_milli,num_gpu,gpu_milli\n\
@@ -180,7 +198,8 @@ fn runs_stop_at_the_time_limit_or_when_not_converging() {
 
 #[test]
 fn invalid_scripts_are_rejected_with_their_location() {
-    let refused = |script: Script| format!("{:#}", run(&script).expect_err("it cannot be played"));
+    let refused =
+        |script: Script| format!("{:#}", run(&script, Scheduling::default()).expect_err("it cannot be played"));
     let unknown = super::faults::resolve("--fail", vec!["absent@1m".parse().expect("a failure")], &script().nodes);
     let error = unknown.expect_err("no such node").to_string();
     assert!(error.contains("node not found; the nodes are gpu, large-1"), "{error}");
