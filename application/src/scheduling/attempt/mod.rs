@@ -30,8 +30,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use steersman_domain::Pod;
 use steersman_domain::ports::{
-    Decision, MAX_COMPACT_SCORES, MAX_EXPLAINED_NODES, NameTable, NodeVerdict, NodeVerdicts, Placement, ScoredNode,
-    Scores,
+    Decision, MAX_COMPACT_SCORES, MAX_EXPLAINED_NODES, NameTable, NodeVerdict, NodeVerdicts, Placement, Preemption,
+    ScoredNode, Scores,
 };
 
 /// Maximum number of node verdicts stored with a decision for which every node was evaluated.
@@ -133,7 +133,15 @@ impl Attempt<'_> {
             }
         };
         nodes.flush();
+        let reserved = nodes.reserved;
         let preemption = if failure.is_unresolvable { None } else { self.preempt(nodes, nominated, &failure.summary) };
+        let awaits_nobody = |it: &Preemption| {
+            it.victims.is_empty() && nodes.get(&it.node).is_some_and(|info| !self.has_live_victims(nodes, info.index))
+        };
+        // The room of displaced reservations is free now, and no termination would wake the pod.
+        if nodes.reserved <= reserved && preemption.as_ref().is_some_and(awaits_nobody) {
+            return self.decide(nodes, cached, decisions);
+        }
         failure.is_unresolvable = preemption.is_none();
         let placement = match preemption {
             Some(preemption) => Placement::Preempt(Box::new(preemption)),

@@ -64,7 +64,7 @@ impl Attempt<'_> {
     }
 
     /// Returns whether victims of this pod still exist.
-    fn has_live_victims(&self, nodes: &Nodes, at: u32) -> bool {
+    pub(super) fn has_live_victims(&self, nodes: &Nodes, at: u32) -> bool {
         let lower = |b: &PlacedPod| b.load.priority < self.demand.load.priority && b.is_terminating();
         nodes.infos.get(at as usize).is_some_and(|info| info.node.is_some() && nodes.bound_on(info).any(lower))
     }

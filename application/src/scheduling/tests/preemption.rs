@@ -159,6 +159,17 @@ fn host_port_conflict_causes_preemption() {
 }
 
 #[test]
+fn a_pod_that_displaces_only_a_reservation_is_placed_at_once() {
+    let mut nodes = cluster(&[1000]);
+    nodes.put_pod(&on(&ranked("low", 1000, 0), "n1", 0));
+    let middle = ranked("middle", 1000, 1);
+    let victims = preempts(&mut nodes, &middle).victims;
+    nodes.remove_pod(&victims[0]);
+    assert_eq!(decide(&mut nodes, &ranked("high", 1000, 2)).placement, Placement::Node("n1".into()));
+    assert!(matches!(decide(&mut nodes, &middle).placement, Placement::Unschedulable(_)));
+}
+
+#[test]
 fn anti_affinity_of_a_victim_goes_with_it() {
     let mut nodes = cluster(&[1000]);
     let mut hermit = Pod::clone(&ranked("hermit", 900, 0));
@@ -352,7 +363,7 @@ proptest! {
             for decision in decisions {
                 match decision.placement {
                     Placement::Node(node) => {
-                        kept.retain(|(key, _)| *key != decision.pod.key());
+                        kept.retain(|(key, p)| *key != decision.pod.key() && *p >= decision.pod.priority());
                         placed.push(on(&decision.pod, &node, round as i64));
                         nodes.put_pod(placed.last().expect("just placed"));
                     }
