@@ -114,8 +114,7 @@ impl Attempt<'_> {
         let load = self.demand.load.clone();
         let count = nodes.node_count();
         let nominated = nodes.unreserve(&pod);
-        // A pod with a condition has been tried before.
-        if self.profile.method().is_some() && self.demand.pinned.is_none() && pod.status.conditions.is_empty() {
+        if self.profile.method().is_some() {
             self.observe(nodes);
         }
         let mut failure = match cached.take().filter(|failure| self.is_still_valid(failure, nodes, nominated)) {
@@ -136,7 +135,8 @@ impl Attempt<'_> {
         let reserved = nodes.reserved;
         let preemption = if failure.is_unresolvable { None } else { self.preempt(nodes, nominated, &failure.summary) };
         let awaits_nobody = |it: &Preemption| {
-            it.victims.is_empty() && nodes.get(&it.node).is_some_and(|info| !self.has_live_victims(nodes, info.index))
+            it.victims.is_empty()
+                && nodes.get(&it.node).is_some_and(|info| !nodes.bound_on(info).any(|it| it.is_terminating()))
         };
         // The room of displaced reservations is free now, and no termination would wake the pod.
         if nodes.reserved <= reserved && preemption.as_ref().is_some_and(awaits_nobody) {
@@ -152,12 +152,16 @@ impl Attempt<'_> {
         decisions.push(Decision { pod, placement, verdicts, nodes: count });
     }
 
-    /// Adds the pod to the mix that packers learn from. The mix begins with the placed pods, as after a restart.
+    /// Adds a new pod to the mix that packers learn from. The mix begins with the placed pods, as after a restart.
     fn observe(&self, nodes: &mut Nodes) {
         if nodes.packers.mix.total() == 0 {
             for placed in nodes.bound.iter().flatten() {
                 nodes.packers.mix.add(Shape::new(&placed.load.request, Excluded::default()));
             }
+        }
+        let is_retry = self.pod.status.conditions.iter().any(|condition| condition.reason == "Unschedulable");
+        if is_retry || self.demand.pinned.is_some() {
+            return;
         }
         let mut class = self.take_class(nodes);
         let shape = Shape::new(self.demand.request(), class.excluded(&nodes.infos));

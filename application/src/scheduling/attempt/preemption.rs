@@ -25,8 +25,8 @@ use steersman_domain::{Key, Pod, Resource as _, Str};
 /// Maximum number of nodes whose cost is computed exactly. The priority that must be preempted is
 /// known for all.
 const MAX_COSTED_NODES: usize = 32;
-/// The same limit if rules between pods apply: on most of those nodes, resources may not be the
-/// obstacle.
+/// The same limit if rules between pods apply, or the pod needs GPUs: on most of those nodes, cpu and
+/// memory may not be the obstacle.
 const MAX_COSTED_NODES_WITH_RULES: usize = 256;
 /// Maximum number of victims named in the reason.
 const MAX_NAMED_VICTIMS: usize = 5;
@@ -64,7 +64,7 @@ impl Attempt<'_> {
     }
 
     /// Returns whether victims of this pod still exist.
-    pub(super) fn has_live_victims(&self, nodes: &Nodes, at: u32) -> bool {
+    fn has_live_victims(&self, nodes: &Nodes, at: u32) -> bool {
         let lower = |b: &PlacedPod| b.load.priority < self.demand.load.priority && b.is_terminating();
         nodes.infos.get(at as usize).is_some_and(|info| info.node.is_some() && nodes.bound_on(info).any(lower))
     }
@@ -76,7 +76,11 @@ impl Attempt<'_> {
         let mut levels = Vec::new();
         let mut cheapest = 0;
         let max = self.with_cycle(nodes, eligible, |cycle| {
-            let max = if cycle.has_pod_filters() { MAX_COSTED_NODES_WITH_RULES } else { MAX_COSTED_NODES };
+            let max = if cycle.has_pod_filters() || self.demand.gpus.total() > 0 {
+                MAX_COSTED_NODES_WITH_RULES
+            } else {
+                MAX_COSTED_NODES
+            };
             let is_feasible = |info: &&NodeInfo| class.is_feasible(info.index) && !cycle.is_unresolvable(info);
             for info in nodes.iter().map(|(_, info)| info).filter(is_feasible) {
                 let Some(level) = PreemptionLevel::of(self.demand, info) else { continue };

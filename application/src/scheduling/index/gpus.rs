@@ -40,7 +40,7 @@ pub(crate) struct Gpus {
     pub(crate) capacity: GpuRequest,
     /// The capacity less the requests, for each resource by itself.
     pub(crate) free: GpuRequest,
-    /// Devices without a pod. Negative if pods that skipped the scheduler take more than there is.
+    /// Devices without a pod. Negative if reservations, or pods that skipped the scheduler, take more than there is.
     unused: i64,
     /// Thousandths in use by device. 0 marks a vacant entry.
     shared: Vec<i64>,
@@ -71,10 +71,10 @@ impl Gpus {
     }
 
     /// Returns the devices that can take the share of a request, with their free thousandths. One stands for all
-    /// idle ones.
+    /// idle ones. There are none while devices are overcommitted, since a reservation may wait for any of them.
     pub(crate) fn choices(&self, request: GpuRequest) -> impl Iterator<Item = (Device, i64)> {
         let idle = (self.unused > request.whole).then(|| (self.vacant(), WHOLE));
-        self.holes().chain(idle).filter(move |(_, free)| *free >= request.milli)
+        self.holes().chain(idle).filter(move |(_, free)| *free >= request.milli && self.unused >= 0)
     }
 
     fn vacant(&self) -> Device {
@@ -86,13 +86,10 @@ impl Gpus {
         request.whole <= self.idle() && (request.milli == 0 || self.choices(request).next().is_some())
     }
 
-    /// Adds a request. Its share goes to the wanted device if it fits there, else to the fullest one where it does.
-    pub(crate) fn add(&mut self, request: GpuRequest, wanted: Option<Device>) -> Device {
-        let is_idle = |at: Device| self.shared.get(usize::from(at)).is_none_or(|used| *used == 0);
-        let is_choice =
-            |wanted: &Device| self.choices(request).any(|(at, _)| at == *wanted || is_idle(at) && is_idle(*wanted));
+    /// Adds a request. Its share goes to this device, by default to the fullest one where it fits.
+    pub(crate) fn add(&mut self, request: GpuRequest, device: Option<Device>) -> Device {
         let fullest = || self.choices(request).min_by_key(|(_, free)| *free).map(|(at, _)| at);
-        let device = wanted.filter(is_choice).or_else(fullest).unwrap_or_else(|| self.vacant());
+        let device = device.or_else(fullest).unwrap_or_else(|| self.vacant());
         self.change(request, device, 1);
         device
     }

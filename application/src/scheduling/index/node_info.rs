@@ -115,7 +115,7 @@ impl NodeInfo {
         }
     }
 
-    /// Adds the resources of a pod. Returns the GPU of its share, which is the wanted one if possible.
+    /// Adds the resources of a pod. Returns the GPU of its share, which is the wanted one, if any.
     pub(crate) fn add_load(&mut self, load: &Load, wanted: Option<Device>) -> Device {
         self.add_resources(load);
         let gpus = GpuRequest::of(&load.request);

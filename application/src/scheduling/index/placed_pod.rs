@@ -40,6 +40,11 @@ impl PlacedPod {
         hash_of(&self.pod.metadata.namespace, &self.pod.metadata.name)
     }
 
+    /// Returns the GPU that a newer version of the pod keeps on a node.
+    pub(crate) fn device_for(&self, pod: &Pod, node: u32) -> Option<Device> {
+        (self.node == node && self.pod.metadata.uid == pod.metadata.uid).then_some(self.device)
+    }
+
     /// Returns whether the pod terminates or is about to be preempted.
     pub(crate) fn is_terminating(&self) -> bool {
         self.state == PlacementState::Terminating || self.pod.metadata.is_deleting()

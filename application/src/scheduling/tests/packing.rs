@@ -85,6 +85,41 @@ fn preemption_frees_one_device() {
 }
 
 #[test]
+fn a_reservation_keeps_its_device_from_other_shares() {
+    // The last share has the lowest priority. The urgent pod needs its place, and so does the late one.
+    for (gpus, shares, urgent, late) in [(1, &[300][..], 1000, 300), (3, &[650, 650, 400, 360], 500, 400)] {
+        let mut cluster = Cluster::new("default-scheduler", [(8, gpus)]);
+        let mut pod = |milli, priority| {
+            let mut pod = cluster.pod(0, milli);
+            pod.spec.priority = Some(priority);
+            (cluster.decide(&pod), pod)
+        };
+        let (victim, others) = shares.split_last().unwrap();
+        others.iter().for_each(|milli| _ = pod(*milli, 9));
+        let (_, victim) = pod(*victim, 0);
+        let (preemption, urgent) = pod(urgent, 9);
+        assert!(matches!(preemption, Placement::Preempt(it) if it.victims == [victim.key()]));
+        assert!(matches!(pod(late, 0).0, Placement::Unschedulable(_)), "{shares:?}");
+        cluster.nodes.remove_pod(&victim.key());
+        assert_eq!(cluster.decide(&urgent), Placement::Node("n000".into()));
+    }
+}
+
+#[test]
+fn a_victim_keeps_its_device_until_it_is_gone() {
+    let mut cluster = Cluster::new("default-scheduler", [(8, 2)]);
+    let [mut victim, mut filler, mut other, mut urgent] = [300, 700, 300, 1000].map(|milli| cluster.pod(0, milli));
+    [&mut filler, &mut other, &mut urgent].into_iter().for_each(|pod| pod.spec.priority = Some(9));
+    [&victim, &filler, &other].into_iter().for_each(|pod| _ = cluster.decide(pod));
+    cluster.nodes.remove_pod(&filler.key());
+    assert!(matches!(cluster.decide(&urgent), Placement::Preempt(_)));
+    victim.spec.node_name = "n000".into();
+    victim.metadata.deletion_timestamp = Some(steersman_domain::Time::from_secs(1));
+    cluster.nodes.put_pod(&Arc::new(victim));
+    assert!(matches!(cluster.decide(&urgent), Placement::Preempt(_)), "the victim still runs on its device");
+}
+
+#[test]
 fn pods_go_where_they_strand_no_gpu() {
     // Only the pods with few cores can use all GPUs of the small nodes.
     let sizes = || [(64, 4), (8, 4)].into_iter().cycle().take(100);

@@ -77,11 +77,11 @@ impl Nodes {
         let terms = !Terms::of(pod).is_empty();
         let demand = terms.then(|| Arc::new(Demand::new(pod, &RuntimeClasses::default())));
         let load = demand.as_ref().map_or_else(|| Arc::new(Load::of(pod)), |d| d.load.clone());
-        self.place(pod.clone(), load, demand, at, old.as_ref().filter(|old| old.node == at).map(|old| old.device));
+        self.place(pod.clone(), load, demand, at, old.as_ref().and_then(|old| old.device_for(pod, at)));
         old.is_some()
     }
 
-    /// Adds a pod to a node, given by its index. Its share goes to `device` if it fits there.
+    /// Adds a pod to a node, given by its index. `device` is the GPU for its share.
     pub(crate) fn place(
         &mut self,
         pod: Arc<Pod>,

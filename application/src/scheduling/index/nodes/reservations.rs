@@ -3,6 +3,7 @@
 
 use super::Nodes;
 use crate::scheduling::demand::{Demand, Load};
+use crate::scheduling::index::gpus::GpuRequest;
 use crate::scheduling::index::placed_pod::PlacementState;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::sync::Arc;
@@ -12,7 +13,14 @@ impl Nodes {
     /// Reserves resources for a pod that waits for its victims to terminate.
     pub(crate) fn reserve(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) {
         let key = pod.key();
-        self.place(pod, load, terms, at, None);
+        // A share waits on the device that will have room.
+        let info = &self.infos[at as usize];
+        let mut gpus = info.gpus().clone();
+        for leaving in self.bound_on(info).filter(|placed| placed.is_terminating()) {
+            gpus.remove(GpuRequest::of(&leaving.load.request), leaving.device);
+        }
+        let device = gpus.add(GpuRequest::of(&load.request), None);
+        self.place(pod, load, terms, at, Some(device));
         self.set_state(&key, PlacementState::Reserved);
     }
 
@@ -61,9 +69,9 @@ impl Nodes {
     pub fn assume(&mut self, pod: &Arc<Pod>, node: &Str, classes: &RuntimeClasses) {
         self.update_context(classes);
         let demand = self.demands.of(pod, classes);
-        let device = self.take_pod(&pod.key()).map(|old| old.device);
+        let old = self.take_pod(&pod.key());
         let terms = (!demand.terms.is_empty()).then(|| demand.clone());
         let at = self.entry(node);
-        self.place(pod.clone(), demand.load.clone(), terms, at, device);
+        self.place(pod.clone(), demand.load.clone(), terms, at, old.and_then(|old| old.device_for(pod, at)));
     }
 }
