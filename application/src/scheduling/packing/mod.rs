@@ -8,40 +8,16 @@ mod look_ahead;
 
 use super::index::gpus::Device;
 use super::index::mix::{Mix, Shape};
-use super::{Basis, Demand, NodeInfo, Score};
+use super::{Demand, NodeInfo};
 use gradient::Gradient;
 use look_ahead::LookAhead;
 use std::sync::Arc;
 
-/// A method of packing. As a [`Score`] it only has a name: the cycle asks its [`Packer`].
+/// A method of packing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Gradient,
     LookAhead,
-}
-
-impl Score for Method {
-    fn name(&self) -> &'static str {
-        match self {
-            Method::Gradient => "FragmentationGradient",
-            Method::LookAhead => "UsableRoom",
-        }
-    }
-
-    fn explain(&self) -> &'static str {
-        match self {
-            Method::Gradient => "above 50 if the pod lowers the GPU capacity that typical pods cannot use",
-            Method::LookAhead => "100 if typical pods lose no room, 50 if they lose as much as the pod takes",
-        }
-    }
-
-    fn basis(&self) -> Basis {
-        Basis::Pods
-    }
-
-    fn concerns(&self, _: &Demand) -> bool {
-        false
-    }
 }
 
 /// The verdict of a packer on a node.

@@ -19,6 +19,7 @@ mod inter_pod_affinity;
 mod least_allocated;
 mod most_allocated;
 mod node_affinity;
+mod packers;
 mod pod_topology_spread;
 mod share;
 mod taint_toleration;
