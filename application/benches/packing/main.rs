@@ -1,4 +1,4 @@
-//! How much of a cluster each built-in profile allocates, by the protocol of the paper on Fragmentation Gradient
+//! Benchmark of the capacity that each built-in profile allocates. It follows the paper on Fragmentation Gradient
 //! Descent: pods arrive until 130 % of the capacity, none leaves, and those that do not fit are skipped.
 //!
 //! `cargo bench -p steersman-application --bench packing -- FOLDER [TRACE | PROFILE]...`. The folder has the files

@@ -11,7 +11,7 @@ const MAX_PODS: i64 = 16_384;
 /// The nodes that a pod cannot use whatever their load, as a bit set. Nodes that join later are not in it.
 pub(crate) type Excluded = Arc<[u64]>;
 
-/// What decides whether a pod fits a node.
+/// The requests and node constraints of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Shape {
     pub(crate) gpus: GpuRequest,

@@ -29,7 +29,7 @@ const SHARES: usize = 32;
 const MAX_SIZE: i64 = 1 << 26;
 const MAX_PODS: i64 = 1024;
 
-/// What a node has free.
+/// The free resources of a node.
 #[derive(Clone, Copy, Debug)]
 struct Room {
     node: u32,
@@ -84,7 +84,7 @@ impl Typical {
     }
 }
 
-/// What is known about the next pods.
+/// A model of the next pods, learned from the mix.
 #[derive(Debug)]
 pub(super) struct LookAhead {
     typical: Vec<Typical>,

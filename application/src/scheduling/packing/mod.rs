@@ -31,7 +31,7 @@ pub(super) struct Rating {
     pub(super) device: Option<Device>,
 }
 
-/// What a method has learned from the mix of pods.
+/// A rater of nodes, learned from the mix of pods.
 pub(super) trait Packer: std::fmt::Debug + Send + Sync {
     /// Rates a feasible node.
     fn rate(&self, pod: &Demand, node: &NodeInfo) -> Rating;
