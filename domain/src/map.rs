@@ -8,6 +8,9 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use std::fmt;
 use std::marker::PhantomData;
 
+/// Longer maps grow in larger steps.
+const MAX_EXACT_LEN: usize = 4;
+
 /// A map sorted by key. Lookups use binary search; iteration is in key order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Map<V>(Vec<(Str, V)>);
@@ -45,6 +48,9 @@ impl<V> Map<V> {
         match self.find(&key) {
             Ok(at) => Some(std::mem::replace(&mut self.0[at].1, value)),
             Err(at) => {
+                if self.0.len() < MAX_EXACT_LEN {
+                    self.0.reserve_exact(1);
+                }
                 self.0.insert(at, (key, value));
                 None
             }

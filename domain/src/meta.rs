@@ -178,6 +178,8 @@ pub fn condition<'a>(list: &'a [Condition], kind: &str) -> Option<&'a Condition>
 pub fn set_condition(list: &mut Vec<Condition>, mut new: Condition) -> bool {
     match list.iter_mut().find(|c| c.kind == new.kind) {
         None => {
+            // The list is stored as it is, and would grow to room for four.
+            list.reserve_exact(1);
             list.push(new);
             true
         }

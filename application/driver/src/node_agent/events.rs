@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use steersman_domain::{Event, EventSource, Kind, Object, ObjectMeta, ObjectReference, Pod, Str, Time, Uid};
+use steersman_application::controllers::fnv64;
+use steersman_domain::{Event, EventSource, Kind, Object, ObjectMeta, ObjectReference, Pod, Revision, Str, Time};
 
 /// Maximum number of distinct events cached for counting. After eviction from the cache, an event
 /// creates a new object.
@@ -29,13 +30,22 @@ impl EventRecord {
     }
 }
 
-type EventId = (Uid, &'static str, String, Str);
+/// The first occurrence of an event, and its count. The rest follows from the record.
+#[derive(Clone, Copy, Debug)]
+struct Occurrences {
+    /// The suffix of the object's name.
+    random: u64,
+    first: Time,
+    revision: Revision,
+    count: i32,
+}
 
 /// Counts equal events.
 #[derive(Debug, Default)]
 pub(super) struct EventCorrelator {
-    cached: BTreeMap<EventId, Arc<Event>>,
-    order: VecDeque<EventId>,
+    /// By the hash of pod and record. A collision would only change a count.
+    cached: BTreeMap<u64, Occurrences>,
+    order: VecDeque<u64>,
 }
 
 /// An event write: a new object, or a higher count of an existing one.
@@ -56,26 +66,25 @@ impl EventWrite {
 impl EventCorrelator {
     /// Records an event. `random` is the suffix of a new object's name.
     pub(super) fn record(&mut self, node: &str, pod: &Pod, record: EventRecord, now: Time, random: u64) -> EventWrite {
-        let id: EventId = (pod.metadata.uid.clone(), record.reason, record.message.clone(), record.container.clone());
-        if let Some(cached) = self.cached.get_mut(&id) {
-            let event = Arc::make_mut(cached);
-            event.count = event.count.saturating_add(1);
-            event.last_timestamp = Some(now);
-            return EventWrite::Repeated(Arc::clone(cached));
+        let id = fnv64(&[pod.metadata.uid.as_str(), record.reason, &record.message, &record.container]);
+        if let Some(seen) = self.cached.get_mut(&id) {
+            seen.count = seen.count.saturating_add(1);
+            return EventWrite::Repeated(Arc::new(new_event(node, pod, record, now, *seen)));
         }
-        let event = Arc::new(new_event(node, pod, record, now, random));
+        let seen = Occurrences { random, first: now, revision: pod.metadata.resource_version, count: 1 };
         if self.order.len() >= MAX_CACHED_EVENTS
             && let Some(oldest) = self.order.pop_front()
         {
             self.cached.remove(&oldest);
         }
-        self.order.push_back(id.clone());
-        self.cached.insert(id, Arc::clone(&event));
-        EventWrite::New(event)
+        self.order.push_back(id);
+        self.cached.insert(id, seen);
+        EventWrite::New(Arc::new(new_event(node, pod, record, now, seen)))
     }
 }
 
-fn new_event(node: &str, pod: &Pod, record: EventRecord, now: Time, random: u64) -> Event {
+fn new_event(node: &str, pod: &Pod, record: EventRecord, now: Time, seen: Occurrences) -> Event {
+    let Occurrences { random, first, revision, count } = seen;
     let init = pod.spec.init_containers.iter().any(|c| c.name == record.container);
     let list = if init { "initContainers" } else { "containers" };
     let field_path = if record.container.is_empty() {
@@ -95,16 +104,16 @@ fn new_event(node: &str, pod: &Pod, record: EventRecord, now: Time, random: u64)
             name: pod.metadata.name.clone(),
             uid: pod.metadata.uid.clone(),
             api_version: Kind::Pod.info().api_version.into(),
-            resource_version: pod.metadata.resource_version.to_string().into(),
+            resource_version: revision.to_string().into(),
             field_path,
             ..ObjectReference::default()
         },
         reason: record.reason.into(),
         message: record.message.into(),
         source: EventSource { component: COMPONENT.into(), host: node.into(), ..EventSource::default() },
-        first_timestamp: Some(now),
+        first_timestamp: Some(first),
         last_timestamp: Some(now),
-        count: 1,
+        count,
         kind: if record.warning { "Warning" } else { "Normal" }.into(),
         reporting_component: COMPONENT.into(),
         reporting_instance: node.into(),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::config::Sources;
 use steersman_application::pod::{Observation, PullFailures};
-use steersman_domain::{ImageReference, Pod, Str, Uid};
+use steersman_domain::{ImageReference, Map, Pod, Str, Uid};
 use tokio::sync::{Notify, watch};
 
 /// Messages since the last read.
@@ -23,7 +23,7 @@ pub(super) struct Inbox {
     messages: Mutex<Messages>,
     notify: Notify,
     /// Last start configuration by container.
-    cached_sources: Mutex<BTreeMap<Str, Sources>>,
+    cached_sources: Mutex<Map<Sources>>,
     pull_failures: Mutex<BTreeMap<ImageReference, PullFailures>>,
     is_terminating: watch::Sender<bool>,
     /// False while a sandbox without containers may lack its link to the router. It is locked during an attempt.

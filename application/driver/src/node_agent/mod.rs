@@ -26,6 +26,7 @@ mod ports;
 mod probes;
 mod registry;
 mod shared;
+mod shared_status;
 mod source_watches;
 mod statistics;
 mod streams;

@@ -5,6 +5,7 @@ use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::registry::PodView;
 use super::shared::Shared;
+use super::shared_status::SharedStatus;
 use super::worker::Worker;
 use crate::spawner::SpawnHandle;
 use std::collections::{BTreeMap, BTreeSet};
@@ -247,7 +248,11 @@ fn rejection_reason(shared: &Shared, pod: &Pod) -> Option<(steersman_domain::Str
 
 fn spawn_worker(shared: &Arc<Shared>, pod: &Arc<Pod>, state: PodRuntimeState, is_attached: bool) {
     let inbox = Arc::new(Inbox::new(pod.metadata.uid.clone(), is_attached));
-    let view = PodView { pod: Arc::clone(pod), status: pod.status.clone(), handler: state.sandbox.handler() };
+    let view = PodView {
+        pod: Arc::clone(pod),
+        status: SharedStatus::Stored(Arc::clone(pod)),
+        handler: state.sandbox.handler(),
+    };
     let worker = Worker::new(Arc::clone(shared), Arc::clone(&inbox), Arc::clone(pod), state);
-    shared.registry.insert(inbox, view, || shared.spawner.spawn("agent-pod", Box::pin(worker.run())));
+    shared.registry.insert(inbox, view, || shared.spawner.spawn("agent-pod", Box::pin(Box::new(worker).run())));
 }

@@ -1,19 +1,20 @@
 //! The pods of the node and their workers.
 
 use super::inbox::Inbox;
+use super::shared_status::SharedStatus;
 use crate::spawner::SpawnHandle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::Observation;
 use steersman_domain::ledger::Resources;
-use steersman_domain::{Key, Pod, PodStatus, Uid};
+use steersman_domain::{Key, Pod, Uid};
 use tokio::sync::Notify;
 
 /// State of a pod for log readers.
 #[derive(Clone, Debug)]
 pub(super) struct PodView {
     pub(super) pod: Arc<Pod>,
-    pub(super) status: PodStatus,
+    pub(super) status: SharedStatus,
     /// Runtime of the sandbox, if there is one.
     pub(super) handler: Option<&'static str>,
 }

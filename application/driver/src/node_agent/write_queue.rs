@@ -3,9 +3,10 @@
 
 use super::events::{EventCorrelator, EventRecord, EventWrite};
 use super::inbox::Inbox;
+use super::shared_status::SharedStatus;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use steersman_domain::{Pod, PodStatus, Time, Uid};
+use steersman_domain::{Pod, Time, Uid};
 use tokio::sync::Notify;
 
 /// Maximum number of pods per request: covers all pods of a typical node, and is small enough for
@@ -20,7 +21,7 @@ const MAX_QUEUED_EVENTS: usize = 1000;
 pub(super) struct PendingStatus {
     /// The newest known version of the pod; its revision is the precondition.
     pub(super) base: Arc<Pod>,
-    pub(super) status: PodStatus,
+    pub(super) status: SharedStatus,
     pub(super) inbox: Arc<Inbox>,
     /// `Some` if the worker waits for the write; `Some(true)` if the object is then deleted.
     pub(super) report: Option<bool>,
@@ -116,6 +117,7 @@ impl WriteQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use steersman_domain::PodStatus;
 
     #[test]
     fn newer_status_inherits_the_waiting_worker() {
@@ -123,6 +125,7 @@ mod tests {
         let inbox = Arc::new(Inbox::new(Uid("1".into()), false));
         let status = |message: &str, report| {
             let status = PodStatus { message: message.into(), ..PodStatus::default() };
+            let status = SharedStatus::Newer(Arc::new(status));
             PendingStatus { base: Arc::default(), status, inbox: inbox.clone(), report }
         };
         let taken = || {

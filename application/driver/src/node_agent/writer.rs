@@ -2,13 +2,14 @@
 //! request. A final status is retried until the API has accepted it or the object is gone.
 
 use super::events::EventWrite;
+use super::shared_status::SharedStatus;
 use super::write_queue::{PendingStatus, WriteQueue};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Write, WriteOptions};
 use steersman_application::pod::{Observation, merge};
 use steersman_domain::ports::Clock;
-use steersman_domain::{Backoff, Object, Pod, Resource, Stored};
+use steersman_domain::{Backoff, Object, Pod, PodStatus, Resource, Stored};
 
 /// Initial and maximum delay if the API is unreachable; doubled after each failure.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -55,7 +56,7 @@ async fn write(
     events: Vec<EventWrite>,
 ) -> Vec<PendingStatus> {
     let (changed, unchanged): (Vec<PendingStatus>, Vec<PendingStatus>) =
-        statuses.into_iter().partition(|p| p.status != p.base.status);
+        statuses.into_iter().partition(|p| *p.status != p.base.status);
     let mut writes: Vec<Write> = changed.iter().map(status_write).collect();
     writes.extend(events.iter().map(|event| match event {
         EventWrite::New(_) => Write::Create(event.object()),
@@ -83,8 +84,9 @@ async fn write(
 }
 
 fn status_write(pending: &PendingStatus) -> Write {
-    let mut pod = Pod::clone(&pending.base);
-    pod.status = pending.status.clone();
+    let Pod { metadata, spec, extra, .. } = &*pending.base;
+    let status = PodStatus::clone(&pending.status);
+    let pod = Pod { metadata: metadata.clone(), spec: spec.clone(), status, extra: extra.clone() };
     Write::Update(Object::Pod(Arc::new(pod)), Part::Status)
 }
 
@@ -114,7 +116,7 @@ async fn handle_response(
                 Some(pod) => {
                     let mut next = pending.clone();
                     next.base = Arc::clone(pod);
-                    next.status = merge(&pod.status, &pending.status);
+                    next.status = SharedStatus::new(pod, merge(&pod.status, &pending.status));
                     WriteResult::Rebased(Box::new(next))
                 }
                 None => WriteResult::Gone,

@@ -139,7 +139,7 @@ impl Records {
                 summary: String::new(),
                 verdicts: NodeVerdicts::default(),
                 waits_for: None,
-                history: VecDeque::new(),
+                history: VecDeque::with_capacity(1),
             },
             phase: Phase::Queued,
             outcomes: VecDeque::new(),

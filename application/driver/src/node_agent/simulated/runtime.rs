@@ -86,7 +86,7 @@ impl Sandbox {
 
 #[derive(Default)]
 struct State {
-    sandboxes: BTreeMap<Uid, Sandbox>,
+    sandboxes: BTreeMap<Uid, Box<Sandbox>>,
     /// Unbounded, because the port requires delivery of every event. Each container has at most one
     /// pending exit.
     subscribers: Vec<(&'static str, mpsc::UnboundedSender<RuntimeEvent>)>,
@@ -283,12 +283,12 @@ impl Runtime for SimulatedRuntime {
         let first = u32::from(self.0.config.first_address);
         let ip = Ipv4Addr::from(first.wrapping_add(state.addresses));
         state.addresses = state.addresses.wrapping_add(1);
-        let containers = Vec::new();
+        let containers = Vec::with_capacity(1);
         let volumes = BTreeMap::new();
         let spec = spec.clone();
         let sandbox =
             Sandbox { handler: self.1, spec, annotated, ip, containers, volumes, released: false, lease: None };
-        state.sandboxes.insert(sandbox.spec.uid.clone(), sandbox);
+        state.sandboxes.insert(sandbox.spec.uid.clone(), Box::new(sandbox));
         Ok(ip)
     }
 
@@ -299,7 +299,7 @@ impl Runtime for SimulatedRuntime {
             released: s.released,
             containers: s.containers.iter().map(|c| c.record.clone()).collect(),
         };
-        Ok(self.lock().sandboxes.values().filter(|s| s.handler == self.1).map(record).collect())
+        Ok(self.lock().sandboxes.values().filter(|s| s.handler == self.1).map(|s| record(s)).collect())
     }
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {

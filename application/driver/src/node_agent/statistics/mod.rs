@@ -83,7 +83,8 @@ pub(super) async fn page(shared: &Arc<Shared>, process: Option<&dyn Meter>, page
         NodePage::Pods => {
             let views =
                 shared.registry.all().into_iter().filter_map(|(_, pod)| shared.registry.view(&pod.metadata.uid));
-            let pods: Vec<Pod> = views.map(|view| Pod { status: view.status, ..Pod::clone(&view.pod) }).collect();
+            let pods: Vec<Pod> =
+                views.map(|view| Pod { status: (*view.status).clone(), ..Pod::clone(&view.pod) }).collect();
             return PageContent::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods}));
         }
         NodePage::Summary => {

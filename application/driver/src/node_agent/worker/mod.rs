@@ -11,6 +11,7 @@ use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::registry::PodView;
 use super::shared::Shared;
+use super::shared_status::SharedStatus;
 use super::write_queue::PendingStatus;
 use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
 
 /// A background task; a newer one of the same kind replaces it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Effect {
     Sandbox,
     Volumes,
@@ -37,6 +38,21 @@ enum Effect {
     Stop(Str),
 }
 
+/// The tasks of a pod. They are few, so a list is smaller than a tree.
+#[derive(Default)]
+struct Effects(Vec<(Effect, SpawnHandle)>);
+
+impl Effects {
+    /// Aborts the tasks that `is_ended` selects.
+    fn end(&mut self, is_ended: impl Fn(&Effect) -> bool) {
+        self.0.retain(|(effect, _)| !is_ended(effect));
+    }
+
+    fn remove(&mut self, effect: &Effect) {
+        self.end(|other| other == effect);
+    }
+}
+
 pub(super) struct Worker {
     shared: Arc<Shared>,
     inbox: Arc<Inbox>,
@@ -44,13 +60,13 @@ pub(super) struct Worker {
     pod: Arc<Pod>,
     state: PodRuntimeState,
     resize: Resize,
-    effects: BTreeMap<Effect, SpawnHandle>,
+    effects: Effects,
     /// State of the credentials for the API, if the pod can have any.
     credentials: Option<CredentialsReady>,
     /// Time at which each stopping container is killed.
     kill_times: BTreeMap<Str, watch::Sender<Time>>,
     /// The newest status, written or queued.
-    status: PodStatus,
+    status: SharedStatus,
     /// True if the pod was removed from the proxies because a process died.
     endpoint_down: bool,
     /// When to overwrite a condition that another writer has changed.
@@ -70,7 +86,7 @@ const OVERWRITE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Worker {
     pub(super) fn new(shared: Arc<Shared>, inbox: Arc<Inbox>, pod: Arc<Pod>, state: PodRuntimeState) -> Self {
-        let status = pod.status.clone();
+        let status = SharedStatus::Stored(Arc::clone(&pod));
         let clocks = (shared.clock.now(), shared.clock.monotonic());
         let (resize, pod) = Resize::restore(&pod, clocks.0);
         Worker {
@@ -79,7 +95,7 @@ impl Worker {
             pod,
             state,
             resize,
-            effects: BTreeMap::new(),
+            effects: Effects::default(),
             credentials: None,
             kill_times: BTreeMap::new(),
             status,
@@ -90,12 +106,13 @@ impl Worker {
         }
     }
 
-    /// Runs until the pod no longer belongs to this node.
-    pub(super) async fn run(mut self) {
+    /// Runs until the pod no longer belongs to this node. Every pod has this future, so it must be small: it would hold
+    /// an unboxed worker twice, and keep room for the largest step.
+    pub(super) async fn run(mut self: Box<Self>) {
         loop {
             let now = self.now();
             self.keep_credentials();
-            self.resize(now).await;
+            Box::pin(self.resize(now)).await;
             if self.state.termination.is_some() {
                 self.inbox.begin_termination();
             }
@@ -103,7 +120,7 @@ impl Worker {
                 Step::Wait { until } => {
                     let held_until = self.state.status_held_until(now);
                     if held_until.is_none() {
-                        self.publish().await;
+                        Box::pin(self.publish()).await;
                     }
                     let publish_at = held_until.or(self.overwrite_at);
                     let until = until.into_iter().chain(publish_at).chain(self.resize.retry_at()).min();
@@ -112,7 +129,7 @@ impl Worker {
                 Step::Done => break,
                 step => {
                     self.state.begin(&step);
-                    self.perform(step).await;
+                    Box::pin(self.perform(step)).await;
                 }
             }
         }
@@ -159,7 +176,7 @@ impl Worker {
             self.pod_changed(pod);
         }
         for observation in messages.observations {
-            self.observe(observation).await;
+            Box::pin(self.observe(observation)).await;
         }
     }
 
@@ -171,7 +188,7 @@ impl Worker {
             let now = self.shared.clock.now();
             self.overwrite_at = Some(self.last_overwrite.map_or(now, |last| now.max(last.after(OVERWRITE_INTERVAL))));
         }
-        self.status = merge(&pod.status, &self.status);
+        self.status = SharedStatus::new(&pod, merge(&pod.status, &self.status));
         let old = &self.pod.metadata;
         let new = &pod.metadata;
         if has_downward_files(&pod) && (old.labels != new.labels || old.annotations != new.annotations) {
@@ -254,8 +271,10 @@ impl Worker {
             update_transition_times(&self.pod.status, &mut status, now);
             (self.overwrite_at, self.last_overwrite) = (None, Some(now));
         }
-        let changed = overwrite || status != self.status;
-        self.status = status;
+        let changed = overwrite || status != *self.status;
+        if changed {
+            self.status = SharedStatus::new(&self.pod, status);
+        }
         self.update_view();
         if changed {
             self.shared.writes.push_status(self.pending(None));
@@ -274,7 +293,7 @@ impl Worker {
     }
 
     fn report(&mut self, delete: bool) {
-        self.status = self.current_status();
+        self.status = SharedStatus::new(&self.pod, self.current_status());
         self.update_view();
         self.shared.writes.push_status(self.pending(Some(delete)));
     }

@@ -29,7 +29,7 @@ impl Worker {
         match step {
             Step::RunSandbox => {
                 // All other tasks concern a lost sandbox.
-                self.effects.clear();
+                self.effects.0.clear();
                 let lost = self.state.remains.and_then(|handler| self.shared.runtimes.get(handler)).cloned();
                 self.spawn(Effect::Sandbox, Box::pin(effects::run_sandbox(self.context(), lost)));
             }
@@ -58,8 +58,7 @@ impl Worker {
                     self.shared.record_event(&self.pod, event);
                 }
                 self.limit_kill_times();
-                self.effects
-                    .retain(|effect, _| !matches!(effect, Effect::Probe(_, kind) if RESTART_PROBES.contains(kind)));
+                self.effects.end(|effect| matches!(effect, Effect::Probe(_, kind) if RESTART_PROBES.contains(kind)));
                 // Publishes the pod as not ready first, so that endpoints are removed while
                 // connections drain.
                 self.publish().await;
@@ -72,7 +71,7 @@ impl Worker {
             Step::RemoveSandbox { handler } => match self.shared.runtimes.get(handler).cloned() {
                 Some(runtime) => {
                     // All other tasks concern the sandbox that is now removed.
-                    self.effects.clear();
+                    self.effects.0.clear();
                     self.spawn(Effect::Sandbox, Box::pin(effects::remove_sandbox(self.context(), runtime)));
                 }
                 None => self.inbox.push(Observation::Removed(Ok(()))),
@@ -175,6 +174,6 @@ impl Worker {
         // Aborts the old task before the new one starts.
         self.effects.remove(&effect);
         let handle = self.shared.spawner.spawn("agent-effect", task);
-        self.effects.insert(effect, handle);
+        self.effects.0.push((effect, handle));
     }
 }
