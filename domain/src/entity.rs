@@ -93,7 +93,8 @@ impl fmt::Debug for Extra {
 /// Removes white space outside strings to save memory.
 fn compact(raw: Box<RawValue>) -> Box<RawValue> {
     let text = raw.get();
-    if !text.bytes().any(|b| matches!(b, b' ' | b'\n' | b'\r' | b'\t')) {
+    // Without an early exit, the search uses vector instructions.
+    if text.bytes().fold(u8::MAX, u8::min) > b' ' {
         return raw;
     }
     let mut out = String::with_capacity(text.len());

@@ -1,4 +1,4 @@
-//! A kube-apiserver on loopback with its own etcd, without controllers or nodes.
+//! A kube-apiserver on loopback with its own etcd, without nodes.
 
 use crate::exchanges::{self, Normalizer, Request};
 use crate::kubectl::Kubectl;
@@ -82,6 +82,21 @@ impl ControlPlane {
         started
     }
 
+    /// Starts the scheduler and the controllers of workloads, with rate limits that do not slow them.
+    pub fn start_controllers(&mut self, bin: &Path) {
+        let kubeconfig = self.kubeconfig.to_string_lossy();
+        let flags = [
+            ("kubeconfig", &*kubeconfig),
+            ("leader-elect", "false"),
+            ("secure-port", "0"),
+            ("kube-api-qps", "10000"),
+            ("kube-api-burst", "10000"),
+        ];
+        let controllers = [&flags[..], &[("controllers", "deployment,replicaset")]].concat();
+        self.servers.push(start(bin, self.data.path(), "kube-scheduler", &flags));
+        self.servers.push(start(bin, self.data.path(), "kube-controller-manager", &controllers));
+    }
+
     /// Returns the address of the API, and the file with its certificate and that of its CA.
     #[must_use]
     pub fn endpoint(&self) -> (String, PathBuf) {
@@ -94,7 +109,7 @@ impl ControlPlane {
         self.data.path().join("tokens.csv")
     }
 
-    /// Returns the process IDs of etcd and kube-apiserver.
+    /// Returns the process IDs of all servers.
     pub fn pids(&self) -> impl Iterator<Item = u32> {
         self.servers.iter().map(Child::id)
     }

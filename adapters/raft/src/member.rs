@@ -319,7 +319,12 @@ impl Member {
     }
 
     pub(crate) fn is_only_voter(&self) -> bool {
-        self.with_metrics(|metrics| metrics.membership_config.voter_ids().eq([self.0.settings.id]))
+        // Every read asks, and `voter_ids` would build a set.
+        self.with_metrics(|metrics| {
+            let sets = metrics.membership_config.membership().get_joint_config();
+            let mut voters = sets.iter().flatten().peekable();
+            voters.peek().is_some() && voters.all(|id| *id == self.0.settings.id)
+        })
     }
 
     /// Returns the reason why the member cannot work until a restart, if there is one.

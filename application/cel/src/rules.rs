@@ -36,6 +36,11 @@ impl SchemaRules {
         self.root.is_none()
     }
 
+    /// Returns whether a rule reads `oldSelf`.
+    pub fn has_transitions(&self) -> bool {
+        self.root.as_ref().is_some_and(RuleTree::has_transitions)
+    }
+
     /// Returns the violations of an object that is pruned, defaulted and of the schema's types.
     ///
     /// With `old`, transition rules apply, and values that are unchanged may violate other rules.

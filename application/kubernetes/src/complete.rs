@@ -113,11 +113,11 @@ impl<'a> Scanner<'a> {
         self.expect(b'"')?;
         let start = self.pos;
         loop {
-            match self.next()? {
-                b'"' => return Some(&self.json[start..self.pos - 1]),
-                b'\\' => self.pos += 1,
-                _ => {}
+            self.pos += memchr::memchr2(b'"', b'\\', self.json.get(self.pos..)?)?;
+            if self.next()? == b'"' {
+                return Some(&self.json[start..self.pos - 1]);
             }
+            self.pos += 1;
         }
     }
 

@@ -1,15 +1,18 @@
-//! Protobuf request bodies, as kubectl sends them: the magic bytes `k8s\0`, a `runtime.Unknown`
+//! Kubernetes' protobuf. A body has the magic bytes `k8s\0`, a `runtime.Unknown`
 //! envelope with the kind, and the object. Bodies are decoded to JSON by the field numbers in the
 //! field table.
 //!
 //! Kubernetes' encoder writes all non-pointer fields even if they are empty. Zeros therefore count
-//! as absent, except in pointer fields. Responses are never protobuf, since clients accept JSON.
+//! as absent, except in pointer fields. An [`Encoder`] writes lists and watch events.
 
 mod decode;
+mod encode;
 mod json_schema;
+mod response;
 mod wire;
 
 use crate::schema::{Gvk, schema};
+pub use response::Encoder;
 use serde_json::Value;
 pub(crate) use wire::Writer;
 use wire::{Reader, WireValue};

@@ -41,16 +41,6 @@ async fn selectors_filter_lists() {
 }
 
 #[tokio::test]
-async fn typed_go_clients_get_items_without_their_kind() {
-    let env = with_five_maps().await;
-    let accept = "application/vnd.kubernetes.protobuf, */*";
-    let list = env.request(Method::GET, CONFIG_MAPS).header(header::ACCEPT, accept).send().await.expect(200);
-    let mut item = env.get(&format!("{CONFIG_MAPS}/a")).await.expect(200);
-    item.as_object_mut().expect("an object").retain(|name, _| name != "apiVersion" && name != "kind");
-    assert_eq!((&list["kind"], &list["items"][0]), (&json!("ConfigMapList"), &item));
-}
-
-#[tokio::test]
 async fn chunks_are_of_one_revision() {
     let env = with_five_maps().await;
     let first = env.get(&format!("{CONFIG_MAPS}?limit=2")).await.expect(200);

@@ -21,6 +21,7 @@ mod operators;
 mod patches;
 mod pod_security;
 mod pods;
+mod protobuf;
 mod resize;
 mod responses;
 mod revisions;

@@ -167,7 +167,8 @@ impl Call<'_> {
         self.server().guard_escalation(self.user, &object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
-        let tracker = ApplyTracker { before, after, subresource: &address.subresource };
+        let has_same_owners = after.has_same_owners(&before);
+        let tracker = ApplyTracker { applied: object.clone(), has_same_owners, subresource: &address.subresource };
         self.commit_update(address, object, &apply.options, &tracker).await
     }
 

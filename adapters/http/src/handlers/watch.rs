@@ -1,4 +1,4 @@
-//! Watches: one JSON frame per change, ordered by revision and without gaps. A frame contains the
+//! Watches: one frame per change, ordered by revision and without gaps. In JSON, a frame contains the
 //! object's stored bytes, encoded once for all watchers. Frames are created only when they can be
 //! sent. A watcher that does not read therefore holds a page of references and a few chunks of
 //! text, never the whole list.
@@ -8,9 +8,10 @@ use crate::service::{ApiService, Call};
 use crate::wire::body::{Body, BoxError};
 use crate::wire::negotiate;
 use crate::wire::render::Renderer;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::stream;
 use http::{HeaderValue, Response, header};
+use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::address::Address;
@@ -23,8 +24,11 @@ use steersman_domain::ports::{Change, WatchStream};
 use steersman_domain::selector::FieldSelector;
 use steersman_domain::{Revision, Stored};
 use steersman_driver::api::{Page, PageQuery, is_selected, select_change};
+use steersman_kubernetes::Gvk;
+use steersman_kubernetes::protobuf::Encoder;
 use tokio::time::Instant;
 
+const PROTOBUF_STREAM: &str = "application/vnd.kubernetes.protobuf;stream=watch";
 /// Interval between bookmarks, for watchers that accept them.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum duration of a watch without `timeoutSeconds`. The maximum is twice that, chosen at
@@ -134,8 +138,9 @@ impl Call<'_> {
             streak: 0,
             finished: false,
         };
+        let media_type = watcher.renderer.protobuf.map_or("application/json", |_| PROTOBUF_STREAM);
         let mut response = Response::new(Body::stream(stream::unfold(watcher, Watcher::next_chunk)));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
         Ok(response)
     }
 
@@ -238,7 +243,7 @@ impl Watcher {
             Err(error) => return Some((Ok(self.fail(error)), self)),
         }
         if let Some(revision) = self.mark_end.take() {
-            let frame = frame("BOOKMARK", self.renderer.bookmark(revision, true).to_string().as_bytes());
+            let frame = frame(self.renderer.protobuf, "BOOKMARK", &self.renderer.bookmark(revision, true));
             return Some((Ok(frame), self));
         }
         if let Some(chunk) = self.changes_chunk() {
@@ -308,23 +313,24 @@ impl Watcher {
     /// Returns the error frame that ends the watch.
     fn fail(&mut self, failure: Failure) -> Bytes {
         self.finished = true;
-        frame("ERROR", failure.status().to_string().as_bytes())
+        let status = self.renderer.protobuf.and_then(|_| Encoder::of(Gvk::new("", "v1", "Status")));
+        frame(status, "ERROR", &failure.status())
     }
 
     /// Returns the next chunk of the objects that existed at the start.
     async fn initial_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
-        let mut chunk = BytesMut::with_capacity(CHUNK_CAPACITY.min(self.initial.page.len() * 1024));
+        let mut chunk = Vec::with_capacity(CHUNK_CAPACITY.min(self.initial.page.len() * 1024));
         let mut sent = 0;
         while chunk.len() < CHUNK_BYTES {
             let Some(stored) = self.initial.next(&self.service, &self.renderer.resource).await? else { break };
             if self.converted.as_ref().is_some_and(|converted| !is_selected(converted, &stored)) {
                 continue;
             }
-            push_frame(&mut chunk, "ADDED", &self.renderer.next_object(&stored));
+            push_frame(&mut chunk, self.renderer.protobuf, "ADDED", &self.renderer.next_object(&stored));
             sent += 1;
         }
         self.open.record_events(sent);
-        Ok((!chunk.is_empty()).then(|| chunk.freeze()))
+        Ok((!chunk.is_empty()).then(|| chunk.into()))
     }
 
     /// Returns the next chunk of changes.
@@ -337,7 +343,7 @@ impl Watcher {
         let has_paused = self.batch_until.is_none_or(|end| Instant::now() > end + BATCH_WINDOW);
         self.streak = if has_paused { before } else { self.streak + before };
         (self.renderer.now, self.batch_until) = (self.service.api().now().secs(), Some(Instant::now() + window));
-        let mut chunk = BytesMut::with_capacity(CHUNK_CAPACITY.min(before * 1024));
+        let mut chunk = Vec::with_capacity(CHUNK_CAPACITY.min(before * 1024));
         while chunk.len() < CHUNK_BYTES {
             let Some(change) = self.changes.next() else { break };
             if change.revision() <= self.skip_until {
@@ -348,17 +354,17 @@ impl Watcher {
                 // An object was replaced by another of the same name: watchers get a deletion and a
                 // creation.
                 Change::Put { before: Some(old), after } if old.object.meta().uid != after.object.meta().uid => {
-                    push_frame(&mut chunk, "DELETED", &self.renderer.next_object(old));
+                    push_frame(&mut chunk, self.renderer.protobuf, "DELETED", &self.renderer.next_object(old));
                     ("ADDED", after)
                 }
                 Change::Put { before: None, after } => ("ADDED", after),
                 Change::Put { before: Some(_), after } => ("MODIFIED", after),
                 Change::Delete { last, .. } => ("DELETED", last),
             };
-            push_frame(&mut chunk, kind, &self.renderer.next_object(object));
+            push_frame(&mut chunk, self.renderer.protobuf, kind, &self.renderer.next_object(object));
         }
         self.open.record_events((before - self.changes.len()) as u64);
-        (!chunk.is_empty()).then(|| chunk.freeze())
+        (!chunk.is_empty()).then(|| chunk.into())
     }
 
     /// Returns a bookmark if one is due and its revision is new.
@@ -370,7 +376,7 @@ impl Watcher {
             return None;
         }
         self.sent = seen;
-        Some(frame("BOOKMARK", self.renderer.bookmark(seen, false).to_string().as_bytes()))
+        Some(frame(self.renderer.protobuf, "BOOKMARK", &self.renderer.bookmark(seen, false)))
     }
 }
 
@@ -386,17 +392,18 @@ async fn schema_changed(definition: Option<&mut Box<dyn WatchStream>>) {
     while definition.next().await.is_ok_and(|changes| changes.iter().all(keeps_spec)) {}
 }
 
-fn frame(kind: &str, object: &[u8]) -> Bytes {
-    let mut chunk = BytesMut::with_capacity(object.len() + 40);
-    push_frame(&mut chunk, kind, object);
-    chunk.freeze()
+fn frame(protobuf: Option<Encoder>, kind: &str, object: &Value) -> Bytes {
+    let mut chunk = Vec::new();
+    push_frame(&mut chunk, protobuf, kind, object.to_string().as_bytes());
+    chunk.into()
 }
 
-fn push_frame(chunk: &mut BytesMut, kind: &str, object: &[u8]) {
+fn push_frame(chunk: &mut Vec<u8>, protobuf: Option<Encoder>, kind: &str, object: &[u8]) {
     chunk.reserve(object.len() + 40);
-    chunk.put_slice(b"{\"type\":\"");
-    chunk.put_slice(kind.as_bytes());
-    chunk.put_slice(b"\",\"object\":");
-    chunk.put_slice(object);
-    chunk.put_slice(b"}\n");
+    if let Some(encoder) = protobuf {
+        return encoder.push_event(chunk, kind, object);
+    }
+    for part in [b"{\"type\":\"", kind.as_bytes(), b"\",\"object\":", object, b"}\n"] {
+        chunk.extend_from_slice(part);
+    }
 }

@@ -19,7 +19,11 @@ pub(crate) fn described_kind(resource: &str) -> Option<&'static WireKind> {
 
 /// Returns the decoded segments of a path, or `None` if they are not UTF-8.
 pub(crate) fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
-    path.trim_matches('/').split('/').map(|segment| percent_decode_str(segment).decode_utf8().ok()).collect()
+    let segments = path.trim_matches('/').split('/');
+    if !path.contains('%') {
+        return Some(segments.map(Cow::Borrowed).collect());
+    }
+    segments.map(|segment| percent_decode_str(segment).decode_utf8().ok()).collect()
 }
 
 /// Returns the object or collection of a built-in kind with a path, if there is one.
@@ -49,7 +53,7 @@ pub(crate) fn custom_address(path: &str, definitions: &Objects<CustomKind>) -> O
 /// Rewrites the deprecated watch paths of old clients: `/api/v1/watch/pods` becomes
 /// `/api/v1/pods?watch=true`.
 pub(crate) fn rewrite_legacy_watch(uri: &Uri) -> Option<Uri> {
-    let (root, rest) = uri.path().split_once("/watch/")?;
+    let (root, rest) = Some(uri.path()).filter(|path| path.contains("/watch/"))?.split_once("/watch/")?;
     let depth = root.split('/').count();
     if !(root == "/api/v1" || root.starts_with("/apis/") && depth == 4) {
         return None;

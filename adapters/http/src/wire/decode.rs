@@ -51,15 +51,15 @@ fn count_keys(value: &Value) -> usize {
 
 /// Returns the number of keys in valid JSON, which is that of its colons outside of strings.
 fn count_written_keys(json: &[u8]) -> usize {
-    let mut bytes = json.iter();
     let mut is_in_string = false;
+    let mut escaped = None;
     let mut count = 0;
-    while let Some(byte) = bytes.next() {
-        match byte {
+    for at in memchr::memchr3_iter(b'"', b'\\', b':', json) {
+        match json[at] {
+            _ if escaped == Some(at) => {}
             b'"' => is_in_string = !is_in_string,
-            b'\\' => _ = bytes.next(),
-            b':' if !is_in_string => count += 1,
-            _ => {}
+            b'\\' => escaped = Some(at + 1),
+            _ => count += usize::from(!is_in_string),
         }
     }
     count

@@ -6,6 +6,7 @@ use crate::wire::body::Body;
 use crate::wire::continuation::Continuation;
 use crate::wire::error::{bytes_response, json_response};
 use crate::wire::negotiate::{Format, prefers_protobuf};
+use crate::wire::protobuf;
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
@@ -14,6 +15,8 @@ use steersman_apiserver::address::{Address, Representation};
 use steersman_apiserver::resource::Resource;
 use steersman_apiserver::versions::{wire_json, wire_value};
 use steersman_domain::{Revision, Stored};
+use steersman_kubernetes::Gvk;
+use steersman_kubernetes::protobuf::{Encoder, MEDIA_TYPE};
 use steersman_kubernetes::table::{self, IncludeObject};
 
 /// Representation settings of one request.
@@ -31,10 +34,17 @@ pub(crate) struct Renderer {
     /// built-in kinds, and typed Go clients compare such items with objects that have none. Other
     /// clients get them, as from earlier releases.
     bare_items: bool,
+    /// Set if lists and watch events are sent as protobuf, which Go decodes several times faster.
+    pub(crate) protobuf: Option<Encoder>,
 }
 
 impl Call<'_> {
     pub(crate) fn renderer(&self, address: &Address) -> Renderer {
+        let typed = address.wire.builtin().filter(|_| prefers_protobuf(self.headers));
+        // A WebSocket carries lines of text, and a mirror may hold fields that the table lacks.
+        let is_plain = self.format == Format::Json
+            && !self.headers.contains_key(header::UPGRADE)
+            && self.service.mirrored().is_none();
         Renderer {
             format: self.format,
             include: IncludeObject::from_query(self.query.get("includeObject")),
@@ -42,7 +52,10 @@ impl Call<'_> {
             representation: address.representation(),
             now: self.api().now().secs(),
             columns_sent: false,
-            bare_items: prefers_protobuf(self.headers) && address.wire.builtin().is_some(),
+            bare_items: typed.is_some(),
+            protobuf: typed
+                .filter(|_| is_plain)
+                .and_then(|kind| Encoder::of(Gvk::new(kind.group, kind.version, kind.kind))),
         }
     }
 }
@@ -129,6 +142,13 @@ impl Renderer {
             if let Some(remaining) = remaining.filter(|n| *n > 0) {
                 metadata["remainingItemCount"] = json!(remaining);
             }
+        }
+        if let Some(encoder) = self.protobuf {
+            let renderer = self.clone();
+            let body = protobuf::list(encoder, metadata.to_string(), items, move |stored| renderer.object(stored));
+            let mut response = Response::new(body);
+            response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+            return response;
         }
         let kind = self.resource.list_kind();
         let api_version = self.resource.gvk().api_version();

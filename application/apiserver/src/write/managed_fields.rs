@@ -24,7 +24,7 @@ fn text(object: &Object) -> Option<&str> {
 
 /// Returns the managed fields of an object, if it has valid ones.
 pub fn read(object: &Object) -> Option<ManagedFields> {
-    ManagedFields::parse(&serde_json::from_str(text(object)?).ok()?)
+    ManagedFields::from_json(text(object)?)
 }
 
 /// Replaces the managed fields of an object.
@@ -137,8 +137,10 @@ impl FieldTracker for UpdateTracker<'_> {
 
 /// Stores the owners that an apply has computed.
 pub struct ApplyTracker<'a> {
-    pub before: ManagedFields,
-    pub after: ManagedFields,
+    /// The applied object, which has the new owners.
+    pub applied: Object,
+    /// True if the owners differ from the stored ones in their times at most.
+    pub has_same_owners: bool,
     pub subresource: &'a str,
 }
 
@@ -153,12 +155,10 @@ impl FieldTracker for ApplyTracker<'_> {
 
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
         // An apply that would change nothing but its time creates no revision.
-        if self.after.has_same_owners(&self.before) {
-            write(new, &self.before);
-            if *new == update.old.object {
-                return;
-            }
+        let old = &update.old.object;
+        let source = if self.has_same_owners && without(new) == without(old) { old } else { &self.applied };
+        if text(new) != text(source) {
+            copy(new, source);
         }
-        write(new, &self.after);
     }
 }

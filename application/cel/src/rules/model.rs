@@ -20,6 +20,14 @@ pub(super) struct RuleTree {
     pub(super) keys: Option<Vec<String>>,
 }
 
+impl RuleTree {
+    pub(super) fn has_transitions(&self) -> bool {
+        let children = self.properties.iter().map(|(_, child)| child);
+        let mut children = children.chain(self.values.as_deref()).chain(self.items.as_deref());
+        self.rules.iter().any(|rule| rule.is_transition) || children.any(RuleTree::has_transitions)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Rule {
     pub(super) condition: Node,

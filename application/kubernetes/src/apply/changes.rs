@@ -4,7 +4,7 @@ use super::field_set::{FieldSet, field_element};
 use super::layout::Layout;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use steersman_domain::Quantity;
+use steersman_domain::{Quantity, Str};
 
 /// The difference between two values.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Changes {
         self.written.is_empty() && self.removed.is_empty()
     }
 
-    fn insert(&mut self, element: String, child: Changes) {
+    fn insert(&mut self, element: Str, child: Changes) {
         if !child.removed.is_empty() {
             self.removed.insert(element.clone(), child.removed);
         }
@@ -60,7 +60,7 @@ impl Changes {
     }
 
     fn compare_items(&mut self, layout: Layout<'_>, old: Option<&Value>, new: Option<&Value>) {
-        let mut items: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
+        let mut items: BTreeMap<Str, [Vec<&Value>; 2]> = BTreeMap::new();
         for (side, list) in [old, new].into_iter().enumerate() {
             for item in list.and_then(Value::as_array).into_iter().flatten() {
                 items.entry(layout.element_of(item)).or_default()[side].push(item);

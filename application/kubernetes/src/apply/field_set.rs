@@ -1,9 +1,12 @@
 //! Sets of field paths, and their format `FieldsV1`.
 
+use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fmt;
+use steersman_domain::Str;
 
 /// Maximum length of a path that a client sends. JSON parsers reject 128 levels, so one deeper object
 /// would make every list with it unreadable.
@@ -15,17 +18,17 @@ const MAX_DEPTH: usize = 64;
 pub(super) struct FieldSet {
     /// True if the path that ends here is in the set.
     pub(super) is_member: bool,
-    children: BTreeMap<String, FieldSet>,
+    children: BTreeMap<Str, FieldSet>,
 }
 
 /// Returns the path element of a field or map key.
-pub(super) fn field_element(name: &str) -> String {
-    ["f:", name].concat()
+pub(super) fn field_element(name: &str) -> Str {
+    Str::from_iter(["f:", name])
 }
 
 /// Returns the path element of a list item with these keys.
-pub(super) fn key_element(keys: &BTreeMap<&str, &Value>) -> String {
-    format!("k:{}", serde_json::to_string(keys).expect("JSON values serialize"))
+pub(super) fn key_element(keys: &BTreeMap<&str, &Value>) -> Str {
+    Str::from_iter(["k:", &serde_json::to_string(keys).expect("JSON values serialize")])
 }
 
 impl FieldSet {
@@ -43,7 +46,7 @@ impl FieldSet {
     }
 
     /// Sets the paths below an element.
-    pub(super) fn insert(&mut self, element: String, child: FieldSet) {
+    pub(super) fn insert(&mut self, element: Str, child: FieldSet) {
         if !child.is_empty() {
             self.children.insert(element, child);
         }
@@ -102,32 +105,54 @@ impl FieldSet {
         }
         paths
     }
+}
 
-    /// Parses `FieldsV1`. Returns `None` if it is malformed or too deep.
-    pub(super) fn parse(value: &Value) -> Option<FieldSet> {
-        Self::parse_within(value, MAX_DEPTH)
+/// Reads `FieldsV1` with at most this many levels.
+struct Within(usize);
+
+impl<'de> Deserialize<'de> for FieldSet {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Within(MAX_DEPTH).deserialize(deserializer)
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Within {
+    type Value = FieldSet;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<FieldSet, D::Error> {
+        deserializer.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Within {
+    type Value = FieldSet;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a set of fields")
     }
 
-    fn parse_within(value: &Value, depth: usize) -> Option<FieldSet> {
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<FieldSet, A::Error> {
         let mut set = FieldSet::default();
-        for (element, child) in value.as_object()? {
+        while let Some(element) = members.next_key::<Str>()? {
             if element == "." {
+                members.next_value::<serde::de::IgnoredAny>()?;
                 set.is_member = true;
                 continue;
             }
-            let mut child = Self::parse_within(child, depth.checked_sub(1)?)?;
+            let depth = self.0.checked_sub(1).ok_or_else(|| A::Error::custom("too deep"))?;
+            let mut child = members.next_value_seed(Within(depth))?;
             child.is_member |= child.children.is_empty();
-            set.insert(normalize(element)?, child);
+            set.insert(normalize(element).ok_or_else(|| A::Error::custom("a malformed element"))?, child);
         }
-        Some(set)
+        Ok(set)
     }
 }
 
 /// Returns the one spelling of an element. Clients differ in escapes and in the order of keys.
-fn normalize(element: &str) -> Option<String> {
+fn normalize(element: Str) -> Option<Str> {
     match element.split_at_checked(2)? {
-        ("f:" | "i:", _) => Some(element.to_owned()),
-        ("v:", value) => Some(format!("v:{}", serde_json::from_str::<Value>(value).ok()?)),
+        ("f:" | "i:", _) => Some(element),
+        ("v:", value) => Some(format!("v:{}", serde_json::from_str::<Value>(value).ok()?).into()),
         ("k:", keys) => {
             let keys: Value = serde_json::from_str(keys).ok()?;
             Some(key_element(&keys.as_object()?.iter().map(|(name, value)| (name.as_str(), value)).collect()))

@@ -5,6 +5,7 @@ use super::field_set::{FieldSet, display, field_element, key_element};
 use crate::custom::{ListType, Structural, Type};
 use crate::schema::{Base, Field, Gvk, ListKind, Shape, TypeId, schema};
 use serde_json::Value;
+use steersman_domain::Str;
 
 /// The path element of a list item that has none of its keys.
 const NO_KEYS: &str = "k:{}";
@@ -120,7 +121,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the path element of an item of this list. A key that is omitted has its default.
-    pub(super) fn element_of(self, item: &Value) -> String {
+    pub(super) fn element_of(self, item: &Value) -> Str {
         let given = |name: &str| item.get(name).filter(|value| !value.is_null());
         match self {
             Layout::List(Source::Field(list @ Field { base: Base::Object(id), .. })) => {
@@ -131,7 +132,7 @@ impl<'a> Layout<'a> {
                 let value = |name: &str| given(name).or_else(|| items.member(name)?.default.as_deref());
                 key_element(&keys.iter().filter_map(|name| Some((name.as_str(), value(name)?))).collect())
             }
-            _ => format!("v:{item}"),
+            _ => format!("v:{item}").into(),
         }
     }
 

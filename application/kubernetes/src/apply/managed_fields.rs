@@ -10,7 +10,7 @@ use super::last_applied::{self, KUBECTL};
 use super::merge::{merge, prune};
 use super::versions::convert;
 use super::writer::Writer;
-use entry::{Entry, Operation};
+use entry::{Entry, Operation, Written};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -30,9 +30,15 @@ impl ManagedFields {
     /// Parses the list. Returns `None` if it is absent, empty or malformed.
     #[must_use]
     pub fn parse(value: &Value) -> Option<Self> {
-        let entries = value.as_array().filter(|entries| !entries.is_empty())?;
+        Self::from_json(&value.to_string())
+    }
+
+    /// Like [`ManagedFields::parse`], for JSON text.
+    #[must_use]
+    pub fn from_json(text: &str) -> Option<Self> {
+        let entries = serde_json::from_str::<Vec<Written>>(text).ok().filter(|entries| !entries.is_empty())?;
         // Of several entries for one manager, the last counts.
-        let mut entries: Vec<Entry> = entries.iter().rev().map(Entry::parse).collect::<Option<_>>()?;
+        let mut entries: Vec<Entry> = entries.into_iter().rev().map(Written::checked).collect::<Option<_>>()?;
         entries.sort_by(by_identity);
         entries.dedup_by(|a, b| a.identity() == b.identity());
         let mut fields = ManagedFields(entries);
@@ -92,23 +98,28 @@ impl ManagedFields {
         let version = writer.gvk.api_version();
         let mut entry = Entry::new(writer, Operation::Apply, layout.fields_of(config).map_err(ApplyError::Malformed)?);
         writer.restrict(&mut entry.fields);
-        let mut owners = self.clone();
-        if let Some(live) = live.filter(|_| self.is_empty()) {
-            owners.update(&Writer { manager: BEFORE_FIRST_APPLY, ..*writer }, None, live);
+        let was_empty = self.is_empty();
+        if let Some(live) = live.filter(|_| was_empty) {
+            self.update(&Writer { manager: BEFORE_FIRST_APPLY, ..*writer }, None, live);
         }
         let empty = writer.empty_object();
         let live = live.unwrap_or(&empty);
         let mut object = live.clone();
         merge(layout, &mut object, config);
-        if let Some(earlier) = owners.take(&entry) {
+        let earlier = self.take(&entry);
+        // An operator mostly applies the same fields again, which abandons none.
+        if let Some(earlier) = earlier.as_ref().filter(|it| it.fields != entry.fields || it.api_version != version) {
             let mut before = convert(&earlier.fields, &earlier.api_version, &version).into_owned();
             // Clients can edit entries, and must not have the identity of the object pruned that way.
             writer.restrict(&mut before);
-            prune(layout, &mut object, &before, Some(&owners.all_fields_with(&entry)));
+            prune(layout, &mut object, &before, Some(&self.all_fields_with(&entry)));
         }
         let changes = writer.changes(live, &object);
-        if !force {
-            owners.check_conflicts(writer, live, changes.written.clone())?;
+        if !force && let Err(conflicts) = self.check_conflicts(writer, live, changes.written.clone()) {
+            self.0.extend(earlier);
+            self.0.retain(|_| !was_empty);
+            self.tidy();
+            return Err(conflicts);
         }
         if object == *live {
             entry.time = None;
@@ -116,10 +127,9 @@ impl ManagedFields {
         if writer.manager == KUBECTL && writer.subresource.is_empty() {
             last_applied::update(&mut object, config);
         }
-        owners.release(&changes, &version);
-        owners.0.push(entry);
-        owners.tidy();
-        *self = owners;
+        self.release(&changes, &version);
+        self.0.push(entry);
+        self.tidy();
         Ok(object)
     }
 
@@ -133,7 +143,7 @@ impl ManagedFields {
     fn all_fields_with(&self, entry: &Entry) -> FieldSet {
         let mut all = FieldSet::default();
         // The metadata stays even if its last label goes.
-        all.insert("f:metadata".to_owned(), FieldSet::leaf(true));
+        all.insert("f:metadata".into(), FieldSet::leaf(true));
         for owner in self.0.iter().chain([entry]) {
             all.add(convert(&owner.fields, &owner.api_version, &entry.api_version).into_owned());
         }

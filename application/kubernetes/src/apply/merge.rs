@@ -4,6 +4,7 @@ use super::field_set::{FieldSet, field_element};
 use super::layout::Layout;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use steersman_domain::Str;
 
 /// Merges a configuration, whose lists have no duplicate keys, into a live value.
 pub(super) fn merge(layout: Layout<'_>, live: &mut Value, config: &Value) {
@@ -33,7 +34,7 @@ enum Slot {
 
 /// Merges two lists. Applied items take the order of the configuration; others keep their position.
 fn merge_items(layout: Layout<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Value> {
-    let indexes: BTreeMap<String, usize> = config.iter().map(|item| layout.element_of(item)).zip(0..).collect();
+    let indexes: BTreeMap<Str, usize> = config.iter().map(|item| layout.element_of(item)).zip(0..).collect();
     let mut bases: Vec<Option<Value>> = vec![None; config.len()];
     let mut slots = Vec::with_capacity(live.len());
     for item in live {
@@ -76,7 +77,7 @@ pub(super) fn prune(layout: Layout<'_>, value: &mut Value, before: &FieldSet, ow
     // Owning a part of a declared field is owning the field. Items of lists and maps need an owner of
     // their own: a container goes with its applier, even if another manager has changed its image.
     let is_owner = |set: &FieldSet| set.is_member || matches!(layout, Layout::Struct(_));
-    let keep = |element: String, layout: Layout<'_>, child: &mut Value| {
+    let keep = |element: Str, layout: Layout<'_>, child: &mut Value| {
         let Some(before) = before.child(&element) else { return true };
         let owned = owned.and_then(|owned| owned.child(&element));
         if is_owner(before) && !owned.is_some_and(is_owner) {

@@ -217,6 +217,16 @@ impl Version {
         self.structural().coerce(object);
     }
 
+    /// Like [`Version::validate`], but asks for the old object only if a rule reads it or it may excuse an error.
+    #[must_use]
+    pub fn validate_with(&self, object: &Value, old: impl FnOnce() -> Option<Value>) -> Vec<FieldError> {
+        let reads_old = self.compiled().rules.as_ref().is_ok_and(SchemaRules::has_transitions);
+        if !reads_old && self.validate(object, None).is_empty() {
+            return Vec::new();
+        }
+        self.validate(object, old().as_ref())
+    }
+
     /// Returns the errors of a coerced object that replaces `old`.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<FieldError> {

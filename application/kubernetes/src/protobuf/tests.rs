@@ -2,6 +2,7 @@
 //! constructed field by field.
 
 use super::*;
+use crate::schema::{Base, Field, KINDS, Shape};
 use crate::{apply_defaults, check_fields};
 use serde_json::json;
 
@@ -262,4 +263,65 @@ fn fuzz_protobuf() {
             apply_defaults(Gvk::of(&object), &mut object.clone());
         }
     });
+}
+
+/// Returns a value with all fields of its type.
+fn filled(base: Base) -> Value {
+    let Base::Object(id) = base else {
+        return match base {
+            Base::Int32 | Base::Int64 => json!(-3),
+            Base::Bool => json!(true),
+            Base::Time => json!("2026-01-02T03:04:05Z"),
+            Base::MicroTime => json!("2026-01-02T03:04:05.000006Z"),
+            Base::Raw => json!(["a"]),
+            _ => json!("1024"),
+        };
+    };
+    let ty = schema().get(id);
+    // Only the envelope has the kind, so an embedded object loses its own, as in Kubernetes.
+    let is_sent = |field: &&Field| ty.field("metadata").is_none() || !matches!(field.name, "apiVersion" | "kind");
+    let fields = ty.fields.iter().filter(is_sent).map(|field| {
+        let one = filled(field.base);
+        let value = match field.shape {
+            Shape::One => one,
+            Shape::List(_) => json!([one, one]),
+            Shape::Map => json!({"a\"": one, "": one}),
+        };
+        (field.name, value)
+    });
+    fields.collect()
+}
+
+/// Returns the object of a watch event as a client reads it.
+fn sent(gvk: Gvk<'static>, object: &Value) -> Value {
+    let mut frame = Vec::new();
+    Encoder::of(gvk).expect("a built-in kind").push_event(&mut frame, "ADDED", object.to_string().as_bytes());
+    let start = frame.windows(MAGIC.len()).position(|bytes| bytes == MAGIC).expect("an envelope");
+    decode(&frame[start..]).expect("decodes")
+}
+
+#[test]
+fn every_field_of_every_kind_survives_a_response() {
+    let kinds = KINDS.iter().map(|kind| Gvk::new(kind.group, kind.version, kind.kind));
+    for gvk in kinds.chain([Gvk::new("", "v1", "Status")]).filter(|gvk| gvk.kind != "CustomResourceDefinition") {
+        let mut object = filled(Base::Object(schema().of_kind(gvk).expect("a type")));
+        (object["apiVersion"], object["kind"]) = (gvk.api_version().into(), gvk.kind.into());
+        assert_eq!(sent(gvk, &object), object, "{gvk:?}");
+    }
+}
+
+#[test]
+fn responses_keep_zeros_and_drop_what_a_typed_client_cannot_hold() {
+    let gvk = Gvk::new("apps", "v1", "Deployment");
+    let container = |cpu: Value| json!({"name": "a", "resources": {"limits": {"cpu": cpu}}});
+    let spec = |container: Value| {
+        json!({"replicas": 0, "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 2}},
+            "template": {"spec": {"containers": [container]}}})
+    };
+    let metadata =
+        json!({"name": 1, "labels": [1], "finalizers": {"a": 1}, "creationTimestamp": null, "new": {"a": []}});
+    assert_eq!(
+        sent(gvk, &json!({"metadata": metadata, "spec": spec(container(json!(0.5)))})),
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": spec(container(json!("0.5")))})
+    );
 }

@@ -85,17 +85,43 @@ pub(crate) struct Writer {
 
 impl Writer {
     /// Writes a message field, filled by `fill`.
-    pub(crate) fn message(&mut self, number: u32, fill: impl FnOnce(&mut Writer)) {
-        let mut inner = Writer::default();
-        fill(&mut inner);
-        self.bytes(number, &inner.bytes);
+    pub(crate) fn message<T>(&mut self, number: u32, fill: impl FnOnce(&mut Writer) -> T) -> T {
+        self.start_bytes(number, 0);
+        let start = self.bytes.len();
+        let result = fill(self);
+        self.set_length(start);
+        result
+    }
+
+    /// Replaces the zero before `start` with the length of what follows.
+    fn set_length(&mut self, start: usize) {
+        let length = self.bytes.len() - start;
+        if let Ok(short @ ..0x80) = u8::try_from(length) {
+            self.bytes[start - 1] = short;
+        } else {
+            let mut long = Writer::default();
+            long.varint(length as u64);
+            self.bytes.splice(start - 1..start, long.bytes);
+        }
+    }
+
+    /// Lets `fill` write to the end of a buffer.
+    pub(crate) fn append(out: &mut Vec<u8>, fill: impl FnOnce(&mut Writer)) {
+        let mut writer = Writer { bytes: std::mem::take(out) };
+        fill(&mut writer);
+        *out = writer.bytes;
+    }
+
+    /// Writes the number and the length of a bytes field.
+    pub(crate) fn start_bytes(&mut self, number: u32, length: usize) {
+        self.varint(u64::from(number) << 3 | 2);
+        self.varint(length as u64);
     }
 
     /// Writes a bytes field.
     pub(crate) fn bytes(&mut self, number: u32, bytes: &[u8]) {
-        self.varint(u64::from(number) << 3 | 2);
-        self.varint(bytes.len() as u64);
-        self.bytes.extend_from_slice(bytes);
+        self.start_bytes(number, bytes.len());
+        self.raw(bytes);
     }
 
     /// Writes a string field. An empty string is the default and is omitted.
@@ -114,14 +140,12 @@ impl Writer {
     }
 
     /// Writes an integer field, including zero.
-    #[cfg(test)]
     pub(crate) fn varint_field(&mut self, number: u32, value: u64) {
         self.varint(u64::from(number) << 3);
         self.varint(value);
     }
 
     /// Appends bytes without a field number.
-    #[cfg(test)]
     pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }

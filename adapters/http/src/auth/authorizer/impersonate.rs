@@ -47,6 +47,9 @@ fn text(value: &HeaderValue) -> Result<String, Failure> {
 impl Impersonation {
     /// Parses the impersonation headers. Returns `None` if there are none.
     fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, Failure> {
+        if !headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
+            return Ok(None);
+        }
         let one = |name| headers.get(name).map_or(Ok(String::new()), text);
         let mut target = Impersonation { user: one(USER)?, uid: one(UID)?, ..Impersonation::default() };
         target.groups = headers.get_all(GROUP).iter().map(text).collect::<Result<_, _>>()?;

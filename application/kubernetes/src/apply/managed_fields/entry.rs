@@ -2,14 +2,13 @@
 
 use crate::apply::field_set::FieldSet;
 use crate::apply::writer::Writer;
-use serde::Serialize;
-use serde_json::Value;
-use steersman_domain::Time;
+use serde::{Deserialize, Serialize};
+use steersman_domain::{Str, Time};
 
 const FIELDS_TYPE: &str = "FieldsV1";
 
 /// The kind of write by which a manager got its fields.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Operation {
     Apply,
     Update,
@@ -33,6 +32,34 @@ pub(super) struct Entry {
     pub(super) time: Option<Time>,
 }
 
+/// An entry as a client may write it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Written {
+    api_version: String,
+    fields_type: Str,
+    fields_v1: Option<FieldSet>,
+    manager: Option<String>,
+    operation: Operation,
+    subresource: Option<String>,
+    time: Option<Time>,
+}
+
+impl Written {
+    /// Returns `None` if the entry is malformed.
+    pub(super) fn checked(self) -> Option<Entry> {
+        (self.fields_type == FIELDS_TYPE && !self.api_version.is_empty()).then(|| Entry {
+            api_version: self.api_version,
+            fields_type: FIELDS_TYPE,
+            fields: self.fields_v1.unwrap_or_default(),
+            manager: self.manager.unwrap_or_default(),
+            operation: self.operation,
+            subresource: self.subresource.unwrap_or_default(),
+            time: self.time,
+        })
+    }
+}
+
 impl Entry {
     pub(super) fn new(writer: &Writer<'_>, operation: Operation, fields: FieldSet) -> Entry {
         Entry {
@@ -44,32 +71,6 @@ impl Entry {
             subresource: writer.subresource.to_owned(),
             time: Some(writer.now.truncated()),
         }
-    }
-
-    /// Returns `None` if the entry is malformed.
-    pub(super) fn parse(value: &Value) -> Option<Entry> {
-        let text = |name: &str| value[name].as_str().unwrap_or_default();
-        let operation = match text("operation") {
-            "Apply" => Operation::Apply,
-            "Update" => Operation::Update,
-            _ => return None,
-        };
-        if text("fieldsType") != FIELDS_TYPE || text("apiVersion").is_empty() {
-            return None;
-        }
-        let fields = match &value["fieldsV1"] {
-            Value::Null => FieldSet::default(),
-            fields => FieldSet::parse(fields)?,
-        };
-        Some(Entry {
-            api_version: text("apiVersion").to_owned(),
-            fields_type: FIELDS_TYPE,
-            fields,
-            manager: text("manager").to_owned(),
-            operation,
-            subresource: text("subresource").to_owned(),
-            time: serde_json::from_value(value["time"].clone()).ok()?,
-        })
     }
 
     /// Returns what distinguishes the entry from others. An applier has one entry for all versions.

@@ -239,6 +239,23 @@ impl Connection {
         status
     }
 
+    /// Returns the JSON of a response that fits the buffer.
+    pub(crate) async fn json(&mut self, path: &str) -> serde_json::Value {
+        self.start_request(path).await;
+        let mut filled = 0;
+        loop {
+            filled += self.read_at(filled).await;
+            let read = &self.buffer[..filled];
+            let Some((_, length)) = parse_head(read) else { continue };
+            if length.map_or_else(|| read.ends_with(LAST_CHUNK), |length| filled >= length) {
+                let text = String::from_utf8_lossy(read);
+                let (_, body) = text.split_once("\r\n\r\n").expect("a head");
+                let json: String = body.split("\r\n").skip(usize::from(length.is_none())).step_by(2).collect();
+                return serde_json::from_str(&json).expect("JSON");
+            }
+        }
+    }
+
     async fn read_at(&mut self, offset: usize) -> usize {
         let read = self.stream.read(&mut self.buffer[offset..]).await.expect("an answer comes");
         assert!(read > 0, "the server closed the connection");

@@ -68,21 +68,6 @@ pub(crate) fn idle() {
     println!("idle: {:.1} MiB resident, {:.2} % of a core over 20 s", resident(steer.pid()), used * 100.0);
 }
 
-/// A Deployment of 1,000 pods on 100 simulated nodes: time from before the create request to the
-/// last binding, three times.
-pub(crate) fn schedule() {
-    let times: Vec<f64> = (0..3).map(|_| schedule_once()).collect();
-    println!("schedule: 1000 pods on 100 nodes bound in {:.0} ms (median of {times:.0?})", median(times.clone()));
-}
-
-fn schedule_once() -> f64 {
-    let mut steer = steer(&["--nodes", "0", "--simulated-nodes", "100"]);
-    let took = time_to_bind(&steer, 100, 1000) * 1000.0;
-    // A graceful shutdown of a thousand pods would take as long as their grace period.
-    steer.stop(Signal::KILL);
-    took
-}
-
 /// Creates a Deployment once all nodes are ready. Returns the seconds until the last pod was bound.
 pub(crate) fn time_to_bind(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
     let kubectl = steer.kubectl();

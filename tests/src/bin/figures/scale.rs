@@ -2,9 +2,12 @@
 
 use crate::client::Target;
 use crate::cluster::{resident, ticks, time_to_bind};
+use crate::peer::{mark, publish};
 use crate::{median, steer};
 use std::time::{Duration, Instant};
 use steersman_tests::process::Signal;
+use steersman_tests::steer::SteerUp;
+use steersman_tests::wait::eventually;
 
 const WATCHERS: usize = 200;
 const WRITERS: usize = 32;
@@ -69,27 +72,43 @@ fn map(name: &str) -> String {
     format!(r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"{name}"}},"data":{{"key":"{:0900}"}}}}"#, 0)
 }
 
-const PODS: usize = 50_000;
-const LISTS: usize = 15;
-
-/// Prints the duration of a list of 50,000 pods over HTTPS, and the server's memory per pod.
-pub(crate) fn list() {
-    let mut steer = steer(&["--nodes", "0", "--simulated-nodes", "500"]);
+/// Starts a cluster that runs a number of pods on simulated nodes. Returns it with its memory in kB per pod.
+pub(crate) fn run_pods(pods: usize) -> (SteerUp, f64) {
+    let nodes = pods / 100;
+    let steer = steer(&["--nodes", "0", "--simulated-nodes", &nodes.to_string()]);
     let empty = resident(steer.pid());
-    let seconds = time_to_bind(&steer, 500, PODS);
-    println!("list: {PODS} pods on 500 nodes bound in {:.1} s", seconds);
+    time_to_bind(&steer, nodes, pods);
+    let ready = format!("{pods}/{pods}");
+    eventually(Duration::from_secs(300), "all pods run", || {
+        let row = steer.kubectl().ok(&["get", "deployment", "many"]);
+        if row.contains(&ready) { Ok(()) } else { Err(row) }
+    });
+    // The allocator returns freed memory with a delay.
+    std::thread::sleep(Duration::from_secs(15));
+    let each = (resident(steer.pid()) - empty) * 1048.576 / pods as f64;
+    (steer, each)
+}
+
+/// Publishes the server's memory for each of 20,000 running pods, and what a list of them adds.
+pub(crate) fn memory() {
+    const PODS: usize = 20_000;
+    let (mut steer, each) = run_pods(PODS);
+    let before = resident(steer.pid());
+    runtime().block_on(async { Target::new(steer.kubeconfig()).connect().await.length("/api/v1/pods").await });
+    let listed = (resident(steer.pid()) - before) * 1048.576 / PODS as f64;
+    steer.stop(Signal::KILL);
+    let target = mark("≤ 15 kB", each <= 15.0);
+    let head = "| Resident memory for each running pod | Added by a list | Target |\n|---|---|---|";
+    publish("memory", &format!("{head}\n| {each:.1} kB | {listed:.1} kB | {target} |\n"));
+}
+
+/// Prints the duration of a list of 50,000 pods over HTTPS.
+pub(crate) fn list() {
+    const PODS: usize = 50_000;
+    const LISTS: usize = 15;
+    let (mut steer, _) = run_pods(PODS);
     let target = Target::new(steer.kubeconfig());
     let runtime = runtime();
-    let running = || {
-        let text = runtime
-            .block_on(async { target.connect().await.read("/api/v1/pods?fieldSelector=status.phase%3DRunning").await });
-        String::from_utf8_lossy(&text).matches(r#""phase":"Running""#).count()
-    };
-    let begin = Instant::now();
-    while running() < PODS {
-        assert!(begin.elapsed() < Duration::from_secs(300), "{} of {PODS} pods run", running());
-        std::thread::sleep(Duration::from_secs(2));
-    }
     let mut times = Vec::new();
     let mut bytes = 0;
     for _ in 0..LISTS {
@@ -97,13 +116,8 @@ pub(crate) fn list() {
         bytes = runtime.block_on(async { target.connect().await.length("/api/v1/pods").await });
         times.push(begin.elapsed().as_secs_f64() * 1000.0);
     }
-    let memory = resident(steer.pid());
-    println!(
-        "list: {PODS} pods, {:.0} MB, in {:.0} ms (median of {times:.0?}); {memory:.0} MiB resident, {:.1} kB for each",
-        bytes as f64 / 1e6,
-        median(times.clone()),
-        (memory - empty) * 1048.576 / PODS as f64
-    );
+    let size = bytes as f64 / 1e6;
+    println!("list: {PODS} pods, {size:.0} MB, in {:.0} ms (median of {times:.0?})", median(times.clone()));
     steer.stop(Signal::KILL);
 }
 

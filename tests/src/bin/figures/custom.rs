@@ -1,75 +1,45 @@
-//! Custom resources, compared with kube-apiserver and etcd. Both sides store on the same disk, and
-//! get the same requests with a bearer token over HTTP/1.1, one side after the other.
+//! Custom resources, beside kube-apiserver and etcd.
 
 use crate::api::{CLIENTS, request_rate};
 use crate::client::Target;
 use crate::cluster::resident;
-use crate::{median, steer};
+use crate::median;
+use crate::peer::{ROUNDS, Servers, Side, Speed};
 use serde_json::{Map, Value, json};
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use steersman_tests::control_plane::{ControlPlane, TOKEN};
-use steersman_tests::steer::SteerUp;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// kube-apiserver slows the creation of objects for five seconds after that of their definition.
 const CREATE_DELAY: Duration = Duration::from_secs(6);
-const ROUNDS: usize = 3;
 /// Objects of one client in one round.
 const OBJECTS: usize = 50;
 const WATCHERS: usize = 20;
-const OPERATIONS: [&str; 5] = ["creates", "gets", "listed objects", "applies", "watch events"];
+/// Objects of one client while watchers follow.
+const EACH: usize = OBJECTS / 2;
 
-/// Both servers.
-struct Servers {
-    steer: SteerUp,
-    kubernetes: ControlPlane,
-    /// Clients of Steersman and of Kubernetes.
-    targets: [Target; 2],
-    runtime: tokio::runtime::Runtime,
-}
-
-impl Servers {
-    fn start() -> Self {
-        let programs = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools/control-plane/bin"));
-        let programs = std::env::var_os("STEERSMAN_KUBERNETES").map_or(programs, PathBuf::from);
-        assert!(programs.is_dir(), "kube-apiserver is missing: `cargo xtask compare` downloads it");
-        let kubernetes = ControlPlane::start(&programs);
-        let steer = steer(&["--token-auth-file", &kubernetes.token_file().to_string_lossy()]);
-        let (address, authorities) = kubernetes.endpoint();
-        let targets = [
-            Target::with_token(steer.url().trim_start_matches("https://"), &steer.data().path().join("ca.crt"), TOKEN),
-            Target::with_token(&address, &authorities, TOKEN),
-        ];
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        Servers { steer, kubernetes, targets, runtime: runtime.expect("a runtime") }
-    }
-}
-
-/// Prints the rates of both servers for each operation, and their ratio.
+/// Publishes the rates of both sides for each operation.
 pub(crate) fn objects() {
-    let servers = Servers::start();
-    let rounds: Vec<[[f64; 5]; 2]> = (0..ROUNDS)
-        .map(|round| servers.targets.each_ref().map(|target| servers.runtime.block_on(rates(target, round))))
-        .collect();
-    for (at, operation) in OPERATIONS.iter().enumerate() {
-        let [ours, theirs] = [0, 1].map(|side| median(rounds.iter().map(|round| round[side][at]).collect()));
-        let ratios: Vec<f64> = rounds.iter().map(|round| round[0][at] / round[1][at]).collect();
-        let ratio = median(ratios.clone());
-        println!("custom: {ours:.0} {operation}/s, kube-apiserver {theirs:.0}/s, {ratio:.1} times ({ratios:.1?})");
-    }
+    let rows = [
+        ("creates of custom objects", None),
+        ("gets", None),
+        ("listed objects", None),
+        ("server-side applies", Some(20)),
+        ("events at 20 watchers, during creates", None),
+    ];
+    Servers::start(false).compare("custom", rows, rates);
 }
 
-/// Measures the [`OPERATIONS`] on a new kind.
-async fn rates(target: &Target, round: usize) -> [f64; 5] {
+/// Measures the operations on a new kind.
+async fn rates(side: &Side, round: usize) -> [Speed; 5] {
+    let target = &side.target;
     define(target, round, 0).await;
     define(target, round + ROUNDS, 0).await;
     tokio::time::sleep(CREATE_DELAY).await;
     let create = move |client, n| ("POST", collection(round), object(round, &format!("c{client}-{n}"), 1), 201);
-    let creates = request_rate(target, OBJECTS, create).await;
+    let creates = side.requests(OBJECTS, create).await;
     let get = move |client, n| ("GET", format!("{}/c{client}-{}", collection(round), n % OBJECTS), String::new(), 200);
-    let gets = request_rate(target, 5 * OBJECTS, get).await;
-    let lists = request_rate(target, 1, move |_, _| ("GET", collection(round), String::new(), 200)).await;
+    let gets = side.requests(5 * OBJECTS, get).await;
+    let lists = side.requests(1, move |_, _| ("GET", collection(round), String::new(), 200)).await;
     let apply = move |client, n| {
         let name = format!("c{client}-{n}");
         (
@@ -79,14 +49,14 @@ async fn rates(target: &Target, round: usize) -> [f64; 5] {
             200,
         )
     };
-    let applies = request_rate(target, OBJECTS, apply).await;
-    [creates, gets, lists * (CLIENTS * OBJECTS) as f64, applies, event_rate(target, round + ROUNDS).await]
+    let applies = side.requests(OBJECTS, apply).await;
+    let events = side.speed(WATCHERS * CLIENTS * EACH, event_rate(target, round + ROUNDS)).await;
+    [creates, gets, lists.times(CLIENTS * OBJECTS), applies, events]
 }
 
 /// Returns the events per second that all watchers of a kind receive while clients create
 /// objects.
 async fn event_rate(target: &Target, kind: usize) -> f64 {
-    const EACH: usize = OBJECTS / 2;
     let mut watchers = Vec::new();
     for _ in 0..WATCHERS {
         let mut connection = target.connect().await;
@@ -112,8 +82,8 @@ async fn event_rate(target: &Target, kind: usize) -> f64 {
 /// Prints the memory of both servers with 100 definitions that have one object each, and the time
 /// to create a definition of 1 MB.
 pub(crate) fn definitions() {
-    let servers = Servers::start();
-    for target in &servers.targets {
+    let servers = Servers::start(false);
+    for Side { target, .. } in &servers.sides {
         for kind in 0..100 {
             servers.runtime.block_on(define(target, kind, 100));
         }
@@ -125,12 +95,11 @@ pub(crate) fn definitions() {
         }
     }
     std::thread::sleep(Duration::from_secs(20));
-    let ours = resident(servers.steer.pid());
-    let theirs = servers.kubernetes.pids().map(resident).sum::<f64>();
+    let [ours, theirs] = servers.sides.each_ref().map(|side| side.pids.iter().copied().map(resident).sum::<f64>());
     let size = definition(0, 100).len() / 1000;
     println!("definitions: {ours:.1} MiB with 100 of {size} kB, kube-apiserver and etcd {theirs:.0} MiB");
 
-    let [ours, theirs] = servers.targets.each_ref().map(|target| {
+    let [ours, theirs] = servers.sides.each_ref().map(|Side { target, .. }| {
         median(
             (100..105).map(|kind| servers.runtime.block_on(define(target, kind, 4200)).as_secs_f64() * 1e3).collect(),
         )

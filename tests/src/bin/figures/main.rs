@@ -2,7 +2,7 @@
 //! empty data directory, with clients over HTTPS. Server and clients share the cores of the
 //! machine.
 //!
-//! `cargo bench -p steersman-tests --bench figures [-- PART…]` runs the named [`PARTS`], or all.
+//! `cargo xtask bench PART…` runs the named [`PARTS`].
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -10,7 +10,10 @@ mod api;
 mod client;
 mod cluster;
 mod custom;
+mod deployment;
 mod health;
+mod informer;
+mod peer;
 mod scale;
 mod scrape;
 mod servers;
@@ -18,30 +21,23 @@ mod services;
 mod watches;
 
 use std::path::PathBuf;
-use std::process::Command;
 use steersman_tests::steer::{Options, SteerUp};
 
 fn main() {
-    let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
-    if std::env::var_os("STEERSMAN_BIN").is_none() {
-        let status = Command::new(env!("CARGO")).args(["build", "--profile", "dist", "-p", "steersman"]).status();
-        assert!(status.is_ok_and(|s| s.success()), "the `dist` build of steer fails");
-    }
-    for (name, run) in PARTS {
-        if is_wanted(name) {
-            run();
-        }
-    }
+    let find = |wanted: String| match PARTS.iter().find(|(name, _)| *name == wanted) {
+        Some((_, run)) => run,
+        None => panic!("there is no part {wanted:?}, only {:?}", PARTS.map(|(name, _)| name)),
+    };
+    let parts: Vec<_> = std::env::args().skip(1).map(find).collect();
+    parts.into_iter().for_each(|run| run());
 }
 
 /// Each part prints its own lines.
-const PARTS: [(&str, fn()); 17] = [
+const PARTS: [(&str, fn()); 20] = [
     ("start", cluster::start),
     ("test-cluster", cluster::test_cluster),
     ("idle", cluster::idle),
     ("api", api::throughput),
-    ("schedule", cluster::schedule),
     ("heal", cluster::heal),
     ("services", services::versus_direct),
     ("watches", watches::unread),
@@ -52,6 +48,10 @@ const PARTS: [(&str, fn()); 17] = [
     ("bind", scale::bind),
     ("servers", servers::shared_database),
     ("failover", servers::failover),
+    ("builtin", api::beside_kubernetes),
+    ("deployment", deployment::beside_kubernetes),
+    ("memory", scale::memory),
+    ("informer", informer::formats),
     ("custom", custom::objects),
     ("definitions", custom::definitions),
 ];
@@ -66,8 +66,7 @@ fn start(options: Options) -> SteerUp {
 }
 
 fn binary() -> PathBuf {
-    let dist = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/dist/steer");
-    std::env::var_os("STEERSMAN_BIN").unwrap_or_else(|| dist.into()).into()
+    std::env::var_os("STEERSMAN_BIN").expect("`cargo xtask bench` sets it").into()
 }
 
 /// Returns the median.
