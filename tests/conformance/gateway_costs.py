@@ -222,7 +222,7 @@ def main() -> None:
             for name, of_latency in (("CPU per request", False), ("p99", True)):
                 own = partial(load, process("steer-network"), f"{scheme}://127.0.0.1", of_latency)
                 other = partial(load, peer.pid, f"{scheme}://127.0.0.1:{port}", of_latency)
-                compare(f"{scheme}: {name}", "µs", "1", own, other)
+                compare(f"{scheme}: {name}", "µs", "1", own, other, rounds=11)
         changes(site, directory)
         site.apply(INGRESSES, "Ingress", {"metadata": {"name": "default"}, "spec": ingress("default", "web")["spec"]})
         wait(

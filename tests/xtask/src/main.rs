@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout)]
 
 mod applications;
+mod bench;
 mod binaries;
 mod clients;
 mod compare;
@@ -53,6 +54,8 @@ usage: cargo xtask TASK
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
+  bench [--steer FILE] [PART...]
+                    measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
   fuzz [--seconds N]
                     give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
@@ -97,6 +100,7 @@ fn main() -> ExitCode {
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
+        ["bench", options @ ..] => bench::bench(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),

@@ -1,0 +1,26 @@
+//! `bench`: measures `steer` from outside, with `tests/src/bin/figures`.
+
+use crate::clients::GO;
+use crate::run::{cargo, root, run, target_dir};
+use anyhow::Result;
+
+/// Runs the named parts, or those that have a table in `docs/benchmarks.md`, and writes these tables.
+///
+/// # Errors
+/// When Kubernetes is not available, or a build or a measurement fails.
+pub(crate) fn bench(options: &[&str]) -> Result<()> {
+    let kubernetes = crate::compare::kubernetes()?;
+    let (steer, parts) = if let ["--steer", file, parts @ ..] = options {
+        (std::path::absolute(file)?, parts)
+    } else {
+        run(&mut cargo(&["build", "--quiet", "--profile", "dist", "--package", "steersman"])?)?;
+        (target_dir()?.join("dist/steer"), options)
+    };
+    let parts = if parts.is_empty() { &["builtin", "deployment", "custom", "memory", "informer"] } else { parts };
+    let mut figures =
+        cargo(&["run", "--quiet", "--release", "--package", "steersman-tests", "--bin", "figures", "--"])?;
+    figures.args(parts).env("STEERSMAN_BIN", steer).env("STEERSMAN_KUBERNETES", &kubernetes);
+    let installed = std::env::var_os("PATH").unwrap_or_default();
+    let path = [kubernetes, GO.dir()?].into_iter().chain(std::env::split_paths(&installed));
+    run(figures.env("PATH", std::env::join_paths(path)?).env("STEERSMAN_PAGE", root()?.join("docs/benchmarks.md")))
+}
