@@ -121,38 +121,13 @@ mod tests {
     use crate::cli::Cli;
     use clap::CommandFactory as _;
 
-    /// The documentation page that lists all settings.
+    /// The documentation page that lists the old names of settings.
     const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/configuration.md");
     const BEGIN: &str = "<!-- settings: written by the test `the_page_of_settings_is_that_of_the_command_line` -->\n";
     const END: &str = "<!-- end of settings -->";
 
-    fn row(command: &Command, key: &str, of_agent: bool) -> String {
-        let names: &[&str] = if of_agent { &["agent"] } else { &["up", "server"] };
-        let has = |name: &&&str| settings(subcommand(command, name)).any(|(own, _)| own == key);
-        let with: Vec<&str> = names.iter().filter(has).copied().collect();
-        let mut all = settings(subcommand(command, with[0]));
-        let (_, arg) = all.find(|(own, _)| *own == key).expect("it has it");
-        let default: Vec<_> = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
-        let default = if default.is_empty() || default == ["false"] {
-            String::new()
-        } else {
-            format!("`{}`", default.join(", "))
-        };
-        let help = help(arg).replace('|', "\\|");
-        format!("| `{key}` | `{}` | {} | {default} | {help} |\n", variable(key), with.join(", "))
-    }
-
     fn table() -> String {
-        let command = Cli::command();
-        let mut text = "| Key | Variable | Of `steer …` | Default | What it is |\n|---|---|---|---|---|\n".to_owned();
-        let up: Vec<&str> = settings(subcommand(&command, "up")).map(|(key, _)| key).collect();
-        let server = settings(subcommand(&command, "server")).map(|(key, _)| key).filter(|key| !up.contains(key));
-        text.extend(up.iter().copied().chain(server).map(|key| row(&command, key, false)));
-        text.push_str("| **`[agent]`** | | | | |\n");
-        text.extend(settings(subcommand(&command, "agent")).map(|(key, _)| row(&command, key, true)));
-        text.push_str(
-            "\nOld names of settings work as before, as flags, variables and keys:\n\n| Old | Today |\n|---|---|\n",
-        );
+        let mut text = "| Old | Today |\n|---|---|\n".to_owned();
         text.extend(RENAMED.iter().map(|renamed| {
             let place = if renamed.for_agent { " (`[agent]`)" } else { "" };
             let new: Vec<_> = renamed.new.iter().map(|new| format!("`{new}`")).collect();
