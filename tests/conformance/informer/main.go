@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	apps "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -60,6 +61,12 @@ func read(format string, version schema.GroupVersion, resource string) []runtime
 	}
 	for _, object := range objects {
 		object.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
+		// Protobuf has no kind for an embedded object either.
+		if set, ok := object.(*apps.StatefulSet); ok {
+			for at := range set.Spec.VolumeClaimTemplates {
+				set.Spec.VolumeClaimTemplates[at].SetGroupVersionKind(schema.GroupVersionKind{})
+			}
+		}
 	}
 	return objects
 }

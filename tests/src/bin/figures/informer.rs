@@ -21,7 +21,9 @@ fn informer(kubeconfig: &Path, server: Option<u32>) -> String {
 /// Checks that both formats give the same objects, and publishes their CPU times.
 pub(crate) fn formats() {
     let mut cluster = steer(&["--nodes", "0", "--simulated-nodes", "2", "--default-runtime", "simulated"]);
-    cluster.kubectl().ok(&["apply", "-f", &format!("{TESTS}/compare/manifests")]);
+    for file in ["compare/fields/pod.yaml", "compare/fields/workloads.yaml", "../docs/examples/shop.yaml"] {
+        cluster.kubectl().ok(&["apply", "-f", &format!("{TESTS}/{file}")]);
+    }
     informer(cluster.kubeconfig(), None);
     cluster.stop(Signal::KILL);
     let (mut cluster, _) = run_pods(10_000);
