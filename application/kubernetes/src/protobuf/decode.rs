@@ -129,14 +129,19 @@ impl Decoder {
             return Err(self.invalid("a map entry is not a message"));
         };
         let mut key = String::new();
-        let mut found = None;
+        let mut found = matches!(base, Base::Object(_)).then(|| Value::Object(Map::new()));
         let mut reader = Reader::new(bytes);
         while let Some((number, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
             match (number, value) {
                 (1, WireValue::Bytes(bytes)) => key = self.text(bytes)?.to_owned(),
                 // The only maps of raw values are the `extra` of users, whose values are lists.
                 (2, WireValue::Bytes(bytes)) if base == Base::Raw => found = Some(self.strings(bytes)?),
-                (2, value) => found = self.scalar(base, value)?,
+                (2, value) => match (base, value, &mut found) {
+                    (Base::Object(id), WireValue::Bytes(bytes), Some(Value::Object(map))) => {
+                        self.message(id, bytes, map)?;
+                    }
+                    _ => found = self.scalar(base, value)?,
+                },
                 _ => {}
             }
         }

@@ -279,7 +279,8 @@ fn filled(base: Base) -> Value {
     };
     let ty = schema().get(id);
     // Only the envelope has the kind, so an embedded object loses its own, as in Kubernetes.
-    let is_sent = |field: &&Field| ty.field("metadata").is_none() || !matches!(field.name, "apiVersion" | "kind");
+    let is_object = ty.field("metadata").is_some() || ty.name == "meta.v1.DeleteOptions";
+    let is_sent = |field: &&Field| !is_object || !matches!(field.name, "apiVersion" | "kind");
     let fields = ty.fields.iter().filter(is_sent).map(|field| {
         let one = filled(field.base);
         let value = match field.shape {
