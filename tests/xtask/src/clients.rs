@@ -5,7 +5,7 @@ use crate::binaries::build_steer;
 use crate::kubectl::on_path;
 use crate::run::{Steps, capture, root, run, target_dir};
 use crate::tools::tools_dir;
-use crate::{conda, python};
+use crate::{conda, go, python};
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -20,35 +20,53 @@ pub(crate) struct Tool {
     /// Arguments that print its version, and the prefix of the versions that are good enough.
     version: (&'static [&'static str], &'static str),
     packages: &'static [&'static str],
+    /// Provides it on a machine without `micromamba`.
+    otherwise: fn() -> Result<PathBuf>,
 }
 
-const HELM: Tool =
-    Tool { program: "helm", version: (&["version", "--short"], "v4."), packages: &["kubernetes-helm=4.2.0"] };
-const KUSTOMIZE: Tool = Tool { program: "kustomize", version: (&["version"], "v5."), packages: &["kustomize=5.8.1"] };
-const OPENSSL: Tool = Tool { program: "openssl", version: (&["version"], "OpenSSL 3."), packages: &["openssl=3"] };
-pub(crate) const GO: Tool = Tool { program: "go", version: (&["version"], "go version"), packages: &["go-nocgo=1.26"] };
-const MAVEN: Tool = Tool { program: "mvn", version: (&["--version"], ""), packages: &["maven=3.9", "openjdk=17"] };
-
-/// Returns whether this machine has the programs that the tests would otherwise take from conda-forge.
-pub(crate) fn has_programs() -> bool {
-    [HELM, KUSTOMIZE, OPENSSL].iter().all(|tool| tool.installed().is_some())
-}
+const HELM: Tool = Tool {
+    program: "helm",
+    version: (&["version", "--short"], "v4."),
+    packages: &["kubernetes-helm=4.2.0"],
+    otherwise: || go::program("helm", "helm.sh/helm/v4/cmd/helm@v4.2.0"),
+};
+const KUSTOMIZE: Tool = Tool {
+    program: "kustomize",
+    version: (&["version"], "v5."),
+    packages: &["kustomize=5.8.1"],
+    otherwise: || go::program("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.8.1"),
+};
+const OPENSSL: Tool = Tool {
+    program: "openssl",
+    version: (&["version"], "OpenSSL 3."),
+    packages: &["openssl=3"],
+    otherwise: || bail!("install OpenSSL 3"),
+};
+pub(crate) const GO: Tool = Tool {
+    program: "go",
+    version: (&["version"], "go version"),
+    packages: &["go-nocgo=1.26"],
+    otherwise: go::toolchain,
+};
+const MAVEN: Tool = Tool {
+    program: "mvn",
+    version: (&["--version"], ""),
+    packages: &["maven=3.9", "openjdk=17"],
+    otherwise: || bail!("install Maven, or micromamba to fetch it"),
+};
 
 impl Tool {
-    fn installed(&self) -> Option<PathBuf> {
-        let (args, prefix) = self.version;
-        let fits = |program: &PathBuf| capture(Command::new(program).args(args)).is_ok_and(|v| v.starts_with(prefix));
-        on_path(self.program, std::env::var_os("PATH").as_deref()).filter(fits)
-    }
-
     /// Returns the directory of the program: that on `PATH` if its version fits, else a download.
     pub(crate) fn dir(&self) -> Result<PathBuf> {
-        match self.installed().as_deref().and_then(Path::parent) {
+        let path = std::env::var_os("PATH");
+        let (args, prefix) = self.version;
+        let fits = |program: &PathBuf| capture(Command::new(program).args(args)).is_ok_and(|v| v.starts_with(prefix));
+        let dir = match on_path(self.program, path.as_deref()).filter(fits).as_deref().and_then(Path::parent) {
             Some(dir) => Ok(dir.to_owned()),
-            None => conda::programs(&self.packages.join("-").replace('=', "-"), self.packages).with_context(|| {
-                format!("{} is not available; install {}, or micromamba to fetch it", self.program, self.packages[0])
-            }),
-        }
+            None if on_path("micromamba", path.as_deref()).is_none() => (self.otherwise)(),
+            None => conda::programs(&self.packages.join("-").replace('=', "-"), self.packages),
+        };
+        dir.with_context(|| format!("{} is not available", self.program))
     }
 }
 
@@ -65,7 +83,7 @@ pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
     });
     let (Ok(kopf), Ok(node)) = (kopf, node) else { bail!("a download has panicked") };
     let kopf = kopf.context("the operator in Python needs python3 3.11 or newer, with pip")?;
-    let node = node.context("the operator in JavaScript needs node 20 or newer, with npm")?;
+    let node = node.context("the operator in JavaScript needs node 18 or newer, with npm")?;
     Ok(vec![
         ("STEERSMAN_CLIENT_TOOLS", tools?.into()),
         ("STEERSMAN_KOPF", kopf.into()),

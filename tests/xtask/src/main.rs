@@ -16,6 +16,7 @@ mod dist;
 mod features;
 mod fuzz;
 mod gateway;
+mod go;
 mod guides;
 mod kubectl;
 mod kubernetes;
@@ -83,12 +84,9 @@ usage: cargo xtask TASK
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
-    let provided = if matches!(argv[..], ["test" | "verify", ..]) { prerequisites::provide() } else { Ok(None) };
-    if let Ok(Some(code)) = provided {
-        return code;
-    }
+    let provided = if matches!(argv[..], ["test" | "verify", ..]) { prerequisites::provide() } else { Ok(()) };
     let outcome = match argv.as_slice() {
-        _ if provided.is_err() => provided.map(drop),
+        _ if provided.is_err() => provided,
         ["verify"] => verify::verify(false),
         ["verify", "--all"] => verify::verify(true),
         ["site"] => site::site(),

@@ -10,6 +10,8 @@ use std::process::{Command, Stdio};
 
 /// Packages with required files other than libraries.
 const DATA: [&str; 1] = ["chromium-common"];
+/// The suite for programs of which Debian 12 has only old versions.
+const BACKPORTS: &str = "trixie-backports";
 
 /// Returns the directory with these programs and libraries of a Debian package in `target/tools`,
 /// downloading them if they are missing or incomplete. Other files of the package are discarded.
@@ -125,7 +127,7 @@ pub(crate) fn apt_options(package: &str) -> Result<Vec<OsString>> {
     let mut options: Vec<OsString> = Vec::new();
     if !has_candidate(&options, package)? {
         if !is_root()? {
-            options = private_state()?;
+            options = private_state(&tools_dir()?.join("apt"))?;
         }
         if !has_candidate(&options, package)? {
             run(Command::new("apt-get").args(&options).args(["--quiet", "update"]).stdin(Stdio::null()))?;
@@ -165,6 +167,31 @@ pub(crate) fn download_with_dependencies(packages: &[&str], dir: &Path) -> Resul
     package_files(dir)
 }
 
+/// Unpacks packages of the next Debian's backports once, without their dependencies. They must need no library.
+pub(crate) fn unpack_backports(packages: &[&str], dir: &Path) -> Result<()> {
+    if dir.join("whole").is_file() {
+        return Ok(());
+    }
+    println!("-- fetching Debian's {} once into {}", packages.join(", "), dir.display());
+    let mut query = Command::new("apt-get");
+    query.args(apt_options("dpkg")?).args(["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]);
+    let mirrors = capture(&mut query)?;
+    let mirror = mirrors.lines().next().context("apt has no mirror of Debian")?;
+    let mut options = private_state(&dir.join("apt"))?;
+    let sources = dir.join("apt/sources.list");
+    std::fs::write(&sources, format!("deb {mirror} {BACKPORTS} main\n")).context("cannot write the sources of apt")?;
+    options
+        .extend([format!("-oDir::Etc::sourcelist={}", sources.display()).into(), "-oDir::Etc::sourceparts=-".into()]);
+    for task in [&["update"][..], &[&["download"], packages].concat()] {
+        run(Command::new("apt-get").args(&options).arg("--quiet").args(task).current_dir(dir).stdin(Stdio::null()))?;
+    }
+    for file in package_files(dir)? {
+        run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(dir))?;
+        std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
+    }
+    std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")
+}
+
 fn package_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
@@ -189,10 +216,9 @@ fn candidate(policy: &str) -> bool {
     policy.lines().filter_map(|line| line.trim().strip_prefix("Candidate:")).any(|version| version.trim() != "(none)")
 }
 
-/// Returns options for an apt with its lists and cache in `target/tools`, since only root may write
+/// Returns options for an apt with its lists and cache in a directory, since only root may write
 /// to those of the system.
-fn private_state() -> Result<Vec<OsString>> {
-    let state = tools_dir()?.join("apt");
+fn private_state(state: &Path) -> Result<Vec<OsString>> {
     for dir in ["state/lists/partial", "cache/archives/partial"] {
         std::fs::create_dir_all(state.join(dir)).with_context(|| format!("cannot make {}/{dir}", state.display()))?;
     }
