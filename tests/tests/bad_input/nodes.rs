@@ -70,10 +70,16 @@ fn a_wrong_token_is_refused_with_a_reason() {
 fn a_token_is_made_by_the_cluster_of_the_kubeconfig() {
     let up = SteerUp::start();
     up.kubectl().wait_for(TIMEOUT, "endpoints/kubernetes", "{.subsets[0].addresses[0].ip}", "127.128.0.1");
+    let binary = steersman_tests::steer::binary();
+    let on_terminal =
+        |flag| up.kubectl().in_terminal(&format!("'{}' token create {flag}", binary.display()), &[]).stdout;
+    let shown = on_terminal("");
+    let token = shown.lines().next().expect("a token").trim();
+    let command = format!("steer agent --server {} --node-name NAME --token {token}", up.url());
+    assert!(shown.contains("No other host can join") && shown.trim_end().ends_with(&command), "{shown}");
+    assert_eq!(on_terminal("--token-only").lines().count(), 1);
     let made = steer(up.kubeconfig(), &["token", "create"]);
-    let command = format!("steer agent --server {} --node-name NAME --token {}", up.url(), made.stdout);
-    assert!(made.stderr.contains("No other host can join") && made.stderr.ends_with(&command), "{made}");
-    assert_eq!(steer(up.kubeconfig(), &["token", "create", "--token-only"]).stderr, "");
+    assert_eq!(made.stderr, "", "the log of a script must not get the token");
     assert_eq!((made.status, made.stdout.trim().split('.').count()), (Some(0), 3), "{made}");
     let nowhere = std::path::Path::new("/nowhere/kubeconfig");
     steer_fails(nowhere, &["token", "create"], &["kubeconfig"]);

@@ -5,6 +5,7 @@ use crate::out;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use std::io::IsTerminal as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -59,8 +60,8 @@ impl Create {
     }
 }
 
-/// Creates a token and prints it. The command to join goes to standard error, so that scripts get
-/// only the token.
+/// Creates a token and prints it. The command to join goes to standard error if that is a terminal, so that
+/// scripts get only the token, and their logs do not.
 ///
 /// # Errors
 /// When the server is unreachable or rejects the request.
@@ -71,7 +72,7 @@ pub async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
     let token =
         response["token"].as_str().context("the response has no token: does the server run another version?")?;
     out::println(token)?;
-    if !options.token_only {
+    if !options.token_only && std::io::stderr().is_terminal() {
         // The token is valid without it, so a failure only leaves the address open.
         let endpoints = api.json(ApiRequest::get("/api/v1/namespaces/default/endpoints/kubernetes")).await;
         out::eprintln(instructions(&servers(&endpoints.unwrap_or_default()), token));
