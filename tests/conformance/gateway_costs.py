@@ -1,12 +1,13 @@
 """Measures the gateway beside nginx, and prints the tables for `docs/benchmarks.md`.
 
-It needs root, nginx, wrk and openssl. Both proxies have one thread, and forward to one nginx on loopback.
+It needs root, nginx, h2load, wrk and openssl. Both proxies have one thread, and forward to one nginx on loopback.
 """
 
 import argparse
 import base64
 import http.client
 import json
+import os
 import re
 import shutil
 import ssl
@@ -27,6 +28,11 @@ from network_costs import CLONE_NEWNET, LIBC, PR_SET_CHILD_SUBREAPER, compare, d
 BACKEND = "127.200.0.1"
 INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 ROUTES = 5000
+# Many short rounds, since the speed of a virtual machine changes within seconds.
+ROUNDS = 41
+REQUESTS = 20_000
+# The core of the proxies, and that of client and backend. Otherwise the CPU time depends on who shares a core.
+CORES = (min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0)))
 NGINX = """
 daemon off; master_process off; user root; pid %s.pid; error_log stderr; events {}
 http { access_log off; keepalive_requests 100000000; %s
@@ -62,13 +68,19 @@ def responses(report: str) -> int:
     return int(re.findall(r"(\d+) requests in", report)[0])
 
 
-def load(pid: int, url: str, of_latency: bool) -> float:
-    """Returns the CPU time of a proxy for a request, or the 99th percentile of the latency, in microseconds."""
+def load(pid: int, url: str, latencies: list[float]) -> float:
+    """Returns the CPU time of a proxy for a request, and adds the 99th percentile of the latency, in microseconds."""
     before = time.clock_gettime(~pid << 3 | 2)
-    report = wrk(url, "web", 3)
-    cpu = (time.clock_gettime(~pid << 3 | 2) - before) / responses(report) * 1e6
-    number, unit = re.findall(r"99%\s+([\d.]+)(\w+)", report)[0]
-    return float(number) * {"us": 1, "ms": 1e3, "s": 1e6}[unit] if of_latency else cpu
+    with tempfile.NamedTemporaryFile("r") as log:
+        # In short rounds, the percentiles of wrk show how long its own first handshake takes.
+        words = ["h2load", "--h1", "-c16", f"-n{REQUESTS}", "-H:authority: web.example", f"--log-file={log.name}", url]
+        subprocess.run(["taskset", "--cpu-list", str(CORES[1]), *words], check=True, stdout=subprocess.DEVNULL)
+        cpu = (time.clock_gettime(~pid << 3 | 2) - before) / REQUESTS * 1e6
+        durations = [int(duration) for _, status, duration in map(str.split, log) if status == "200"]
+    if len(durations) != REQUESTS:
+        raise RuntimeError(f"{url} has served {len(durations)} of {REQUESTS} requests")
+    latencies.append(statistics.quantiles(durations, n=100)[-1])
+    return cpu
 
 
 class Site:
@@ -194,9 +206,9 @@ def main() -> None:
     with ExitStack() as stack:
         site = Site(stack, directory, steer)
         site.renew(directory)
-        for name, settings in (("server", SERVER), ("peer", PEER)):
+        for name, settings, core in (("server", SERVER, CORES[1]), ("peer", PEER, CORES[0])):
             (directory / name).write_text(NGINX % (name, settings))
-            peer = site.host.start(name, "nginx", "-p", directory, "-c", name)
+            peer = site.host.start(name, "taskset", "--cpu-list", str(core), "nginx", "-p", directory, "-c", name)
         ports = [{"port": 8080}]
         services = "/api/v1/namespaces/default/services"
         site.apply(services, "Service", {"metadata": {"name": "web"}, "spec": {"ports": ports}})
@@ -217,12 +229,17 @@ def main() -> None:
             "tls": [{"secretName": "tls"}],
         }
         site.apply(INGRESSES, "Ingress", {"metadata": {"name": "default"}, "spec": default})
+        # Without another address, h2load takes the host for one without IPv4.
+        site.host.run("ip", "address", "add", "127.0.0.2/8", "dev", "lo")
+        for thread in Path(f"/proc/{process('steer-network')}/task").iterdir():
+            os.sched_setaffinity(int(thread.name), CORES[:1])
         heading("16 connections", "Gateway", "nginx", "Ratio")
         for scheme, port in (("http", 8080), ("https", 8443)):
-            for name, of_latency in (("CPU per request", False), ("p99", True)):
-                own = partial(load, process("steer-network"), f"{scheme}://127.0.0.1", of_latency)
-                other = partial(load, peer.pid, f"{scheme}://127.0.0.1:{port}", of_latency)
-                compare(f"{scheme}: {name}", "µs", "1", own, other, rounds=11)
+            latencies: tuple[list[float], list[float]] = ([], [])
+            own = partial(load, process("steer-network"), f"{scheme}://127.0.0.1", latencies[0])
+            other = partial(load, peer.pid, f"{scheme}://127.0.0.1:{port}", latencies[1])
+            compare(f"{scheme}: CPU per request", "µs", "1", own, other, rounds=ROUNDS)
+            compare(f"{scheme}: p99", "µs", "1", latencies[0].pop, latencies[1].pop, rounds=ROUNDS)
         changes(site, directory)
         site.apply(INGRESSES, "Ingress", {"metadata": {"name": "default"}, "spec": ingress("default", "web")["spec"]})
         wait(

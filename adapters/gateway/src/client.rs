@@ -1,6 +1,7 @@
 //! The state of a client's connection, which its requests share.
 
 use crate::gateway::Gateway;
+use crate::upstream::SpareTimer;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use std::io;
@@ -25,6 +26,7 @@ pub(crate) struct Client {
     /// For a request of the gateway itself: the namespace and the host of the request that it is about.
     pub(crate) asks_for: Option<[Str; 2]>,
     pub(crate) was_used: AtomicBool,
+    pub(crate) timer: SpareTimer,
     /// The relay that follows an upgrade.
     pub(crate) tunnel: Mutex<Option<Tunnel>>,
 }
@@ -52,6 +54,7 @@ impl Client {
             asks_for: None,
             forwarded,
             was_used: AtomicBool::new(false),
+            timer: SpareTimer::default(),
             tunnel: Mutex::new(None),
         }
     }

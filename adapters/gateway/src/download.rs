@@ -1,35 +1,29 @@
 //! The body of a response. It is streamed, and its end returns the connection to its pool.
 
 use crate::failure::Failure;
-use crate::pool::Lent;
+use crate::pool::{Lent, Source};
 use crate::record::Record;
 use crate::streams::set_waiting;
 use crate::upload::{Polled, Stall};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The body of a backend.
-struct Download {
-    body: Incoming,
-    silence: Option<Duration>,
-    deadline: Option<Instant>,
-    stall: Stall,
-    has_ended: bool,
-}
-
+/// Its large parts are boxed, since it moves through many futures.
 #[derive(Default)]
 pub(crate) struct ResponseBody {
     pub(crate) text: Option<Bytes>,
-    download: Option<Download>,
-    pub(crate) lent: Option<Lent>,
-    pub(crate) record: Option<Record>,
+    pub(crate) lent: Option<Box<Lent>>,
+    silence: Option<Duration>,
+    deadline: Option<Instant>,
+    stall: Stall,
+    pub(crate) record: Option<Box<Record>>,
     /// The reason for the access log.
     pub(crate) failure: Option<String>,
     /// True if the client may pause for any time.
@@ -48,16 +42,10 @@ impl ResponseBody {
         response
     }
 
-    pub(crate) fn of_backend(body: Incoming, lent: Lent, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
-        let download = Download { body, silence, deadline, stall: Stall::default(), has_ended: false };
-        ResponseBody {
-            text: None,
-            download: Some(download),
-            lent: Some(lent),
-            record: None,
-            failure: None,
-            may_stall: false,
-        }
+    pub(crate) fn of_backend(lent: Box<Lent>, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
+        let mut body = ResponseBody::default();
+        (body.lent, body.silence, body.deadline) = (Some(lent), silence, deadline);
+        body
     }
 }
 
@@ -68,18 +56,16 @@ impl Body for ResponseBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let this = self.get_mut();
         set_waiting(false);
-        let frame = match &mut this.download {
-            None => this.text.take().map(|text| Ok(Frame::data(text))),
-            Some(Download { deadline: Some(end), .. }) if *end <= Instant::now() => {
-                Some(Err(io::ErrorKind::TimedOut.into()))
+        let polled = match this.lent.as_mut().map(|lent| &mut lent.source) {
+            None => Poll::Ready(this.text.take().map(|text| Ok(Frame::data(text)))),
+            Some(_) if this.deadline.is_some_and(|end| end <= Instant::now()) => {
+                Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())))
             }
-            Some(Download { body, silence, deadline, stall, has_ended }) => {
-                let end = || silence.map(|silence| Instant::now() + silence).into_iter().chain(*deadline).min();
-                let frame = ready!(stall.poll(body, cx, end));
-                *has_ended = frame.as_ref().is_none_or(|frame| frame.as_ref().is_ok_and(Frame::is_trailers));
-                frame
-            }
+            Some(Source::Http1(connection)) => connection.poll_frame(cx),
+            Some(Source::Http2 { body, .. }) => Pin::new(body).poll_frame(cx).map_err(io::Error::other),
         };
+        let end = || this.silence.map(|silence| Instant::now() + silence).into_iter().chain(this.deadline).min();
+        let frame = ready!(this.stall.limit(polled, cx, end));
         match (&frame, &mut this.record) {
             (Some(Ok(frame)), Some(record)) => record.bytes += frame.data_ref().map_or(0, Bytes::len) as u64,
             (Some(Err(error)), Some(record)) => record.failure = Some(format!("the response is incomplete: {error}")),
@@ -90,19 +76,25 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.download.as_ref().map_or(self.text.is_none(), |download| download.body.is_end_stream())
+        match self.lent.as_ref().map(|lent| &lent.source) {
+            None => self.text.is_none(),
+            Some(Source::Http1(connection)) => connection.left() == Some(0),
+            Some(Source::Http2 { body, .. }) => body.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        let own = || SizeHint::with_exact(self.text.as_ref().map_or(0, Bytes::len) as u64);
-        self.download.as_ref().map_or_else(own, |download| download.body.size_hint())
+        match self.lent.as_ref().map(|lent| &lent.source) {
+            None => SizeHint::with_exact(self.text.as_ref().map_or(0, Bytes::len) as u64),
+            Some(Source::Http1(connection)) => connection.left().map(SizeHint::with_exact).unwrap_or_default(),
+            Some(Source::Http2 { body, .. }) => body.size_hint(),
+        }
     }
 }
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        let is_complete = self.download.as_ref().is_some_and(|it| it.has_ended || it.body.is_end_stream());
-        self.lent.take().filter(|_| is_complete).into_iter().for_each(Lent::release);
+        self.lent.take().into_iter().for_each(|lent| lent.release());
     }
 }
 

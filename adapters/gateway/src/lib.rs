@@ -2,7 +2,7 @@
 //!
 //! The proxy gives it the connections to the Services of Ingresses and Gateways. `connection` terminates TLS and
 //! speaks HTTP. `request` finds the rule of each request and runs its `filters`. `upstream` takes an endpoint from the
-//! proxy, and a connection to it from the `pool`. Bodies are streamed (`upload`, `download`), and when the response ends, its `record`
+//! proxy, and a connection to it from the `pool`; `http1` is its client. Bodies are streamed (`upload`, `download`), and when the response ends, its `record`
 //! goes to the metrics and the access log.
 //!
 //! It runs on the threads of the proxy and reads no API: `facade/src/network/gateway.rs` gives it the entries. Only
@@ -17,6 +17,7 @@ mod download;
 mod failure;
 mod filters;
 mod gateway;
+mod http1;
 mod metrics;
 mod passwords;
 mod pool;
@@ -24,6 +25,7 @@ mod record;
 mod request;
 mod streams;
 mod tls;
+mod turns;
 mod upload;
 mod upstream;
 

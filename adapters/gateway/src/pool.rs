@@ -1,13 +1,14 @@
 //! The idle connections to each endpoint. They close when it drains, and no drain waits for them.
 
-use crate::upload::RequestBody;
+use crate::http1;
+use crate::upload::{RequestBody, copy_of};
 use http::{Request, Response};
 use hyper::body::Incoming;
-use hyper::client::conn::{TrySendError, http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,26 +35,47 @@ pub(crate) struct Transport {
     pub(crate) identity: Option<Arc<KeyPair>>,
 }
 
-#[derive(Debug)]
 pub(crate) enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
+    Http1(Box<http1::Connection>),
     /// Each stream has a reference to it.
     Http2(Arc<http2::SendRequest<RequestBody>>),
 }
 
+/// The body of a pod's response.
+pub(crate) enum Source {
+    Http1(Box<http1::Connection>),
+    Http2 { body: Incoming, _connection: Arc<http2::SendRequest<RequestBody>> },
+}
+
+/// The failure of a request.
+pub(crate) struct Unanswered {
+    pub(crate) error: io::Error,
+    /// True if no pod has seen it, and it still has its body.
+    pub(crate) is_unsent: bool,
+}
+
 impl Sender {
-    pub(crate) async fn send(
-        &mut self,
-        request: Request<RequestBody>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
+    /// Takes the body of a request, and returns the response once its head has arrived.
+    pub(crate) async fn send(self, request: &mut Request<RequestBody>) -> Result<Response<Source>, Unanswered> {
         match self {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
-            Sender::Http2(sender) => http2::SendRequest::clone(sender).try_send_request(request).await,
+            Sender::Http1(mut connection) => match connection.send(request).await {
+                Ok(head) => Ok(head.map(|()| Source::Http1(connection))),
+                Err(error) => Err(Unanswered { error, is_unsent: false }),
+            },
+            Sender::Http2(connection) => {
+                let body = std::mem::take(request.body_mut());
+                match Box::pin(http2::SendRequest::clone(&connection).try_send_request(copy_of(request, body))).await {
+                    Ok(response) => Ok(response.map(|body| Source::Http2 { body, _connection: connection })),
+                    Err(mut error) => Err(Unanswered {
+                        is_unsent: error.take_message().map(|unsent| *request = unsent).is_some(),
+                        error: io::Error::other(error.into_error()),
+                    }),
+                }
+            }
         }
     }
 }
 
-#[derive(Debug)]
 pub(crate) struct Pool {
     endpoint: EndpointHandle,
     transport: Transport,
@@ -63,8 +85,14 @@ pub(crate) struct Pool {
 }
 
 /// The pools by the ID of their endpoint.
-#[derive(Debug, Default)]
-pub(crate) struct Pools(Arc<Mutex<HashMap<usize, Vec<Arc<Pool>>>>>);
+#[derive(Default)]
+pub(crate) struct Pools(Arc<Mutex<BTreeMap<usize, Vec<Arc<Pool>>>>>);
+
+impl std::fmt::Debug for Pools {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pools").finish_non_exhaustive()
+    }
+}
 
 impl Pools {
     pub(crate) fn get(&self, endpoint: EndpointHandle, transport: &Transport) -> io::Result<Arc<Pool>> {
@@ -111,8 +139,8 @@ impl Pool {
     /// Returns a connection that can take a request.
     pub(crate) fn take(&self) -> Option<Sender> {
         let mut idle = self.idle.lock();
-        let at = idle.iter().rposition(|(sender, _)| match sender {
-            Sender::Http1(sender) => sender.is_ready(),
+        let at = idle.iter_mut().rposition(|(sender, _)| match sender {
+            Sender::Http1(connection) => connection.is_idle(),
             Sender::Http2(sender) => !sender.is_closed() && Arc::strong_count(sender) <= MAX_STREAMS as usize,
         })?;
         match &mut idle[at] {
@@ -125,7 +153,7 @@ impl Pool {
     }
 
     /// Keeps a connection for further requests.
-    pub(crate) fn put(&self, sender: Sender) {
+    fn put(&self, sender: Sender) {
         if !self.endpoint.is_draining() {
             self.idle.lock().push((sender, true));
         }
@@ -144,12 +172,9 @@ impl Pool {
         if let Some((config, tls)) = self.config.clone().zip(self.transport.tls.as_ref()) {
             stream = crate::tls::connect(config, tls, service, stream).await?;
         }
-        let permits = (share, permit);
+        let permits = [share, permit];
         if !self.transport.is_http2 {
-            let handshake = http1::Builder::new().writev(false).handshake(TokioIo::new(stream));
-            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-            tokio::spawn(async move { drop((connection.with_upgrades().await, permits)) });
-            return Ok(Sender::Http1(sender));
+            return Ok(Sender::Http1(Box::new(http1::Connection::new(stream, permits))));
         }
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
@@ -166,14 +191,21 @@ impl Pool {
 pub(crate) struct Lent {
     pub(crate) exchange: Exchange,
     pub(crate) pool: Arc<Pool>,
-    pub(crate) sender: Sender,
+    pub(crate) source: Source,
 }
 
 impl Lent {
-    /// Returns the connection to its pool, after a complete response.
+    /// Returns the connection to its pool, if its response is complete.
     pub(crate) fn release(self) {
-        if matches!(self.sender, Sender::Http1(_)) {
-            self.pool.put(self.sender);
+        let Source::Http1(mut connection) = self.source else { return };
+        if connection.is_idle() {
+            self.pool.put(Sender::Http1(connection));
+        } else if connection.left() == Some(0)
+            && connection.is_sending()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            // A pod may respond first, and read the body afterwards.
+            runtime.spawn(async move { connection.finish().await });
         }
     }
 }

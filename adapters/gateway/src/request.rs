@@ -5,20 +5,24 @@ use crate::client::{Client, Tunnel};
 use crate::download::ResponseBody;
 use crate::failure::Failure;
 use crate::filters::{self, Context, Reroute, Rerouted, headers};
+use crate::pool::{Lent, Source};
 use crate::record::{Counters, Record};
 use crate::upload::RequestBody;
 use crate::upstream::{Destination, chance, pick};
-use http::header::{CONNECTION, CONTENT_TYPE, HOST, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, ORIGIN, SET_COOKIE};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use steersman_application::gateway::{Backend, Canary, Found, PathMatch, Protocol, Query, ServiceRef, Table, path};
+use steersman_application::gateway::{
+    Backend, Canary, Filter, Found, PathMatch, Protocol, Query, ServiceRef, Table, path,
+};
 
 /// The length of a host name, with a port.
 const MAX_HOST_BYTES: usize = 260;
@@ -35,7 +39,7 @@ pub(crate) async fn handle(
     let is_refused = matches!(seat, Some(None));
     let connection =
         seat.map_or_else(|| client.clone() as _, |seat| Arc::new((client.clone(), seat)) as Arc<dyn Send + Sync>);
-    let mut record = Record::begin(&client.gateway.recorder, connection, &request);
+    let mut record = Box::new(Record::begin(&client.gateway.recorder, connection, &request));
     let is_head = request.method() == Method::HEAD;
     record.note("client", &client.from);
     record.note("scheme", &client.scheme());
@@ -43,13 +47,13 @@ pub(crate) async fn handle(
     // A stream of gRPC may be idle for hours. Pings find its client if that has vanished.
     let is_stream = !is_http1
         && request.headers().get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-    let request =
+    let mut request =
         request.map(|body| RequestBody::of_client(body, (!is_stream).then_some(client.gateway.limits.silence)));
     let mut response = match is_refused {
         true => {
             Failure::new(StatusCode::TOO_MANY_REQUESTS, "this address has too many requests in flight").into_response()
         }
-        false => route(&client, request, Some(&mut record)).await.unwrap_or_else(Failure::into_response),
+        false => route(&client, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response),
     };
     if is_head && !is_http1 {
         response.body_mut().text = None;
@@ -69,17 +73,19 @@ pub(crate) async fn handle(
     record.failure = response.body_mut().failure.take();
     response.body_mut().record = Some(record);
     response.body_mut().may_stall = is_stream;
+    crate::turns::before_write().await;
     Ok(response)
 }
 
 /// Returns the relay between a client and a backend that have switched protocols.
 fn tunnel(client: OnUpgrade, response: &mut Response<ResponseBody>) -> Option<Tunnel> {
-    let backend = response.extensions_mut().remove::<OnUpgrade>()?;
-    let lent = response.body_mut().lent.take()?;
-    lent.exchange.upgrade();
+    let Lent { exchange, source: Source::Http1(mut backend), .. } = *response.body_mut().lent.take()? else {
+        return None;
+    };
+    exchange.upgrade();
     Some(Box::pin(async move {
-        let (client, backend) = tokio::try_join!(client, backend).map_err(io::Error::other)?;
-        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend)).await.map(|_| drop(lent))
+        let _counted = exchange;
+        backend.relay(TokioIo::new(client.await.map_err(io::Error::other)?)).await
     }))
 }
 
@@ -87,7 +93,9 @@ fn tunnel(client: OnUpgrade, response: &mut Response<ResponseBody>) -> Option<Tu
 fn take_authority(request: &mut Request<RequestBody>) -> Result<Authority, Failure> {
     let invalid = || Failure::new(StatusCode::BAD_REQUEST, "the request needs one valid host");
     let mut named = request.headers().get_all(HOST).iter();
-    let authority = match (request.uri().authority(), named.next(), named.next()) {
+    let header = named.next();
+    let is_in_header = header.is_some() && request.uri().authority().is_none();
+    let authority = match (request.uri().authority(), header, named.next()) {
         (Some(authority), _, None) => authority.clone(),
         (None, Some(host), None) => Authority::try_from(host.as_bytes()).map_err(|_| invalid())?,
         (None, None, _) if request.version() == Version::HTTP_10 => Authority::from_static("localhost"),
@@ -100,7 +108,7 @@ fn take_authority(request: &mut Request<RequestBody>) -> Result<Authority, Failu
     {
         return Err(invalid());
     }
-    if request.uri().authority().is_some() || !request.headers().contains_key(HOST) {
+    if !is_in_header {
         request.headers_mut().insert(HOST, authority.as_str().try_into().map_err(|_| invalid())?);
         *request.uri_mut() = request.uri().path_and_query().cloned().map(Into::into).unwrap_or_default();
     }
@@ -131,18 +139,21 @@ fn goes_to_canary(canary: &Canary, all: &HeaderMap) -> bool {
         || choice.map_or_else(|| chance(canary.share), |value| value == "always")
 }
 
-fn reroute(client: &Client, request: Request<RequestBody>) -> Rerouted<'_> {
+fn reroute<'a>(client: &'a Client, request: &'a mut Request<RequestBody>) -> Rerouted<'a> {
     Box::pin(route(client, request, None))
 }
 
 /// Serves a request by its rule. Without a record, it is one of the gateway itself.
 async fn route(
     client: &Client,
-    mut request: Request<RequestBody>,
+    request: &mut Request<RequestBody>,
     mut record: Option<&mut Record>,
 ) -> Result<Response<ResponseBody>, Failure> {
-    let authority = take_authority(&mut request)?;
-    let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
+    let authority = take_authority(request)?;
+    let mut host = Cow::from(authority.host().trim_end_matches('.'));
+    if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        host.to_mut().make_ascii_lowercase();
+    }
     let uri = request.uri().clone();
     let path = path::canonical(uri.path());
     if request.method() == Method::CONNECT || !path.starts_with(b"/") || path::has_dot_segment(&path) {
@@ -151,7 +162,7 @@ async fn route(
             "the path must start with a slash, and have no segment . or ..",
         ));
     }
-    headers::prepare_request(&mut request, client)?;
+    headers::prepare_request(request, client)?;
     let (listener, found, canary) = {
         let not_found = || Failure::new(StatusCode::NOT_FOUND, "no route has this host and path");
         let table = client.gateway.table.read();
@@ -180,14 +191,15 @@ async fn route(
     let backend = pick(&serving.rule().backends);
     let filters =
         found.route.entry.filters.iter().chain(&rule.filters).chain(backend.into_iter().flat_map(|it| &it.filters));
-    let origin = request.headers().get(http::header::ORIGIN).cloned();
+    let origin =
+        filters.clone().find(|it| matches!(it, Filter::Cors(_))).and_then(|_| request.headers().get(ORIGIN)).cloned();
     let reroute = record.is_some().then_some::<Reroute>(reroute);
     let context =
         Context { client, listener: &listener, authority: &authority, host: &host, uri: &uri, found: &found, reroute };
     let mut passed = 0;
     let serve = async {
         for filter in filters.clone() {
-            if let Some(response) = filters::apply(filter, &mut request, &context).await? {
+            if let Some(response) = filters::apply(filter, request, &context).await? {
                 return Ok(response);
             }
             passed += 1;
@@ -203,7 +215,7 @@ async fn route(
 async fn forward(
     context: &Context<'_>,
     backend: Option<&Backend>,
-    request: Request<RequestBody>,
+    request: &mut Request<RequestBody>,
     mut record: Option<&mut Record>,
 ) -> Result<Response<ResponseBody>, Failure> {
     let Context { client, listener, found, .. } = context;
@@ -212,8 +224,14 @@ async fn forward(
     let target = backend.target.as_ref().map_err(|(status, reason)| Failure::of_rule(*status, reason))?;
     let pinned = rule.cookie.as_ref().and_then(|it| headers::cookie(request.headers(), &it.name)).map(str::to_owned);
     let identity = listener.identity.as_ref();
-    let to =
-        Destination { target, identity, client: client.from, preferred: pinned.as_deref(), timeouts: rule.timeouts };
+    let to = Destination {
+        target,
+        identity,
+        client: client.from,
+        preferred: pinned.as_deref(),
+        timeouts: rule.timeouts,
+        timer: &client.timer,
+    };
     let mut response = client.gateway.send(&to, request).await?;
     headers::prepare_response(&mut response);
     if let Some(endpoint) = response.body().lent.as_ref().map(|lent| lent.exchange.endpoint()) {

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{Request, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 use std::io;
@@ -23,15 +23,16 @@ pub(crate) type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 pub(crate) struct Stall(Option<Pin<Box<Sleep>>>);
 
 impl Stall {
-    pub(crate) fn poll(
+    /// Returns what a body has returned, or an error once it has waited until `end`.
+    pub(crate) fn limit(
         &mut self,
-        body: &mut Incoming,
+        polled: Polled,
         cx: &mut Context<'_>,
         end: impl FnOnce() -> Option<Instant>,
     ) -> Polled {
-        if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
+        if polled.is_ready() {
             self.0 = None;
-            return Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)));
+            return polled;
         }
         self.0 = self.0.take().or_else(|| end().map(|end| Box::pin(tokio::time::sleep_until(end))));
         ready!(self.0.as_mut().map_or(Poll::Pending, |timer| timer.as_mut().poll(cx)));
@@ -63,7 +64,8 @@ pub(crate) struct Upload {
 
 impl Upload {
     fn poll(&mut self, cx: &mut Context<'_>) -> Polled {
-        let polled = self.stall.poll(&mut self.body, cx, || self.silence.map(|silence| Instant::now() + silence));
+        let polled = Pin::new(&mut self.body).poll_frame(cx).map_err(io::Error::other);
+        let polled = self.stall.limit(polled, cx, || self.silence.map(|silence| Instant::now() + silence));
         self.progress.lock().is_stalled = polled.is_pending() && self.silence.is_some();
         let frame = ready!(polled);
         let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
@@ -87,10 +89,13 @@ impl Upload {
     }
 }
 
+#[derive(Default)]
 pub(crate) enum RequestBody {
+    #[default]
     Empty,
     Client(Box<Upload>),
-    Copy(mpsc::Receiver<Option<Bytes>>),
+    /// With its whole size.
+    Copy(mpsc::Receiver<Option<Bytes>>, Option<u64>),
 }
 
 impl RequestBody {
@@ -126,8 +131,18 @@ impl RequestBody {
         let RequestBody::Client(upload) = self else { return RequestBody::Empty };
         let (sender, parts) = mpsc::channel(MAX_COPIED_PARTS);
         upload.copies.push(sender);
-        RequestBody::Copy(parts)
+        RequestBody::Copy(parts, upload.body.size_hint().exact())
     }
+}
+
+/// Returns a request with the same head.
+pub(crate) fn copy_of(request: &Request<RequestBody>, body: RequestBody) -> Request<RequestBody> {
+    let mut copy = Request::new(body);
+    *copy.method_mut() = request.method().clone();
+    *copy.uri_mut() = request.uri().clone();
+    *copy.version_mut() = request.version();
+    *copy.headers_mut() = request.headers().clone();
+    copy
 }
 
 impl Body for RequestBody {
@@ -138,7 +153,7 @@ impl Body for RequestBody {
         match self.get_mut() {
             RequestBody::Empty => Poll::Ready(None),
             RequestBody::Client(upload) => upload.poll(cx),
-            RequestBody::Copy(parts) => parts.poll_recv(cx).map(|part| match part {
+            RequestBody::Copy(parts, _) => parts.poll_recv(cx).map(|part| match part {
                 Some(data) => data.map(|data| Ok(Frame::data(data))),
                 None => Some(Err(io::ErrorKind::UnexpectedEof.into())),
             }),
@@ -153,7 +168,7 @@ impl Body for RequestBody {
         match self {
             RequestBody::Empty => SizeHint::with_exact(0),
             RequestBody::Client(upload) => upload.body.size_hint(),
-            RequestBody::Copy(_) => SizeHint::new(),
+            RequestBody::Copy(_, size) => size.map(SizeHint::with_exact).unwrap_or_default(),
         }
     }
 }

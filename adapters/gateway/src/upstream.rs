@@ -4,17 +4,19 @@
 use crate::download::ResponseBody;
 use crate::failure::Failure;
 use crate::gateway::Gateway;
-use crate::pool::{Lent, Transport};
+use crate::pool::{Lent, Transport, Unanswered};
 use crate::upload::RequestBody;
 use http::header::HOST;
 use http::uri::{Authority, Scheme};
 use http::{Request, Response, StatusCode, Uri, Version};
 use hyper::body::Body as _;
+use parking_lot::Mutex;
 use std::net::Ipv4Addr;
+use std::pin::Pin;
 use std::sync::Arc;
 use steersman_application::gateway::{Backend, KeyPair, ServiceRef, Target, Timeouts};
 use steersman_network::proxy::{EndpointHandle, Exchange, ServiceKey};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The attempts for one request. More would let a request that crashes its pod crash all of them.
 const MAX_ATTEMPTS: usize = 3;
@@ -31,6 +33,9 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
     backends.iter().find(|backend| left.checked_sub(backend.weight.into()).map(|rest| left = rest).is_none())
 }
 
+/// The timer of an earlier request. Postponing it costs less than a new one.
+pub(crate) type SpareTimer = Mutex<Option<Pin<Box<Sleep>>>>;
+
 /// The destination of a request.
 pub(crate) struct Destination<'a> {
     pub(crate) target: &'a Target,
@@ -39,6 +44,7 @@ pub(crate) struct Destination<'a> {
     /// The pod that a cookie names.
     pub(crate) preferred: Option<&'a str>,
     pub(crate) timeouts: Timeouts,
+    pub(crate) timer: &'a SpareTimer,
 }
 
 /// Gives a request with a `host` header the form of a protocol.
@@ -51,16 +57,6 @@ fn convert(request: &mut Request<RequestBody>, transport: &Transport) -> Option<
         *request.uri_mut() = Uri::from_parts(parts).ok()?;
     }
     Some(())
-}
-
-/// Returns a request with the same head.
-pub(crate) fn copy_of(request: &Request<RequestBody>, body: RequestBody) -> Request<RequestBody> {
-    let mut copy = Request::new(body);
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.version_mut() = request.version();
-    *copy.headers_mut() = request.headers().clone();
-    copy
 }
 
 impl Gateway {
@@ -78,7 +74,7 @@ impl Gateway {
     pub(crate) async fn send(
         &self,
         to: &Destination<'_>,
-        request: Request<RequestBody>,
+        request: &mut Request<RequestBody>,
     ) -> Result<Response<ResponseBody>, Failure> {
         let start = Instant::now();
         let deadline = to.timeouts.total.map(|total| start + total);
@@ -88,12 +84,14 @@ impl Gateway {
             let last = upload.as_ref().map_or(start, |upload| upload.lock().last);
             to.timeouts.silence.map(|silence| last + silence).into_iter().chain(deadline).min()
         };
+        let mut timer = to.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
         let expired = async {
-            while let Some(end) = end() {
-                if end <= Instant::now() {
+            while let Some(planned) = end() {
+                timer.as_mut().reset(planned);
+                timer.as_mut().await;
+                if end() == Some(planned) {
                     return;
                 }
-                sleep_until(end).await;
             }
             std::future::pending().await
         };
@@ -105,20 +103,21 @@ impl Gateway {
                 false => Failure::new(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond in time"),
             }),
         };
-        let (response, lent) =
+        *to.timer.lock() = Some(timer);
+        let response =
             result.map_err(|failure| upload.as_ref().and_then(|it| it.lock().failure.clone()).unwrap_or(failure))?;
-        Ok(response.map(|body| ResponseBody::of_backend(body, lent, to.timeouts.silence, deadline)))
+        Ok(response.map(|lent| ResponseBody::of_backend(lent, to.timeouts.silence, deadline)))
     }
 
     async fn attempt(
         &self,
         to: &Destination<'_>,
-        mut request: Request<RequestBody>,
-    ) -> Result<(Response<hyper::body::Incoming>, Lent), Failure> {
+        request: &mut Request<RequestBody>,
+    ) -> Result<Response<Box<Lent>>, Failure> {
         let Target { service, is_http2, tls } = to.target;
         let is_http2 = *is_http2 && !request.headers().contains_key(http::header::UPGRADE);
         let transport = Transport { is_http2, tls: tls.clone(), identity: tls.as_ref().and(to.identity).cloned() };
-        convert(&mut request, &transport).ok_or(Failure::new(StatusCode::BAD_REQUEST, "the host is invalid"))?;
+        convert(request, &transport).ok_or(Failure::new(StatusCode::BAD_REQUEST, "the host is invalid"))?;
         let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
         let mut failure = Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the backend has no ready pod");
         let mut tried = Vec::new();
@@ -132,16 +131,14 @@ impl Gateway {
                 Some(sender) => Ok(sender),
                 None => Box::pin(pool.open(&self.descriptors, &exchange, service)).await,
             };
-            let Ok(mut sender) = opened.map_err(|error| failure = Failure::of_backend(error)) else { continue };
-            let copy = is_repeatable.then(|| copy_of(&request, RequestBody::Empty));
-            let mut error = match sender.send(request).await {
-                Ok(response) => return Ok((response, Lent { exchange, pool, sender })),
-                Err(error) => error,
-            };
-            let unsent = error.take_message();
-            failure = Failure::of_backend(error.into_error());
-            let Some(again) = unsent.or(copy) else { break };
-            request = again;
+            let Ok(sender) = opened.map_err(|error| failure = Failure::of_backend(error)) else { continue };
+            match sender.send(request).await {
+                Ok(response) => return Ok(response.map(|source| Box::new(Lent { exchange, pool, source }))),
+                Err(Unanswered { error, is_unsent }) if is_unsent || is_repeatable => {
+                    failure = Failure::of_backend(error)
+                }
+                Err(Unanswered { error, .. }) => return Err(Failure::of_backend(error)),
+            }
         }
         Err(failure)
     }

@@ -113,6 +113,7 @@ fn a_routed_network_needs_no_root() {
 fn two_hosts_need_no_root() {
     let dir = wrapper(RANGES);
     routed::on_two_hosts_with(&dir.path().join("steer"), "rootless", |hosts, up, _agent| {
+        crate::gateway::check_without_root(hosts, &up.kubectl());
         routed::check_two_hosts(hosts, &up.kubectl());
     });
 }

@@ -5,8 +5,8 @@ use super::{Context, Reroute, SIDE_TIMEOUTS, redirect};
 use crate::client::Client;
 use crate::download::ResponseBody;
 use crate::failure::Failure;
-use crate::upload::RequestBody;
-use crate::upstream::{Destination, copy_of};
+use crate::upload::{RequestBody, copy_of};
+use crate::upstream::Destination;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE, WWW_AUTHENTICATE};
 use http::{HeaderName, Request, Response, StatusCode, Uri};
 use steersman_application::gateway::{ExternalAuth, ServiceRef, path};
@@ -30,10 +30,17 @@ async fn ask(
         let mut own = Client::new(client.gateway.clone(), client.from, at);
         own.secured_by = is_secure.then(|| context.listener.id.clone());
         own.asks_for = Some([context.found.route.entry.source.namespace.clone(), context.host.into()]);
-        return reroute(&own, question).await;
+        return reroute(&own, &mut question).await;
     };
-    let to = Destination { target, identity: None, client: client.from, preferred: None, timeouts: SIDE_TIMEOUTS };
-    client.gateway.send(&to, question).await
+    let to = Destination {
+        target,
+        identity: None,
+        client: client.from,
+        preferred: None,
+        timeouts: SIDE_TIMEOUTS,
+        timer: &client.timer,
+    };
+    client.gateway.send(&to, &mut question).await
 }
 
 /// Returns the response for a request that may not pass.

@@ -8,43 +8,68 @@ use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, FORWARDED, HOST, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version};
-use hyper::body::Body as _;
 use steersman_application::gateway::HeaderChanges;
 
-/// Returns the items of all headers of a name.
-fn items<'a>(headers: &'a HeaderMap, name: &HeaderName, separator: u8) -> impl Iterator<Item = &'a str> + use<'a> {
-    let all =
-        headers.get_all(name).iter().flat_map(move |value| value.as_bytes().split(move |byte| *byte == separator));
-    all.filter_map(|item| item.trim_ascii().utf8_chunks().next()).map(|start| start.valid())
+/// Returns the items of a list.
+fn items(value: &HeaderValue, separator: u8) -> impl Iterator<Item = &[u8]> {
+    value.as_bytes().split(move |byte| *byte == separator).map(<[u8]>::trim_ascii)
 }
 
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    items(headers, &COOKIE, b';').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-}
-
-/// Removes the headers that `is_removed` selects. It is rarely true, so one pass is faster than a lookup for each name.
-fn remove(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName) -> bool) {
-    let names: Vec<HeaderName> = headers.keys().filter(|name| is_removed(name)).cloned().collect();
-    names.iter().for_each(|name| drop(headers.remove(name)));
+    let pairs = headers.get_all(COOKIE).iter().flat_map(|value| items(value, b';'));
+    pairs
+        .filter_map(|pair| pair.utf8_chunks().next())
+        .find_map(|pair| pair.valid().strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Removes a header, with the spellings that gateways such as CGI read as the same.
 pub(super) fn remove_spellings(headers: &mut HeaderMap, name: &str) {
-    remove(headers, |other| other.as_str().replace('_', "-") == name.replace('_', "-"));
+    let is_same = |other: &&HeaderName| other.as_str().replace('_', "-") == name.replace('_', "-");
+    headers.keys().filter(is_same).cloned().collect::<Vec<_>>().iter().for_each(|name| drop(headers.remove(name)));
 }
 
-/// Removes the headers of the connection, but keeps or restores those of an upgrade.
-fn remove_hop_by_hop(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
-    // The framing and the host must not be subject to the other side.
-    let named = items(headers, &CONNECTION, b',').filter(|name| !name.eq_ignore_ascii_case("keep-alive"));
-    let named =
-        named.filter_map(|name| HeaderName::try_from(name).ok()).filter(|name| name != HOST && name != CONTENT_LENGTH);
-    named.collect::<Vec<_>>().iter().for_each(|name| drop(headers.remove(name)));
-    let own = [CONNECTION, TE, TRANSFER_ENCODING, UPGRADE];
-    remove(headers, |name| own.contains(name) || matches!(name.as_str(), "keep-alive" | "proxy-connection"));
-    if let Some(protocol) = upgrade {
+/// What the headers of a connection have said.
+#[derive(Default)]
+struct Hop {
+    /// The value of `upgrade`.
+    protocols: Option<HeaderValue>,
+    asks_for_upgrade: bool,
+    offers_http2: bool,
+    takes_trailers: bool,
+    codings: usize,
+}
+
+/// Removes the headers of the connection, and those that `also` selects. One pass is faster than a lookup for each name.
+fn remove_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&HeaderName) -> bool) -> Hop {
+    let mut hop = Hop::default();
+    let mut removed = Vec::new();
+    for (name, value) in &*headers {
+        if name == CONNECTION {
+            for option in items(value, b',').filter(|option| !option.eq_ignore_ascii_case(b"keep-alive")) {
+                hop.asks_for_upgrade |= option.eq_ignore_ascii_case(b"upgrade");
+                // The framing and the host must not be subject to the other side.
+                removed.extend(HeaderName::from_bytes(option).ok().filter(|it| it != HOST && it != CONTENT_LENGTH));
+            }
+        } else if name == UPGRADE {
+            hop.protocols.get_or_insert_with(|| value.clone());
+            hop.offers_http2 |= items(value, b',').any(|protocol| matches!(protocol, [b'h' | b'H', b'2', ..]));
+        } else if name == TE {
+            hop.takes_trailers |= items(value, b',').any(|coding| coding == b"trailers");
+        } else if name == TRANSFER_ENCODING {
+            hop.codings += items(value, b',').count();
+        } else if !matches!(name.as_str(), "keep-alive" | "proxy-connection") && !also(name) {
+            continue;
+        }
+        removed.push(name.clone());
+    }
+    removed.iter().for_each(|name| drop(headers.remove(name)));
+    hop
+}
+
+fn restore_upgrade(headers: &mut HeaderMap, protocols: Option<HeaderValue>) {
+    if let Some(protocols) = protocols {
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(UPGRADE, protocol);
+        headers.insert(UPGRADE, protocols);
     }
 }
 
@@ -62,24 +87,16 @@ fn is_forwarding(name: &HeaderName) -> bool {
 
 /// Makes the headers of a client fit for a backend.
 pub(crate) fn prepare_request(request: &mut Request<RequestBody>, client: &Client) -> Result<(), Failure> {
-    let is_unsized = request.body().size_hint().exact().is_none();
     let is_http2 = request.version() == Version::HTTP_2;
     let headers = request.headers_mut();
-    if items(headers, &TRANSFER_ENCODING, b',').count() > 1 {
+    let hop = remove_hop_by_hop(headers, is_forwarding);
+    if hop.codings > 1 {
         return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "the only transfer coding is chunked"));
     }
     // After an upgrade to HTTP/2, the client could send requests past the rules.
-    let is_upgrade = items(headers, &CONNECTION, b',').any(|name| name.eq_ignore_ascii_case("upgrade"))
-        && !items(headers, &UPGRADE, b',').any(|protocol| protocol.to_lowercase().starts_with("h2"));
-    let has_trailers = items(headers, &TE, b',').any(|coding| coding == "trailers");
-    remove_hop_by_hop(headers, headers.get(UPGRADE).filter(|_| is_upgrade).cloned());
-    remove(headers, is_forwarding);
-    if has_trailers {
+    restore_upgrade(headers, hop.protocols.filter(|_| hop.asks_for_upgrade && !hop.offers_http2));
+    if hop.takes_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
-    }
-    // Without it, the body of a GET would be dropped. HTTP/2 removes it again.
-    if is_unsized {
-        headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
     if is_http2 && headers.get_all(COOKIE).iter().nth(1).is_some() {
         let all: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
@@ -88,8 +105,9 @@ pub(crate) fn prepare_request(request: &mut Request<RequestBody>, client: &Clien
     let [address, port] = client.forwarded.clone();
     let scheme = HeaderValue::from_static(client.scheme());
     let host = headers.get(HOST).cloned();
-    headers.reserve(5);
-    headers.extend(host.map(|host| (const { HeaderName::from_static("x-forwarded-host") }, host)));
+    if let Some(host) = host {
+        headers.insert(const { HeaderName::from_static("x-forwarded-host") }, host);
+    }
     headers.insert(const { HeaderName::from_static("x-forwarded-for") }, address.clone());
     headers.insert(const { HeaderName::from_static("x-real-ip") }, address);
     headers.insert(const { HeaderName::from_static("x-forwarded-proto") }, scheme);
@@ -99,13 +117,13 @@ pub(crate) fn prepare_request(request: &mut Request<RequestBody>, client: &Clien
 
 /// Makes the headers of a backend fit for a client.
 pub(crate) fn prepare_response(response: &mut Response<ResponseBody>) {
-    let upgrade =
-        response.headers().get(UPGRADE).filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS).cloned();
+    let has_switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
-    if headers.contains_key(TRANSFER_ENCODING) {
+    let hop = remove_hop_by_hop(headers, |_| false);
+    if hop.codings > 0 {
         headers.remove(CONTENT_LENGTH);
     }
-    remove_hop_by_hop(headers, upgrade);
+    restore_upgrade(headers, hop.protocols.filter(|_| has_switched));
 }
 
 /// Applies the changes of a rule. They cannot change the framing.

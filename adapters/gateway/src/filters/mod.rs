@@ -9,8 +9,8 @@ use crate::client::Client;
 use crate::download::ResponseBody;
 use crate::failure::Failure;
 use crate::record::Counters;
-use crate::upload::RequestBody;
-use crate::upstream::{Destination, chance, copy_of};
+use crate::upload::{RequestBody, copy_of};
+use crate::upstream::{Destination, chance};
 use http::header::{HOST, UPGRADE};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
@@ -23,7 +23,7 @@ use steersman_application::gateway::{Filter, Found, Listener, PathChange, Target
 const SIDE_TIMEOUTS: Timeouts = Timeouts { total: Some(Duration::from_secs(30)), silence: None };
 
 /// Serves a request of the gateway itself by the table.
-pub(crate) type Reroute = for<'a> fn(&'a Client, Request<RequestBody>) -> Rerouted<'a>;
+pub(crate) type Reroute = for<'a> fn(&'a Client, &'a mut Request<RequestBody>) -> Rerouted<'a>;
 pub(crate) type Rerouted<'a> = Pin<Box<dyn Future<Output = Result<Response<ResponseBody>, Failure>> + Send + 'a>>;
 
 /// A request as its client has sent it, and its rule.
@@ -138,8 +138,9 @@ fn mirror(target: &Target, request: &mut Request<RequestBody>, context: &Context
             client,
             preferred: None,
             timeouts: SIDE_TIMEOUTS,
+            timer: &Default::default(),
         };
-        if let Ok(mut response) = gateway.send(&to, copy).await {
+        if let Ok(mut response) = gateway.send(&to, &mut copy).await {
             while let Some(Ok(_)) = response.body_mut().frame().await {}
         }
         drop(permit);

@@ -6,9 +6,21 @@ use crate::routed::on_two_hosts;
 use crate::{TIMEOUT, apply, pod, shell_until, start};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
+use steersman_tests::kubectl::Kubectl;
 use steersman_tests::load::{Load, LoadConfig};
 use steersman_tests::manifests::Web;
+use steersman_tests::netns::Hosts;
 use steersman_tests::wait::until;
+
+/// Checks that both hosts serve a container of the second, at the port that needs no privilege.
+pub(crate) fn check_without_root(hosts: &Hosts, k: &Kubectl) {
+    let mut web = server("web", 0);
+    web["spec"]["nodeName"] = "b".into();
+    start(k, &[web, service("web", json!([{"name": "http", "port": 80}])), ingress("web", "/", "web", &[])]);
+    for side in [0, 1] {
+        hosts.on(side, || curl_until(&["127.0.0.1:10080"], "\r\nweb"));
+    }
+}
 
 #[test]
 #[ignore = "needs root"]

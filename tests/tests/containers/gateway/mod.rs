@@ -6,6 +6,7 @@ mod ingress;
 
 use crate::TIMEOUT;
 use base64::Engine as _;
+pub(crate) use hosts::check_without_root;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
