@@ -1,7 +1,7 @@
 //! Programs in Go, built once in `target/tools`. It takes minutes, so it is for machines without `micromamba`.
 
 use crate::kubectl::on_path;
-use crate::packages::unpack_backports;
+use crate::packages::unpack_later;
 use crate::run::{capture, run};
 use crate::tools::tools_dir;
 use anyhow::Result;
@@ -23,7 +23,7 @@ pub(crate) fn toolchain() -> Result<PathBuf> {
         return Ok(dir.to_owned());
     }
     let dir = tools_dir()?.join(format!("go-{VERSION}"));
-    unpack_backports(&[&format!("golang-{VERSION}-go"), &format!("golang-{VERSION}-src")], &dir)?;
+    unpack_later("trixie-backports", &[&format!("golang-{VERSION}-go"), &format!("golang-{VERSION}-src")], &dir)?;
     Ok(dir.join(format!("usr/lib/go-{VERSION}/bin")))
 }
 

@@ -1,8 +1,9 @@
-//! The kubectl versions for end-to-end tests: Debian's (1.20), downloaded once, and that of the
-//! machine if there is one.
+//! The kubectl versions for end-to-end tests: Debian 12's (1.20), downloaded once, and a recent one: that of
+//! the machine, or else of Debian 13.
 
-use crate::packages::programs;
+use crate::packages::{programs, unpack_later};
 use crate::run::capture;
+use crate::tools::tools_dir;
 use anyhow::{Context, Result};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -11,8 +12,7 @@ use std::process::{Command, Stdio};
 /// The Debian package with kubectl 1.20, the oldest supported client.
 const PACKAGE: &str = "kubernetes-client";
 
-/// Returns the paths of all kubectl binaries to test with, Debian's first. Each has responded to
-/// `version --client`.
+/// Returns the paths of all kubectl binaries to test with, Debian's first.
 ///
 /// # Errors
 /// When Debian's is not available, since the tests would otherwise pass without covering it.
@@ -23,12 +23,13 @@ pub(crate) fn kubectls() -> Result<Vec<PathBuf>> {
              or run one test alone with `cargo test -p CRATE NAME`"
         )
     })?;
-    let mut found = vec![debian];
-    if let Some(installed) = on_path("kubectl", std::env::var_os("PATH").as_deref()) {
-        version(&installed)?;
-        found.push(installed);
+    let is_recent = |kubectl: &PathBuf| version(kubectl).is_ok_and(|version| *version >= *"v1.30");
+    if let Some(installed) = on_path("kubectl", std::env::var_os("PATH").as_deref()).filter(is_recent) {
+        return Ok(vec![debian, installed]);
     }
-    Ok(found)
+    let dir = tools_dir()?.join("kubectl");
+    unpack_later("trixie", &["kubectl"], &dir)?;
+    Ok(vec![debian, dir.join("usr/bin/kubectl")])
 }
 
 /// Returns the version that a kubectl reports, such as `v1.20.2`.

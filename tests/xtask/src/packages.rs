@@ -8,10 +8,8 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Packages with required files other than libraries.
-const DATA: [&str; 1] = ["chromium-common"];
-/// The suite for programs of which Debian 12 has only old versions.
-const BACKPORTS: &str = "trixie-backports";
+/// The prefixes of packages with required files other than libraries.
+const DATA: [&str; 2] = ["chromium-common", "postgresql-client-"];
 
 /// Returns the directory with these programs and libraries of a Debian package in `target/tools`,
 /// downloading them if they are missing or incomplete. Other files of the package are discarded.
@@ -89,7 +87,8 @@ fn unpack(package: &str, dir: &Path) -> Result<PathBuf> {
     }
     std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
     // PostgreSQL's query compiler is large and disabled in tests.
-    let is_part = |name: &str| name.starts_with("lib") && !name.starts_with("libllvm") || DATA.contains(&name);
+    let is_data = |name: &str| DATA.iter().any(|prefix| name.starts_with(prefix));
+    let is_part = |name: &str| name.starts_with("lib") && !name.starts_with("libllvm") || is_data(name);
     let mut seen = BTreeSet::from([package.to_owned()]);
     // Each start of apt reads all package lists, so it gets a whole level of dependencies.
     let mut level = vec![package.to_owned()];
@@ -167,8 +166,8 @@ pub(crate) fn download_with_dependencies(packages: &[&str], dir: &Path) -> Resul
     package_files(dir)
 }
 
-/// Unpacks packages of the next Debian's backports once, without their dependencies. They must need no library.
-pub(crate) fn unpack_backports(packages: &[&str], dir: &Path) -> Result<()> {
+/// Unpacks packages of a later Debian once, without their dependencies. They must need no newer library.
+pub(crate) fn unpack_later(suite: &str, packages: &[&str], dir: &Path) -> Result<()> {
     if dir.join("whole").is_file() {
         return Ok(());
     }
@@ -179,10 +178,11 @@ pub(crate) fn unpack_backports(packages: &[&str], dir: &Path) -> Result<()> {
     let mirror = mirrors.lines().next().context("apt has no mirror of Debian")?;
     let mut options = private_state(&dir.join("apt"))?;
     let sources = dir.join("apt/sources.list");
-    std::fs::write(&sources, format!("deb {mirror} {BACKPORTS} main\n")).context("cannot write the sources of apt")?;
+    std::fs::write(&sources, format!("deb {mirror} {suite} main\n")).context("cannot write the sources of apt")?;
     options
         .extend([format!("-oDir::Etc::sourcelist={}", sources.display()).into(), "-oDir::Etc::sourceparts=-".into()]);
-    for task in [&["update"][..], &[&["download"], packages].concat()] {
+    let download = ["download".to_owned()].into_iter().chain(packages.iter().map(|name| format!("{name}/{suite}")));
+    for task in [vec!["update".to_owned()], download.collect()] {
         run(Command::new("apt-get").args(&options).arg("--quiet").args(task).current_dir(dir).stdin(Stdio::null()))?;
     }
     for file in package_files(dir)? {

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use std::process::{Command, Stdio};
 
 /// Programs that a minimal Debian lacks, with their packages.
-const DEBIAN: [(&str, &str); 9] = [
+const DEBIAN: [(&str, &str); 11] = [
     ("ip", "iproute2"),
     ("ps", "procps"),
     ("curl", "curl"),
@@ -14,6 +14,9 @@ const DEBIAN: [(&str, &str); 9] = [
     ("readelf", "binutils"),
     ("script", "bsdutils"),
     ("openssl", "openssl"),
+    ("xz", "xz-utils"),
+    // It brings the fonts without which Chromium shows no text.
+    ("fc-list", "fontconfig"),
     ("pip3", "python3-pip"),
     ("npm", "npm"),
 ];
