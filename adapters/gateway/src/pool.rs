@@ -139,17 +139,21 @@ impl Pool {
     /// Returns a connection that can take a request.
     pub(crate) fn take(&self) -> Option<Sender> {
         let mut idle = self.idle.lock();
-        let at = idle.iter_mut().rposition(|(sender, _)| match sender {
-            Sender::Http1(connection) => connection.is_idle(),
-            Sender::Http2(sender) => !sender.is_closed() && Arc::strong_count(sender) <= MAX_STREAMS as usize,
-        })?;
-        match &mut idle[at] {
-            (Sender::Http2(shared), was_used) => {
+        if !self.transport.is_http2 {
+            // Those that their pod has closed give back their descriptors.
+            while let Some((Sender::Http1(mut connection), _)) = idle.pop() {
+                if connection.is_idle() {
+                    return Some(Sender::Http1(connection));
+                }
+            }
+        }
+        idle.iter_mut().rev().find_map(|(sender, was_used)| match sender {
+            Sender::Http2(shared) if !shared.is_closed() && Arc::strong_count(shared) <= MAX_STREAMS as usize => {
                 *was_used = true;
                 Some(Sender::Http2(shared.clone()))
             }
-            (Sender::Http1(_), _) => Some(idle.remove(at).0),
-        }
+            Sender::Http1(_) | Sender::Http2(_) => None,
+        })
     }
 
     /// Keeps a connection for further requests.

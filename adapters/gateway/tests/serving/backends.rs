@@ -3,6 +3,8 @@
 use crate::{SHORT, Site, get, read_until, response, target, within};
 use std::collections::BTreeSet;
 use steersman_application::gateway::{Cookie, Filter};
+use steersman_gateway::Limits;
+use steersman_network::proxy::ProxyConfig;
 use tokio::io::AsyncWriteExt as _;
 
 #[tokio::test]
@@ -49,6 +51,19 @@ async fn connections_are_shared_and_a_drain_waits_only_for_requests() {
     assert_eq!((drain.active(), site.status(&get("/")).await), (1, 503));
     drop(streaming);
     within(drain.idle()).await;
+}
+
+#[tokio::test]
+async fn connections_that_a_pod_closes_when_idle_do_not_pile_up() {
+    let config = ProxyConfig { descriptors: Some(64), ..ProxyConfig::default() };
+    let site = Site::start(31, &[2], Limits::default(), config).await;
+    let mut stream = site.send("").await;
+    for _ in 0..64 {
+        stream.write_all(get("/last").as_bytes()).await.unwrap();
+        assert!(response(&mut stream).await.ends_with("ok"));
+        site.closing.notify_one();
+        within(site.failed.notified()).await;
+    }
 }
 
 #[tokio::test]

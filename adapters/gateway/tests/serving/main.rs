@@ -32,6 +32,8 @@ struct Site {
     seen: Arc<Mutex<Vec<(u8, usize, String)>>>,
     /// Notified when a pod cannot complete a response.
     failed: Arc<Notify>,
+    /// Lets a pod close the connection on which it has served `/last`. It then notifies `failed`.
+    closing: Arc<Notify>,
 }
 
 fn service(name: &str) -> ServiceRef {
@@ -70,10 +72,15 @@ fn get(path: &str) -> String {
 }
 
 /// Responds as the path says.
-async fn respond(stream: &mut TcpStream, head: &str) -> std::io::Result<()> {
+async fn respond(stream: &mut TcpStream, head: &str, closing: &Notify) -> std::io::Result<()> {
     match head.split(' ').nth(1).unwrap_or_default() {
         "/hang" => stream.read_to_end(&mut Vec::new()).await.map(drop),
         "/reset" => stream.set_zero_linger().and(Err(std::io::ErrorKind::Other.into())),
+        "/last" => {
+            stream.write_all(OK.as_bytes()).await?;
+            closing.notified().await;
+            Err(std::io::ErrorKind::Other.into())
+        }
         "/half" => stream.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n").await,
         "/endless" => {
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
@@ -108,22 +115,25 @@ impl Site {
             proxy,
             seen: Arc::default(),
             failed: Arc::default(),
+            closing: Arc::default(),
         };
         for pod in pods.iter().copied().filter(|pod| pod % 2 == 0) {
             let listener = TcpListener::bind(site.address(pod)).await.unwrap();
             let seen = site.seen.clone();
             let failed = site.failed.clone();
+            let closing = site.closing.clone();
             tokio::spawn(async move {
                 for connection in 0.. {
                     let (mut stream, _) = listener.accept().await.unwrap();
                     let seen = seen.clone();
                     let failed = failed.clone();
+                    let closing = closing.clone();
                     tokio::spawn(async move {
                         while let head = read_until(&mut stream, "\r\n\r\n").await
                             && !head.is_empty()
                         {
                             seen.lock().push((pod, connection, head.clone()));
-                            if respond(&mut stream, &head).await.is_err() {
+                            if respond(&mut stream, &head, &closing).await.is_err() {
                                 return failed.notify_one();
                             }
                         }
