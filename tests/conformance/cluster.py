@@ -157,3 +157,16 @@ class Cluster:
                 *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network, *flags),
             )
         wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")
+
+
+class SimulatedCluster:
+    """`steer test-cluster` with three nodes."""
+
+    def __init__(self, stack: ExitStack, directory: Path, steer: Path) -> None:
+        self.directory = directory
+        self.first = Host(stack, directory, "first")
+        self.kubeconfig = self.first.directory / "kubeconfig"
+        command = self.first.command(steer, "test-cluster", "--nodes=3", "--runtime-handler=test-handler")
+        process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        stack.callback(stop, process)
+        self.kubeconfig.write_bytes(process.stdout.read() if process.stdout else b"")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import images
 import specs
-from cluster import REGISTRY, Cluster, prepare
+from cluster import REGISTRY, Cluster, SimulatedCluster, prepare
 
 # Clusters for the tests that need one to themselves. They run beside the cluster of all other tests.
 SERIAL_CLUSTERS = 3
@@ -33,6 +33,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask conformance", description=__doc__)
     parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
     parser.add_argument("--pod-network", choices=("shim", "routed"), default="routed", help="as for steer")
+    parser.add_argument("--test-cluster", action="store_true", help="test steer test-cluster, by the list simulated")
     parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
     parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
     parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")
@@ -46,7 +47,7 @@ def select(options: argparse.Namespace) -> list[str]:
     """Returns the names of the tests to run."""
     lists = specs.lists(options.tools / "bin/e2e.test", options.output / "dry-run.json")
     names = []
-    for name in options.list or ["conformance"]:
+    for name in options.list or ["simulated" if options.test_cluster else "conformance"]:
         if name not in lists:
             sizes = ", ".join(f"{known} ({len(tests)})" for known, tests in sorted(lists.items()))
             sys.exit(f"there is no list {name}: choose from {sizes}")
@@ -54,7 +55,9 @@ def select(options: argparse.Namespace) -> list[str]:
     return names or sys.exit("no test matches the filter")
 
 
-def start_tests(cluster: Cluster, names: list[str], processes: int, tools: Path) -> subprocess.Popen[bytes]:
+def start_tests(
+    cluster: Cluster | SimulatedCluster, names: list[str], processes: int, tools: Path
+) -> subprocess.Popen[bytes]:
     """Starts Ginkgo, which writes `report.json` to the directory of the cluster."""
     repositories = cluster.directory / "repositories.yaml"
     repositories.write_text(json.dumps({name: REGISTRY + path for name, path in REPOSITORIES.items()}))
@@ -105,7 +108,11 @@ def main() -> None:
     with ExitStack() as stack:
         runs = []
         for directory, share in shares.items():
-            cluster = Cluster(stack, directory, options, registry)
+            cluster = (
+                SimulatedCluster(stack, directory, options.steer)
+                if options.test_cluster
+                else Cluster(stack, directory, options, registry)
+            )
             processes = 1 if share[0] in serial else options.processes
             runs.append(start_tests(cluster, share, processes, options.tools))
         for run in runs:

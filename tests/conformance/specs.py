@@ -16,6 +16,7 @@ FILES = (
     r"|local_volume|volume_provisioning|^node/(mount_propagation|kubelet|apparmor|crictl|ssh)\.go|node_authn"
     r"|dns_configmap"
 )
+NEEDS_IMAGES = Path(__file__).with_name("needs_images.txt")
 
 
 @dataclass(frozen=True)
@@ -53,7 +54,7 @@ def group(name: str) -> str:
 
 
 def list_of(spec: Spec) -> str | None:
-    """Returns the one list that has a test, if any."""
+    """Returns the main list that has a test, if any."""
     if "[Conformance]" in spec.name:
         return "conformance"
     if re.search(NAMES, spec.name) or re.search(FILES, spec.file):
@@ -65,6 +66,13 @@ def list_of(spec: Spec) -> str | None:
     return "node-conformance" if "[NodeConformance]" in spec.name else group(spec.name)
 
 
+def needs_images(spec: Spec) -> bool:
+    """Returns whether the last line of `needs_images.txt` that matches the name or the file has no `!`."""
+    lines = [line for line in NEEDS_IMAGES.read_text().splitlines() if line and not line.startswith("#")]
+    matching = [line for line in lines if any(line.lstrip("!") in text for text in (spec.name, spec.file))]
+    return bool(matching) and not matching[-1].startswith("!")
+
+
 def lists(suite: Path, report: Path) -> dict[str, list[str]]:
     """Returns the names of the tests in each list, from a dry run of the suite."""
     command = [str(suite), "-ginkgo.dry-run", f"-ginkgo.json-report={report}", "-kubeconfig=/dev/null"]
@@ -73,4 +81,6 @@ def lists(suite: Path, report: Path) -> dict[str, list[str]]:
     for spec in sorted(read(report), key=lambda spec: spec.name):
         if name := list_of(spec):
             found[name].append(spec.name)
+        if name == "conformance" and not needs_images(spec):
+            found["simulated"].append(spec.name)
     return dict(found)
