@@ -11,6 +11,7 @@ use super::index::mix::{Mix, Shape};
 use super::{Demand, NodeInfo};
 use gradient::Gradient;
 use look_ahead::LookAhead;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 /// A method of packing.
@@ -32,7 +33,7 @@ pub(super) struct Rating {
 }
 
 /// A rater of nodes, learned from the mix of pods.
-pub(super) trait Packer: std::fmt::Debug + Send + Sync {
+pub(super) trait Packer: std::fmt::Debug + Send + Sync + RefUnwindSafe {
     /// Rates a feasible node.
     fn rate(&self, pod: &Demand, node: &NodeInfo) -> Rating;
 
