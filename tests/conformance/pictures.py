@@ -33,11 +33,12 @@ def terminal(text: str) -> str:
 
 
 def screenshot(host: Host, chromium: Path, link: str) -> bytes:
-    libraries = chromium / f"usr/lib/{platform.machine()}-linux-gnu"
+    folders = [chromium / top / f"{platform.machine()}-linux-gnu" for top in ("usr/lib", "lib")]
+    libraries = ":".join(f"{folder}:{folder}/pulseaudio" for folder in folders)
     # Chromium reads commands from descriptor 3, and responds on 4.
     command = host.command(
         *("sh", "-c", 'exec "$@" 3<&0 4>&1 >/dev/null 2>&1', "sh"),
-        *("env", f"LD_LIBRARY_PATH={libraries}:{libraries}/pulseaudio", chromium / "usr/lib/chromium/chromium"),
+        *("env", f"LD_LIBRARY_PATH={libraries}", chromium / "usr/lib/chromium/chromium"),
         *("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-pipe"),
     )
     with subprocess.Popen(command, env=host.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as browser:

@@ -1,5 +1,5 @@
 //! HTTP/1.1 to a pod, in the task of the request. hyper's client runs each connection as a task behind channels, and
-//! needs a copy of each request that may be repeated. That takes more CPU than all the routing.
+//! needs a copy of each request that may be repeated. Both cost CPU (ADR 0041).
 
 mod receive;
 mod send;
