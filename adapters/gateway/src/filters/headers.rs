@@ -28,7 +28,7 @@ pub(super) fn remove_spellings(headers: &mut HeaderMap, name: &str) {
     headers.keys().filter(is_same).cloned().collect::<Vec<_>>().iter().for_each(|name| drop(headers.remove(name)));
 }
 
-/// What the headers of a connection have said.
+/// The values of the hop-by-hop headers.
 #[derive(Default)]
 struct Hop {
     /// The value of `upgrade`.

@@ -53,7 +53,7 @@ impl Connection {
         self.receiver.left()
     }
 
-    /// Returns whether the pod is still to get a part of the request.
+    /// Returns whether a part of the request is unsent.
     pub(crate) fn is_sending(&self) -> bool {
         self.sender.is_busy()
     }
