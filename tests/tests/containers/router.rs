@@ -1,16 +1,22 @@
-//! The rules that a router gives the kernel, compared with the function that defines what policies allow.
+//! The rules that a router gives the kernel: those of policies, compared with the function that defines them, and those
+//! of its relay.
 
 use crate::TIMEOUT;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::collections::BTreeSet;
-use std::io::Read as _;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::io::{self, Read as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
+use std::sync::Arc;
+use std::time::Duration;
 use steersman_domain::Protocol;
 use steersman_domain::network_policy::{End, Isolation, PortRange, Rule, allows};
 use steersman_driver::virtual_time::SeededRng;
+use steersman_network::links::LOOPBACK;
+use steersman_network::netlink::Netlink;
+use steersman_network::proxy::{Proxy, ProxyConfig};
 use steersman_network::router::Router;
 use steersman_network::{descriptors, pod_sockets};
 use steersman_tests::netns::Lan;
@@ -111,4 +117,52 @@ fn the_kernel_allows_what_the_policies_do() {
         }
     };
     lan.on(0, || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_connection_that_does_not_wait_for_its_server_is_reset_if_that_is_closed_or_forbidden() {
+    let lan = Lan::new("reached", 2);
+    let dir = tempfile::tempdir().unwrap();
+    let runtime =
+        lan.on(0, || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
+    let start = async {
+        let holder = steersman_runtime::hold_router(dir.path(), &[binary().into(), "__shim".into()]);
+        let router = Arc::new(Router::open(holder.unwrap(), 0).unwrap());
+        plug(&router, &lan, 1).await;
+        router.load().unwrap();
+        let proxy = Arc::new(Proxy::start(ProxyConfig::default()).0);
+        proxy.use_router(router.clone());
+        tokio::spawn(proxy.relay_routed());
+        router
+    };
+    let router = lan.on(0, || runtime.block_on(start));
+    // The pod has a cable to the host too, but not to this address.
+    let outside = Ipv4Addr::new(198, 51, 100, 1);
+    lan.on(0, || Netlink::routing().unwrap().add_address(LOOPBACK, outside, 32).unwrap());
+    let connect = |to| lan.on(1, || TcpStream::connect_timeout(&to, Duration::from_millis(500)));
+    for is_forbidden in [false, true] {
+        // On a slow machine, the router may have forgotten the first connection before the second.
+        eventually(TIMEOUT, "a connection is accepted at once", || {
+            router.isolate(address(1), Isolation::default()).unwrap();
+            let listener = lan.on(0, || TcpListener::bind((outside, 0)).unwrap());
+            let to = listener.local_addr().unwrap();
+            let _served =
+                [connect(to), connect(to)].into_iter().collect::<io::Result<Vec<_>>>().map_err(|it| it.to_string())?;
+            let _accepted = [(); 2].map(|()| listener.accept().unwrap());
+            let listener = is_forbidden.then_some(listener);
+            router.isolate(address(1), Isolation { ingress: None, egress: is_forbidden.then(Vec::new) }).unwrap();
+            let failure = connect(to).and_then(|mut stream| stream.read(&mut [0])).unwrap_err();
+            if failure.kind() != io::ErrorKind::ConnectionReset {
+                return Err(failure.to_string());
+            }
+            let usual = if is_forbidden { io::ErrorKind::TimedOut } else { io::ErrorKind::ConnectionRefused };
+            eventually(TIMEOUT, "connections wait again", || match connect(to) {
+                Err(error) if error.kind() == usual => Ok(()),
+                other => Err(format!("{other:?}")),
+            });
+            listener.iter().for_each(|it| assert!(it.set_nonblocking(true).and_then(|()| it.accept()).is_err()));
+            Ok(())
+        });
+    }
 }

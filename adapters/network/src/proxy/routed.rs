@@ -3,7 +3,8 @@
 //!
 //! The first packet of a TCP connection waits here until its destination has accepted. So a `connect`
 //! in a pod fails if the real one does, which scripts that wait for a port rely on. The packet then
-//! goes back to the router, whose kernel accepts the connection.
+//! goes back to the router, whose kernel accepts the connection. For a moment afterwards, it accepts those of
+//! that pod to the same server outside at once: see [`REACHED`].
 
 use super::connection::{dial, relay_to, serve_dialed};
 use super::port::Port;
@@ -12,7 +13,7 @@ use super::server::Proxy;
 use super::spec::Protocol;
 use super::udp::Session;
 use crate::packets::{self, Flow};
-use crate::router::Router;
+use crate::router::{REACHED, Router};
 use smoltcp::wire::{Icmpv4DstUnreachable as Unreachable, IpProtocol, Ipv4Packet, TcpPacket, UdpPacket};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::{BTreeMap, HashMap};
@@ -74,12 +75,13 @@ impl Proxy {
         let Some(router) = self.shared.router.get() else { return Ok(()) };
         // Accepted connections inherit it.
         keep_alive(&SockRef::from(&router.listener));
-        let mut buffer = vec![0; 1 << 16];
+        let mut buffer = Vec::with_capacity(1 << 16);
         let mut handshakes: HashMap<Flow, oneshot::Sender<TcpStream>> = HashMap::new();
         let mut flows = Flows::new();
         let mut tasks = JoinSet::new();
         let mut retired = self.shared.retired.subscribe();
         loop {
+            buffer.clear();
             let is_retired = *retired.borrow_and_update();
             tokio::select! {
                 _ = retired.changed() => {}
@@ -94,12 +96,16 @@ impl Proxy {
                 }
                 accepted = router.listener.accept() => match accepted {
                     Ok((client, SocketAddr::V4(from))) => if let Ok(SocketAddr::V4(to)) = client.local_addr() {
-                        let _ended = handshakes.remove(&Flow { from, to }).map(|waiting| waiting.send(client));
+                        let flow = Flow { from, to };
+                        match handshakes.remove(&flow) {
+                            Some(waiting) if !waiting.is_closed() => drop(waiting.send(client)),
+                            _ => drop(tasks.spawn(self.clone().relay_accepted(router.clone(), flow, client))),
+                        }
                     },
                     Ok(_) | Err(_) => tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await,
                 },
-                bytes = router.out.receive(&mut buffer), if !is_retired => {
-                    let bytes = bytes?;
+                length = router.out.receive(&mut buffer), if !is_retired => {
+                    let bytes = &buffer[..length?];
                     let Ok(packet) = Ipv4Packet::new_checked(bytes) else { continue };
                     match (packet.next_header(), Flow::of(&packet)) {
                         (IpProtocol::Tcp, Some(flow)) => {
@@ -167,12 +173,12 @@ impl Proxy {
     ) -> Flow {
         let from = *flow.from.ip();
         let refuse = |reason| router.out.send(&packets::refusal(&Ipv4Packet::new_unchecked(&first), reason));
-        let accept = async || {
+        let accept = async |first: &[u8]| {
             // The packet would reach the listener of the successor, which gets the client's next one instead.
             if *self.shared.retired.borrow() {
                 return None;
             }
-            router.out.send(&first);
+            router.out.send(first);
             timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()
         };
         // Without descriptors, the client's retransmission tries again.
@@ -184,13 +190,13 @@ impl Proxy {
             Destination::Service(port) if port.is_handled() && !router.allows(from, flow.to, Protocol::Tcp.into()) => {}
             // Clients on the host get a response that explains a failure.
             Destination::Service(port) if port.is_handled() || port.is_http() && from.is_loopback() => {
-                if let Some(client) = accept().await {
+                if let Some(client) = accept(&first).await {
                     serve_dialed(client, from, &port, None).await;
                 }
             }
             Destination::Service(port) => match dial(&port, from).await {
                 Ok(endpoint) => {
-                    if let Some(client) = accept().await {
+                    if let Some(client) = accept(&first).await {
                         serve_dialed(client, from, &port, Some(endpoint)).await;
                     }
                 }
@@ -202,7 +208,9 @@ impl Proxy {
             Destination::Outside(to) => match TcpStream::connect(to).await.map_err(|error| error.kind()) {
                 Ok(server) => {
                     keep_alive(&SockRef::from(&server));
-                    if let Some(client) = accept().await {
+                    // Loopback has the process pods, whose clients rely on a refusal to try the next one.
+                    let hop_limit = if to.ip().is_loopback() { 64 } else { REACHED };
+                    if let Some(client) = accept(&packets::with_hop_limit(&first, hop_limit)).await {
                         relay_to(client, server).await;
                     }
                 }
@@ -210,6 +218,20 @@ impl Proxy {
                 Err(io::ErrorKind::HostUnreachable | io::ErrorKind::TimedOut) => refuse(Unreachable::HostUnreachable),
                 Err(_) => refuse(Unreachable::PortUnreachable),
             },
+        }
+        flow
+    }
+
+    /// Relays a connection that the router has accepted without waiting for its server, or resets it.
+    async fn relay_accepted(self: Arc<Self>, router: Arc<Router>, flow: Flow, client: TcpStream) -> Flow {
+        if let Some(_permit) = self.shared.budget.try_take(2)
+            && let Destination::Outside(to) = self.destination(&router, Protocol::Tcp, flow)
+            && let Ok(server) = TcpStream::connect(to).await
+        {
+            keep_alive(&SockRef::from(&server));
+            relay_to(client, server).await;
+        } else {
+            let _closed = client.set_zero_linger();
         }
         flow
     }

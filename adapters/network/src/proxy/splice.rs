@@ -6,7 +6,9 @@
 use super::relay::Flow;
 use std::future::poll_fn;
 use std::io;
-use std::task::{Context, Poll};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 /// Size of a read after which the next one is spliced. Copying less is cheaper.
@@ -16,10 +18,23 @@ const BULK_BYTES: usize = 16 * 1024;
 struct Direction {
     flow: Flow,
     last_bytes: usize,
+    is_corked: bool,
+}
+
+/// Returns whether the runtime has seen the peer's end, without a system call.
+fn has_closed(stream: &TcpStream) -> bool {
+    let ready = pin!(stream.ready(Interest::READABLE)).poll(&mut Context::from_waker(Waker::noop()));
+    matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
 impl Direction {
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut TcpStream, to: &mut TcpStream) -> Poll<io::Result<()>> {
+        // The last bytes share a packet with the end, which sends them.
+        if !self.is_corked && has_closed(from) {
+            self.is_corked = true;
+            #[cfg(target_os = "linux")]
+            let _two_packets = socket2::SockRef::from(&*to).set_tcp_cork(true);
+        }
         self.flow.poll_relay(cx, to, |flow, cx, to| {
             if self.last_bytes < BULK_BYTES {
                 return flow.poll_copy(cx, from, to, |data| self.last_bytes = data.len());

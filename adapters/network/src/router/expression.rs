@@ -11,6 +11,7 @@ pub(super) enum Field {
     Source,
     Destination,
     Protocol,
+    HopLimit,
     Port,
     TcpFlags,
     InputName,
@@ -71,6 +72,7 @@ impl Rule {
         let (name, data) = match field {
             Field::Source => payload(1, 12, 4),
             Field::Destination => payload(1, 16, 4),
+            Field::HopLimit => payload(1, 8, 1),
             Field::Port => payload(2, 2, 2),
             Field::TcpFlags => payload(2, 13, 1),
             Field::InputName => keyed("meta", 6),
@@ -111,6 +113,11 @@ impl Rule {
 
     pub(super) fn occurs_in(self, set: &str) -> Self {
         self.push("lookup", &numbers(&[[2, FIRST]]).text(1, set))
+    }
+
+    /// Adds the loaded key to a set, or renews it there. If the set is full, the rule ends.
+    pub(super) fn remember_in(self, set: &str) -> Self {
+        self.push("dynset", &numbers(&[[3, 1], [4, FIRST]]).text(1, set))
     }
 
     /// Loads the value of a map. Without one, the rule does not match.

@@ -21,8 +21,11 @@ const WITHDRAW: u8 = 1;
 /// The response to that, without content.
 const WITHDRAWN: u8 = 2;
 
+const HEADER_BYTES: usize = 5;
 const OFFLOAD_HEADER_BYTES: usize = 10;
 const MAX_FRAME_BYTES: usize = OFFLOAD_HEADER_BYTES + (1 << 16);
+/// Size from which a packet keeps the buffer that it was read into. Copying a smaller one is cheaper.
+const BULK_BYTES: usize = 16 * 1024;
 /// Packets that wait for one link. Later ones are dropped, which tells TCP to slow down.
 const MAX_QUEUED: usize = 64;
 /// Time for other hosts to withdraw a pod. One that is unreachable sends it no traffic either.
@@ -44,8 +47,13 @@ pub struct Mesh {
     links: Mutex<BTreeMap<String, Vec<Arc<Link>>>>,
 }
 
+fn header(kind: u8, length: usize) -> [u8; HEADER_BYTES] {
+    let [a, b, c, d] = (length as u32).to_be_bytes();
+    [a, b, c, d, kind]
+}
+
 fn frame(kind: u8, content: &[u8]) -> Vec<u8> {
-    [&(content.len() as u32).to_be_bytes()[..], &[kind], content].concat()
+    [&header(kind, content.len()), content].concat()
 }
 
 fn address_at(bytes: &[u8], offset: usize) -> Option<Ipv4Addr> {
@@ -73,14 +81,22 @@ impl Mesh {
 
     /// Sends the router's packets to their hosts, until its future is dropped.
     pub async fn run(&self) -> io::Result<()> {
-        let mut buffer = vec![0; MAX_FRAME_BYTES];
+        let mut buffer = vec![0; HEADER_BYTES];
         loop {
-            let packet = self.router.mesh.receive(&mut buffer).await?;
-            let node = address_at(packet, OFFLOAD_HEADER_BYTES + 16).and_then(|to| self.router.node_of(to));
-            if let Some(link) = node.and_then(|node| self.links.lock().get(&*node)?.last().cloned()) {
-                let _dropped = link.frames.try_send(frame(PACKET, packet));
+            buffer.resize(HEADER_BYTES, 0);
+            buffer.reserve_exact(MAX_FRAME_BYTES);
+            let length = self.router.mesh.receive(&mut buffer).await?;
+            buffer[..HEADER_BYTES].copy_from_slice(&header(PACKET, length));
+            let to = address_at(&buffer, HEADER_BYTES + OFFLOAD_HEADER_BYTES + 16);
+            let node = to.and_then(|to| self.router.node_of(to));
+            let Some(link) = node.and_then(|node| self.links.lock().get(&*node)?.last().cloned()) else { continue };
+            if length < BULK_BYTES {
+                let _dropped = link.frames.try_send(buffer.clone());
+            } else {
+                let _dropped = link.frames.try_send(std::mem::take(&mut buffer));
+                // The link encrypts it while it is in the cache.
+                tokio::task::yield_now().await;
             }
-            tokio::task::consume_budget().await;
         }
     }
 
@@ -131,7 +147,7 @@ impl Mesh {
             |ip: &Ipv4Addr| self.router.node_of(*ip).is_some_and(|node| link.nodes.iter().any(|own| **own == *node));
         let mut content = Vec::new();
         loop {
-            let mut header = [0; 5];
+            let mut header = [0; HEADER_BYTES];
             reader.read_exact(&mut header).await?;
             let [length @ .., kind] = header;
             let length = u32::from_be_bytes(length) as usize;

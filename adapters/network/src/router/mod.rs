@@ -25,6 +25,7 @@ use crate::pod_sockets::{Wanted, socket_in};
 pub use holder::{Held, Holder, SOCKET};
 pub use mesh::Mesh;
 use parking_lot::{Mutex, RwLock};
+pub(crate) use rules::REACHED;
 pub use services::{RoutedPort, Withdrawal};
 use socket2::Socket;
 use std::collections::{BTreeMap, BTreeSet};

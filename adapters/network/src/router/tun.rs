@@ -1,5 +1,6 @@
 //! A tun device of the router.
 
+use rustix::buffer::spare_capacity;
 use std::io;
 use std::os::fd::OwnedFd;
 use tokio::io::Interest;
@@ -14,10 +15,9 @@ impl Tun {
         UnixStream::from_std(device.into()).map(Tun)
     }
 
-    /// Returns the next packet that the router has sent to the device. Cancel safe.
-    pub(crate) async fn receive<'a>(&self, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
-        let length = self.0.async_io(Interest::READABLE, || Ok(rustix::io::read(&self.0, &mut *buffer)?)).await?;
-        Ok(&buffer[..length])
+    /// Reads the next packet that the router has sent to the device into the spare capacity of a buffer. Cancel safe.
+    pub(crate) async fn receive(&self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        self.0.async_io(Interest::READABLE, || Ok(rustix::io::read(&self.0, spare_capacity(buffer))?)).await
     }
 
     /// Gives the router a packet. Like any network, it may lose it.

@@ -27,7 +27,7 @@ const FIRST_WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 
 /// Settings below `net.ipv4`. A new namespace inherits some from the host.
-const SETTINGS: [(&str, &str); 12] = [
+const SETTINGS: [(&str, &str); 13] = [
     ("ip_forward", "1"),
     ("conf.all.route_localnet", "1"),
     ("conf.all.send_redirects", "0"),
@@ -35,6 +35,8 @@ const SETTINGS: [(&str, &str); 12] = [
     ("conf.all.rp_filter", "0"),
     ("conf.out.rp_filter", "0"),
     ("conf.mesh.rp_filter", "0"),
+    // The mesh has checked the source, so the kernel need not look it up.
+    ("conf.mesh.accept_local", "1"),
     // Pods cannot forge their source address.
     ("conf.default.rp_filter", "1"),
     // Below the ports that pods and hosts choose, since the proxy connects with their addresses.
