@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io;
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -32,8 +33,14 @@ impl Wire {
 
     /// Connects, and sends a request.
     pub(super) async fn call(socket: &Path, request: &impl Serialize) -> io::Result<Self> {
-        let mut wire = Wire::new(UnixStream::connect(socket).await?);
-        wire.send(request).await.map(|()| wire)
+        let request = line(request)?;
+        // Tokio would wait for a poll of its sockets first, which a busy runtime delays by milliseconds.
+        let stream = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        stream.set_nonblocking(true)?;
+        stream.connect(&SockAddr::unix(socket)?)?;
+        let sent = (&stream).write(&request)?;
+        let mut wire = Wire::new(UnixStream::from_std(stream.into())?);
+        wire.stream.write_all(&request[sent..]).await.map(|()| wire)
     }
 
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {

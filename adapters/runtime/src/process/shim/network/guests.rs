@@ -6,7 +6,8 @@ use super::poller::{Poller, Source};
 use crate::process::id_map::is_in_user_namespace;
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 use rustix::process::Pid;
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
@@ -118,9 +119,14 @@ fn create_sockets(
 
 /// Returns the device and the directory on it that are the root of a process.
 fn root_mount(process: &str) -> io::Result<Option<[String; 2]>> {
-    let mounts = std::fs::read(format!("/proc/{process}/mountinfo"))?;
-    Ok(String::from_utf8_lossy(&mounts).lines().find_map(|line| match line.splitn(6, ' ').collect::<Vec<_>>()[..] {
-        [_, _, device, directory, "/", _] => Some([device.to_owned(), directory.to_owned()]),
-        _ => None,
-    }))
+    // The kernel formats only the lines that are read, and the root is among the first.
+    let mounts = BufReader::with_capacity(256, File::open(format!("/proc/{process}/mountinfo"))?);
+    for line in mounts.split(b'\n') {
+        if let [_, _, device, directory, "/", _] =
+            String::from_utf8_lossy(&line?).splitn(6, ' ').collect::<Vec<_>>()[..]
+        {
+            return Ok(Some([device.to_owned(), directory.to_owned()]));
+        }
+    }
+    Ok(None)
 }
