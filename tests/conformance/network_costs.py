@@ -25,10 +25,13 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from pathlib import Path
+from typing import TypeVar
 
 import images
 from cluster import ADDRESSES, REGISTRY, TIMEOUT, Cluster, Host, stop, wait
 from oci import Registry, layer
+
+Result = TypeVar("Result")
 
 LIBC = ctypes.CDLL(None)
 PR_SET_CHILD_SUBREAPER = 36
@@ -38,7 +41,7 @@ OUTSIDE = "198.51.100.2"
 BRIDGE_SERVICE = "10.96.0.1"
 IPERF_PORT = 5201
 # Pods that are started and timed. Policies and Services then refer to them.
-STARTS = 40
+STARTS = 100
 # The work of one round, and the unit of its CPU time with the factor from seconds.
 LOADS = {"byte": (512e6, "s/GB", 1e9), "request": (20_000, "µs", 1e6), "connection": (4_000, "µs", 1e6)}
 
@@ -144,6 +147,13 @@ def heading(*columns: str) -> None:
     print(f"\n| {' | '.join(columns)} | Target |\n|---|---|---|---|---|")
 
 
+def responds(address: str, port: int, timeout: float) -> bool:
+    with suppress(OSError), socket.create_connection((address, port), timeout) as connection:
+        connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        return port != 80 or connection.recv(1024).startswith(b"HTTP/1.1 200")
+    return False
+
+
 @dataclass(frozen=True)
 class Pod:
     """A network namespace, by one of its processes. Pods of both sides run the same programs of this machine."""
@@ -154,19 +164,30 @@ class Pod:
     def command(self, *words: str | Path) -> list[str | Path]:
         return ["nsenter", f"--target={self.pid}", "--net", *words]
 
-    def reaches(self, address: str, port: int = 80) -> bool:
-        def connect() -> bool:
+    def inside(self, work: Callable[[], Result]) -> Result:
+        def enter() -> Result:
             with Path(f"/proc/{self.pid}/ns/net").open() as namespace:
                 if LIBC.setns(namespace.fileno(), CLONE_NEWNET):
                     raise RuntimeError(f"cannot enter the network of process {self.pid}")
-            with suppress(OSError), socket.create_connection((address, port), 0.05) as connection:
-                connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
-                return port != 80 or connection.recv(1024).startswith(b"HTTP/1.1 200")
-            return False
+            return work()
 
         # Only this thread changes its namespace.
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(connect).result()
+            return thread.submit(enter).result()
+
+    def reaches(self, address: str, port: int = 80) -> bool:
+        return self.inside(partial(responds, address, port, 0.05))
+
+    def connection_time(self, address: str) -> float:
+        """Returns the median time of a few connections, in microseconds. On one core, that is their CPU time."""
+
+        def connect() -> float:
+            start = time.perf_counter()
+            if not responds(address, 80, TIMEOUT):
+                raise RuntimeError(f"{address} does not respond")
+            return (time.perf_counter() - start) * 1e6
+
+        return self.inside(lambda: statistics.median(connect() for _ in range(15)))
 
 
 class Site:
@@ -275,17 +296,17 @@ class Benchmark:
         wait(lambda: pod.reaches("127.0.0.1"), "nginx does not start")
         return pod
 
-    def cost(self, load: str, client: Pod, address: str, share: float = 1, prefix: tuple[str, ...] = ()) -> float:
+    def cost(self, load: str, client: Pod, address: str) -> float:
         """Returns the CPU time for a unit of the load."""
         size, _, factor = LOADS[load]
-        amount = max(1, int(size * share * self.options.scale) // 16) * 16
+        amount = max(1, int(size * self.options.scale) // 16) * 16
         words: list[str | Path] = [self.directory / "client", address, str(amount), load]
         if load == "byte":
             words = ["iperf3", f"--client={address}", f"--bytes={amount}"]
         pids = descendants()
         before = cpu_seconds(pids)
         # A round takes seconds. One that stalls fails, since its CPU time would not show that.
-        subprocess.run(client.command(*prefix, *words), check=True, stdout=subprocess.DEVNULL, timeout=30)
+        subprocess.run(client.command(*words), check=True, stdout=subprocess.DEVNULL, timeout=30)
         return (cpu_seconds(pids) - before) / amount * factor
 
     def memory(self, network: str) -> float:
@@ -376,14 +397,17 @@ class Benchmark:
         site.policy(999)
         reaches = partial(client.reaches, server.address)
         wait(lambda: not reaches(IPERF_PORT) and reaches(80), "the policies are not enforced")
-        # The difference is small, so it takes many rounds, and one core: wake-ups across cores vary far more.
-        core = {min(os.sched_getaffinity(0))}
-        for pid in descendants():
-            if b"nginx.conf" in Path(f"/proc/{pid}/cmdline").read_bytes():
-                os.sched_setaffinity(pid, core)
-        cost = partial(self.cost, "connection", share=0.25, prefix=("taskset", "--cpu-list", str(*core)))
-        sides = (partial(cost, client, server.address), partial(cost, other_client, other_server.address))
-        compare("1,000 policies, 10 on the server: CPU per connection", "µs", "+2", *sides, rounds=41)
+        # The difference is small, so it takes many short rounds, and one core: wake-ups across cores vary far more.
+        cores = os.sched_getaffinity(0)
+        servers = [pid for pid in descendants() if b"nginx.conf" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+        for pid in (0, *servers):
+            os.sched_setaffinity(pid, {min(cores)})
+        sides = (
+            partial(client.connection_time, server.address),
+            partial(other_client.connection_time, other_server.address),
+        )
+        compare("1,000 policies, 10 on the server: CPU per connection", "µs", "+2", *sides, rounds=1001)
+        os.sched_setaffinity(0, cores)
 
         pods = json.load(site.call(PODS))["items"]
         addresses = [pod["status"]["podIP"] for pod in pods if pod["metadata"]["name"].startswith("idle-")][:10]
