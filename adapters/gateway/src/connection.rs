@@ -1,8 +1,9 @@
 //! A connection of a client, from its first bytes to its end.
 
+use crate::batch::Batched;
 use crate::client::Client;
 use crate::gateway::Gateway;
-use crate::request::handle;
+use crate::request::{handle, receive};
 use crate::streams::Streams;
 use crate::upstream::pick;
 use async_trait::async_trait;
@@ -11,6 +12,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::server::{Accepted, Acceptor};
 use socket2::{SockRef, TcpKeepalive};
+use std::future::poll_fn;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::pin;
@@ -21,6 +23,7 @@ use steersman_application::gateway::{Listener, Protocol, Query, ServiceRef};
 use steersman_network::proxy::{Handler, PodStream, ServiceKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::StartHandshake;
 
@@ -148,24 +151,39 @@ async fn relay(
 }
 
 async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) -> io::Result<()> {
-    let client = Arc::new(client);
+    if is_http2 {
+        return serve_http2(stream, Arc::new(client)).await;
+    }
+    // In a task of its own, no poll passes through the futures of the proxy and of the handshake.
+    let mut task = JoinSet::new();
+    task.spawn(serve_http1(Batched::new(stream), Arc::new(client)));
+    task.join_next().await.unwrap_or(Ok(Ok(())))?
+}
+
+async fn serve_http1(mut stream: Batched, client: Arc<Client>) -> io::Result<()> {
+    let silence = client.gateway.limits.silence;
+    let Some(unread) = crate::http1::serve(&mut stream, silence, |request| handle(&client, request)).await? else {
+        return Ok(());
+    };
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
+    // Copying a small message costs less than a vectored write.
+    builder.writev(false);
+    let rest = TokioIo::new(tokio::io::join(io::Cursor::new(unread).chain(stream.clone()), stream.clone()));
+    let connection = builder.serve_connection(rest, service_fn(|request| receive(client.clone(), request)));
+    let served = Box::pin(connection.with_upgrades()).await;
+    poll_fn(|cx| stream.poll_sent(cx)).await;
+    served.map_err(io::Error::other)?;
+    let Some(tunnel) = client.tunnel.lock().take() else { return Ok(()) };
+    tunnel.await
+}
+
+async fn serve_http2(stream: Box<dyn PodStream>, client: Arc<Client>) -> io::Result<()> {
     let silence = client.gateway.limits.silence;
     let service = {
         let client = client.clone();
-        service_fn(move |request| handle(client.clone(), request))
+        service_fn(move |request| receive(client.clone(), request))
     };
-    if !is_http2 {
-        let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
-        // Copying a small message costs less than a vectored write.
-        builder.writev(false);
-        builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.map_err(io::Error::other)?;
-        let tunnel = client.tunnel.lock().take();
-        return match tunnel {
-            Some(tunnel) => tunnel.await,
-            None => Ok(()),
-        };
-    }
     let mut builder = http2::Builder::new(Streams(silence));
     builder.timer(TokioTimer::new()).keep_alive_interval(silence);
     builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD_BYTES);

@@ -202,7 +202,7 @@ impl Lent {
     /// Returns the connection to its pool, if its response is complete.
     pub(crate) fn release(self) {
         let Source::Http1(mut connection) = self.source else { return };
-        if connection.is_idle() {
+        if connection.is_complete() {
             self.pool.put(Sender::Http1(connection));
         } else if connection.left() == Some(0)
             && connection.is_sending()

@@ -27,11 +27,23 @@ use steersman_application::gateway::{
 /// The length of a host name, with a port.
 const MAX_HOST_BYTES: usize = 260;
 
-/// Responds to a request of a client.
-pub(crate) async fn handle(
+/// Returns whether a request is a stream of gRPC. That may be idle for hours, and pings find its client if it has vanished.
+fn is_stream<B>(request: &Request<B>) -> bool {
+    request.version() >= Version::HTTP_2
+        && request.headers().get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Responds to a request that hyper has read.
+pub(crate) async fn receive(
     client: Arc<Client>,
-    mut request: Request<Incoming>,
+    request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
+    let silence = (!is_stream(&request)).then_some(client.gateway.limits.silence);
+    Ok(handle(&client, request.map(|body| RequestBody::of_client(body, silence))).await)
+}
+
+/// Responds to a request of a client.
+pub(crate) async fn handle(client: &Arc<Client>, mut request: Request<RequestBody>) -> Response<ResponseBody> {
     client.was_used.store(true, Ordering::Relaxed);
     let is_http1 = request.version() < Version::HTTP_2;
     // Each stream may hold a connection to a backend.
@@ -44,16 +56,12 @@ pub(crate) async fn handle(
     record.note("client", &client.from);
     record.note("scheme", &client.scheme());
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
-    // A stream of gRPC may be idle for hours. Pings find its client if that has vanished.
-    let is_stream = !is_http1
-        && request.headers().get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-    let mut request =
-        request.map(|body| RequestBody::of_client(body, (!is_stream).then_some(client.gateway.limits.silence)));
+    let is_stream = is_stream(&request);
     let mut response = match is_refused {
         true => {
             Failure::new(StatusCode::TOO_MANY_REQUESTS, "this address has too many requests in flight").into_response()
         }
-        false => route(&client, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response),
+        false => route(client, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response),
     };
     if is_head && !is_http1 {
         response.body_mut().text = None;
@@ -73,8 +81,7 @@ pub(crate) async fn handle(
     record.failure = response.body_mut().failure.take();
     response.body_mut().record = Some(record);
     response.body_mut().may_stall = is_stream;
-    crate::turns::before_write().await;
-    Ok(response)
+    response
 }
 
 /// Returns the relay between a client and a backend that have switched protocols.

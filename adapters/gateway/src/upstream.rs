@@ -87,9 +87,12 @@ impl Gateway {
         let mut timer = to.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
         let expired = async {
             while let Some(planned) = end() {
-                timer.as_mut().reset(planned);
+                // The time of an earlier request is postponed only when it has come.
+                if timer.deadline() > planned || timer.is_elapsed() {
+                    timer.as_mut().reset(planned);
+                }
                 timer.as_mut().await;
-                if end() == Some(planned) {
+                if end().is_some_and(|end| end <= timer.deadline()) {
                     return;
                 }
             }

@@ -1,15 +1,18 @@
-//! HTTP/1.1 to a pod, in the task of the request. hyper's client runs each connection as a task behind channels, and
-//! needs a copy of each request that may be repeated. Both cost CPU (ADR 0041).
+//! HTTP/1.1 where that of hyper costs too much CPU (ADR 0041): the [`Connection`] to a pod, which runs in the task of
+//! its request, and the server for plain requests.
 
 mod receive;
 mod send;
+mod serve;
 #[cfg(test)]
 mod tests;
 
+use crate::batch::Batched;
 use crate::upload::{Polled, RequestBody};
 use http::{Method, Request, Response};
 use receive::Receiver;
 use send::Sender;
+pub(crate) use serve::serve;
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, Waker};
@@ -19,28 +22,28 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// A connection, which is also the body of its current response.
 pub(crate) struct Connection {
-    stream: Box<dyn PodStream>,
-    sender: Sender,
+    stream: Batched,
+    sender: Sender<RequestBody>,
     receiver: Receiver,
     _descriptors: [OwnedSemaphorePermit; 2],
 }
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn PodStream>, descriptors: [OwnedSemaphorePermit; 2]) -> Self {
+        let stream = Batched::new(stream);
         Connection { stream, sender: Sender::default(), receiver: Receiver::default(), _descriptors: descriptors }
     }
 
     /// Takes the body of a request, and returns the head of its response. The rest of that body is sent while the
-    /// response is read.
+    /// response is read. After a failure, the request still has its headers.
     pub(crate) async fn send(&mut self, request: &mut Request<RequestBody>) -> io::Result<Response<()>> {
-        self.sender.begin(request);
+        self.sender.begin_request(request);
         let is_head = request.method() == Method::HEAD;
-        crate::turns::before_write().await;
-        poll_fn(|cx| {
+        let head = poll_fn(|cx| {
             let _may_go_on = self.sender.poll(&mut self.stream, cx)?;
             self.receiver.poll_head(&mut self.stream, cx, is_head)
-        })
-        .await
+        });
+        head.await.inspect(|_| self.receiver.recycle(std::mem::take(request.headers_mut())))
     }
 
     pub(crate) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
@@ -55,24 +58,27 @@ impl Connection {
 
     /// Returns whether a part of the request is unsent.
     pub(crate) fn is_sending(&self) -> bool {
-        self.sender.is_busy()
+        self.sender.is_busy() || self.stream.is_sending()
     }
 
     /// Sends the rest of a request whose response has ended, unless the pod closes first.
     pub(crate) async fn finish(&mut self) {
-        poll_fn(|cx| match self.sender.poll(&mut self.stream, cx) {
-            Poll::Pending => self.receiver.poll_more(&mut self.stream, cx).map(drop),
-            Poll::Ready(_) => Poll::Ready(()),
+        poll_fn(|cx| match self.sender.poll(&mut self.stream, cx).is_ready() && self.stream.poll_sent(cx).is_ready() {
+            false => self.receiver.poll_more(&mut self.stream, cx).map(drop),
+            true => Poll::Ready(()),
         })
         .await;
     }
 
-    /// Returns whether both messages are complete, and the pod has neither closed nor sent more.
+    /// Returns whether both messages are complete, and another request may follow.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.sender.is_complete() && self.receiver.is_complete() && !self.stream.is_sending()
+    }
+
+    /// Returns whether it is complete, and the pod has neither closed nor sent more.
     pub(crate) fn is_idle(&mut self) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
-        self.sender.is_complete()
-            && self.receiver.is_complete()
-            && self.receiver.poll_more(&mut self.stream, &mut cx).is_pending()
+        self.is_complete() && self.receiver.poll_more(&mut self.stream, &mut cx).is_pending()
     }
 
     /// Relays between the pod and a client that have switched protocols.

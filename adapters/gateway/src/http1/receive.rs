@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The size of a head, of the line before a chunk, and of the trailers.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
-const MAX_HEADERS: usize = 100;
+pub(super) const MAX_HEADERS: usize = 100;
 
 /// The part of a response that comes next.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -34,12 +34,27 @@ enum Next {
 pub(super) struct Receiver {
     next: Next,
     is_persistent: bool,
-    unread: Bytes,
+    pub(super) unread: Bytes,
     buffer: BytesMut,
+    /// The emptied map of the last message that was sent, for the next one that arrives.
+    pub(super) spare: HeaderMap,
 }
 
 fn invalid(part: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the response is malformed: {part}"))
+}
+
+/// Adds the headers that were parsed from `bytes` to a map.
+pub(super) fn collect(mut headers: HeaderMap, bytes: &Bytes, parsed: &[httparse::Header<'_>]) -> io::Result<HeaderMap> {
+    // Many messages have it, and the gateway would remove it.
+    let is_default = |it: &&httparse::Header<'_>| {
+        it.value.eq_ignore_ascii_case(b"keep-alive") && it.name.eq_ignore_ascii_case("connection")
+    };
+    for header in parsed.iter().filter(|header| !is_default(header)) {
+        let value = HeaderValue::from_maybe_shared(bytes.slice_ref(header.value)).map_err(invalid)?;
+        headers.append(HeaderName::from_bytes(header.name.as_bytes()).map_err(invalid)?, value);
+    }
+    Ok(headers)
 }
 
 impl Receiver {
@@ -55,13 +70,18 @@ impl Receiver {
         std::mem::take(&mut self.unread)
     }
 
+    /// Returns whether the unread bytes are too many for a head.
+    pub(super) fn is_full(&self) -> bool {
+        self.unread.len() + self.buffer.len() >= MAX_HEAD_BYTES
+    }
+
     /// Adds to the unread bytes. It fails at the end of the connection.
     pub(super) fn poll_more(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.unread.len() + self.buffer.len() >= MAX_HEAD_BYTES {
+        if self.is_full() {
             return Poll::Ready(Err(invalid(format_args!("its headers have more than {MAX_HEAD_BYTES} bytes"))));
         }
         self.buffer.extend_from_slice(&std::mem::take(&mut self.unread));
@@ -77,14 +97,10 @@ impl Receiver {
         Poll::Ready(Ok(()))
     }
 
-    fn headers(&self, parsed: &[httparse::Header<'_>]) -> io::Result<HeaderMap> {
-        // hyper uses this map for the next request of the client, to which the gateway adds.
-        let mut headers = HeaderMap::with_capacity(parsed.len().max(12));
-        for header in parsed {
-            let value = HeaderValue::from_maybe_shared(self.unread.slice_ref(header.value)).map_err(invalid)?;
-            headers.append(HeaderName::from_bytes(header.name.as_bytes()).map_err(invalid)?, value);
-        }
-        Ok(headers)
+    /// Keeps the memory of headers that are no longer needed.
+    pub(super) fn recycle(&mut self, mut headers: HeaderMap) {
+        headers.clear();
+        self.spare = headers;
     }
 
     /// Returns the head of the final response. `is_head` says that the request had the method HEAD.
@@ -113,7 +129,7 @@ impl Receiver {
             let status = StatusCode::from_u16(head.code.unwrap_or(0)).map_err(invalid)?;
             let mut response = Response::new(());
             *response.status_mut() = status;
-            *response.headers_mut() = self.headers(head.headers)?;
+            *response.headers_mut() = collect(std::mem::take(&mut self.spare), &self.unread, head.headers)?;
             let reason = head.reason.filter(|reason| Some(*reason) != status.canonical_reason());
             if let Some(reason) = reason.and_then(|reason| ReasonPhrase::try_from(reason.as_bytes()).ok()) {
                 response.extensions_mut().insert(reason);
@@ -202,7 +218,8 @@ impl Receiver {
             Next::Trailers => {
                 let mut room = [httparse::EMPTY_HEADER; MAX_HEADERS];
                 if let Complete((length, parsed)) = httparse::parse_headers(&self.unread, &mut room).map_err(invalid)? {
-                    let trailers = (!parsed.is_empty()).then(|| self.headers(parsed)).transpose()?;
+                    let trailers =
+                        (!parsed.is_empty()).then(|| collect(HeaderMap::new(), &self.unread, parsed)).transpose()?;
                     self.unread.advance(length);
                     self.next = Next::Bytes(0);
                     return Ok(trailers.map(Frame::trailers));

@@ -1,33 +1,70 @@
-//! Writes requests. Their framing follows from the body alone, so that no header can hide a second request.
+//! Writes messages. Their framing follows from the body alone, so that no header can hide a second one.
 
+use crate::download::ResponseBody;
 use crate::upload::RequestBody;
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
-use http::{HeaderMap, Request};
-use hyper::body::Body as _;
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
+use http::{HeaderMap, Request, Response};
+use hyper::body::Body;
+use hyper::ext::ReasonPhrase;
 use std::io::{self, Write as _};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::SystemTime;
 use tokio::io::AsyncWrite;
 
 #[derive(Default)]
-enum State {
-    /// The rest of the request is in the buffer.
+enum State<B> {
+    /// The rest of the message is in the buffer.
     Buffered,
     /// With the bytes that are left, unless it is sent in chunks.
-    Body(RequestBody, Option<u64>),
+    Body(B, Option<u64>),
     #[default]
     Complete,
     Failed,
 }
 
 #[derive(Default)]
-pub(super) struct Sender {
-    state: State,
+pub(super) struct Sender<B> {
+    state: State<B>,
     buffer: Vec<u8>,
     written: usize,
 }
 
-impl Sender {
+impl Sender<RequestBody> {
+    pub(super) fn begin_request(&mut self, request: &mut Request<RequestBody>) {
+        let body = std::mem::take(request.body_mut());
+        let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
+        self.put([request.method().as_str().as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\n"]);
+        self.put_framed(request.headers(), body, request.headers().contains_key(CONTENT_LENGTH));
+    }
+}
+
+impl Sender<ResponseBody> {
+    /// `is_head` says that the request had the method HEAD.
+    pub(super) fn begin_response(&mut self, response: &mut Response<ResponseBody>, is_head: bool) {
+        let body = std::mem::take(response.body_mut());
+        let status = response.status();
+        let usual = status.canonical_reason().unwrap_or_default().as_bytes();
+        let reason = response.extensions().get().map_or(usual, ReasonPhrase::as_bytes);
+        self.put([b"HTTP/1.1 ", status.as_str().as_bytes(), b" ", reason, b"\r\n"]);
+        if !response.headers().contains_key(DATE) {
+            self.put([b"date: ", httpdate::fmt_http_date(SystemTime::now()).as_bytes(), b"\r\n"]);
+        }
+        let has_no_content = matches!(status.as_u16(), ..200 | 204 | 304);
+        if !is_head && !has_no_content {
+            return self.put_framed(response.headers(), body, true);
+        }
+        // The length is that of the body which a GET would get.
+        let own = body.size_hint().exact().filter(|length| *length > 0).map(Into::into);
+        if let Some(length) = own.as_ref().or(response.headers().get(CONTENT_LENGTH)).filter(|_| is_head) {
+            self.put([b"content-length: ", length.as_bytes(), b"\r\n"]);
+        }
+        self.put_framed(response.headers(), ResponseBody::default(), false);
+    }
+}
+
+impl<B: Body<Data = Bytes, Error = io::Error> + Unpin> Sender<B> {
     fn put<const N: usize>(&mut self, parts: [&[u8]; N]) {
         parts.into_iter().for_each(|part| self.buffer.extend_from_slice(part));
     }
@@ -39,17 +76,15 @@ impl Sender {
         self.put([b"\r\n"]);
     }
 
-    pub(super) fn begin(&mut self, request: &mut Request<RequestBody>) {
-        let body = std::mem::take(request.body_mut());
-        let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
-        self.put([request.method().as_str().as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\n"]);
+    /// Ends a head. Without `says_zero`, an empty one is not announced.
+    fn put_framed(&mut self, headers: &HeaderMap, body: B, says_zero: bool) {
         let length = body.size_hint().exact();
         match length {
-            Some(0) if !request.headers().contains_key(CONTENT_LENGTH) => {}
-            Some(length) => drop(write!(self.buffer, "content-length: {length}\r\n")),
+            Some(0) if !says_zero => {}
+            Some(length) => self.put([b"content-length: ", itoa::Buffer::new().format(length).as_bytes(), b"\r\n"]),
             None => self.put([b"transfer-encoding: chunked\r\n"]),
         }
-        self.put_headers(request.headers());
+        self.put_headers(headers);
         self.state = if length == Some(0) { State::Buffered } else { State::Body(body, length) };
     }
 
@@ -61,7 +96,7 @@ impl Sender {
         matches!(self.state, State::Complete)
     }
 
-    /// Sends the request. It fails only if the body does: a pod that stops reading may still have responded.
+    /// Sends the message. It fails only if the body does: a pod that stops reading may still have responded.
     pub(super) fn poll(&mut self, to: &mut (impl AsyncWrite + Unpin), cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.is_busy() {
             // A small body shares a packet with its head.
@@ -83,7 +118,7 @@ impl Sender {
         let State::Body(body, left) = std::mem::replace(&mut self.state, State::Failed) else {
             return Poll::Ready(Ok(()));
         };
-        let mismatch = || io::Error::other("the body of the request has not the length that it announced");
+        let mismatch = || io::Error::other("the body has not the length that it announced");
         self.state = match (frame.transpose()?.map(|frame| frame.into_data()), left) {
             (Some(Ok(data)), _) if data.is_empty() => State::Body(body, left),
             (Some(Ok(data)), Some(left)) => {

@@ -4,6 +4,7 @@
 
 mod backends;
 mod clients;
+mod plain;
 
 use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -80,6 +81,10 @@ async fn respond(stream: &mut TcpStream, head: &str, closing: &Notify) -> std::i
             stream.write_all(OK.as_bytes()).await?;
             closing.notified().await;
             Err(std::io::ErrorKind::Other.into())
+        }
+        "/reply" => {
+            let reply = head.lines().find_map(|line| line.strip_prefix("reply: ")).unwrap_or_default();
+            stream.write_all(reply.replace('|', "\r\n").as_bytes()).await
         }
         "/half" => stream.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n").await,
         "/endless" => {

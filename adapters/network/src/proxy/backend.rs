@@ -7,7 +7,8 @@
 use super::activity::Activity;
 use super::spec::{Endpoint, PodUid};
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, HashMap};
+use slab::Slab;
+use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,9 +29,8 @@ pub(super) struct Pod {
 
 #[derive(Debug, Default)]
 struct PodState {
-    /// Open and connecting connections by number.
-    connections: HashMap<u64, Arc<Mutex<Activity>>>,
-    next_connection: u64,
+    /// Open and connecting connections.
+    connections: Slab<Arc<Mutex<Activity>>>,
     drained: bool,
     down_until: Option<Instant>,
     /// Addresses on this node at which the pod serves Services.
@@ -94,7 +94,7 @@ impl Pod {
 
     /// Returns the state of the busiest connection, if there is one.
     pub(super) fn busiest(&self) -> Option<Activity> {
-        self.state.lock().connections.values().map(|activity| *activity.lock()).max()
+        self.state.lock().connections.iter().map(|(_, activity)| *activity.lock()).max()
     }
 
     /// Records an address on this node at which the pod listens.
@@ -187,7 +187,7 @@ pub(super) struct Lease {
 #[derive(Debug)]
 pub(super) struct ConnectionGuard {
     pod: Arc<Pod>,
-    number: u64,
+    number: usize,
     activity: Arc<Mutex<Activity>>,
 }
 
@@ -202,10 +202,8 @@ impl ConnectionGuard {
         if !accepts(&state) {
             return None;
         }
-        let number = state.next_connection;
-        state.next_connection += 1;
         let activity = Arc::new(Mutex::new(Activity::Expected));
-        state.connections.insert(number, activity.clone());
+        let number = state.connections.insert(activity.clone());
         Some(Self { pod: pod.clone(), number, activity })
     }
 
@@ -220,7 +218,7 @@ impl ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.pod.state.lock().connections.remove(&self.number);
+        self.pod.state.lock().connections.remove(self.number);
         self.pod.calmer.notify_waiters();
     }
 }
