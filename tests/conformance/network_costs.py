@@ -362,7 +362,7 @@ class Benchmark:
             wait(partial(kernel_client.reaches, kernel), f"{name}: no response through the bridge")
             for load, target in targets.items():
                 sides = (partial(self.cost, load, client, ours), partial(self.cost, load, kernel_client, kernel))
-                compare(f"{name}: per {load}", LOADS[load][1], target, *sides, rounds=11)
+                compare(f"{name}: per {load}", LOADS[load][1], target, *sides, rounds=21)
 
     def run(self) -> None:
         # First, while no other process maps the binary.

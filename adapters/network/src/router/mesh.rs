@@ -2,6 +2,7 @@
 //! either direction. A frame is a length of 32 bits, a type, and its content.
 
 use super::{Router, Withdrawal};
+use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -26,6 +27,10 @@ const OFFLOAD_HEADER_BYTES: usize = 10;
 const MAX_FRAME_BYTES: usize = OFFLOAD_HEADER_BYTES + (1 << 16);
 /// Size from which a packet keeps the buffer that it was read into. Copying a smaller one is cheaper.
 const BULK_BYTES: usize = 16 * 1024;
+/// The place of a packet in its buffer. From the start of a page, rustls would copy to 5 bytes after the start of
+/// another one, which takes 30 times as long on some processors of AMD.
+const PACKET_START: usize = 128;
+const FRAME_START: usize = PACKET_START - HEADER_BYTES;
 /// Packets that wait for one link. Later ones are dropped, which tells TCP to slow down.
 const MAX_QUEUED: usize = 64;
 /// Time for other hosts to withdraw a pod. One that is unreachable sends it no traffic either.
@@ -34,7 +39,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 struct Link {
     nodes: Vec<String>,
-    frames: mpsc::Sender<Vec<u8>>,
+    frames: mpsc::Sender<Bytes>,
     /// Those that wait for a response, in the order of their requests.
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
@@ -52,8 +57,8 @@ fn header(kind: u8, length: usize) -> [u8; HEADER_BYTES] {
     [a, b, c, d, kind]
 }
 
-fn frame(kind: u8, content: &[u8]) -> Vec<u8> {
-    [&header(kind, content.len()), content].concat()
+fn frame(kind: u8, content: &[u8]) -> Bytes {
+    [&header(kind, content.len()), content].concat().into()
 }
 
 fn address_at(bytes: &[u8], offset: usize) -> Option<Ipv4Addr> {
@@ -81,19 +86,19 @@ impl Mesh {
 
     /// Sends the router's packets to their hosts, until its future is dropped.
     pub async fn run(&self) -> io::Result<()> {
-        let mut buffer = vec![0; HEADER_BYTES];
+        let mut buffer = vec![0; PACKET_START];
         loop {
-            buffer.resize(HEADER_BYTES, 0);
+            buffer.resize(PACKET_START, 0);
             buffer.reserve_exact(MAX_FRAME_BYTES);
             let length = self.router.mesh.receive(&mut buffer).await?;
-            buffer[..HEADER_BYTES].copy_from_slice(&header(PACKET, length));
-            let to = address_at(&buffer, HEADER_BYTES + OFFLOAD_HEADER_BYTES + 16);
+            buffer[FRAME_START..PACKET_START].copy_from_slice(&header(PACKET, length));
+            let to = address_at(&buffer, PACKET_START + OFFLOAD_HEADER_BYTES + 16);
             let node = to.and_then(|to| self.router.node_of(to));
             let Some(link) = node.and_then(|node| self.links.lock().get(&*node)?.last().cloned()) else { continue };
             if length < BULK_BYTES {
-                let _dropped = link.frames.try_send(buffer.clone());
+                let _dropped = link.frames.try_send(Bytes::copy_from_slice(&buffer[FRAME_START..]));
             } else {
-                let _dropped = link.frames.try_send(std::mem::take(&mut buffer));
+                let _dropped = link.frames.try_send(Bytes::from(std::mem::take(&mut buffer)).slice(FRAME_START..));
                 // The link encrypts it while it is in the cache.
                 tokio::task::yield_now().await;
             }
@@ -123,14 +128,16 @@ impl Mesh {
         let _registered = Registration::new(self, link.clone());
         let (reader, mut writer) = tokio::io::split(stream);
         let sending = async {
-            while let Some(mut bytes) = queued.recv().await {
+            let mut joined = Vec::new();
+            while let Some(mut frame) = queued.recv().await {
                 // Small packets share a record and a system call.
-                while bytes.len() < 4096
+                joined.clear();
+                while joined.len() + frame.len() < 4096
                     && let Ok(next) = queued.try_recv()
                 {
-                    bytes.extend(next);
+                    joined.extend_from_slice(&std::mem::replace(&mut frame, next));
                 }
-                writer.write_all(&bytes).await?;
+                writer.write_all_buf(&mut Buf::chain(&joined[..], frame)).await?;
                 writer.flush().await?;
             }
             Ok(())

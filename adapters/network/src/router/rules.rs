@@ -67,11 +67,11 @@ pub(super) fn base(relay: u16) -> BTreeSet<Item> {
     let map = |name, keys, values| Item::Map { name, keys, values };
     let ends = |rule: Rule| rule.load(Source).load(Destination).load(Port);
     let steer = [
+        responses.clone(),
         ends(first_from_relay().load(HopLimit).is(&[REACHED])).remember_in("reached"),
         deliver(first_from_relay()),
         // Packets outside of a connection would skip NAT.
         state(INVALID).then(Drop),
-        responses.clone(),
         from("host").constant(&mark(HOST)).set_flow_mark(),
         // The first address of a range is no container, but its node.
         range(Rule::default()).is(&containers).load(Destination).mask(&[0, 0, 0, 255]).differs(&[0; 4]).then(Accept),
@@ -163,15 +163,16 @@ pub(super) fn isolation(pod: Ipv4Addr, isolation: &Isolation) -> BTreeSet<Item> 
         let mut rules = Vec::new();
         for network_policy::Rule { peers, ports } in allowed {
             let name = name_for("peers", peers);
-            let matching = when(peer).occurs_in(&name);
-            items.insert(Item::Addresses { name, addresses: peers.clone() });
+            items.insert(Item::Addresses { name: name.clone(), addresses: peers.clone() });
+            // The set comes last, since it costs more than the port.
+            let admit = |rule: Rule| rule.load(peer).occurs_in(&name).then(Return);
             let Some(ports) = ports else {
-                rules.push(matching.then(Return));
+                rules.push(admit(Rule::default()));
                 continue;
             };
             rules.extend(ports.iter().map(|range| {
-                let port = matching.clone().load(Protocol).is(&[number(range.protocol)]).load(Port);
-                port.lies_between(&range.first.to_be_bytes(), &range.last.to_be_bytes()).then(Return)
+                let port = when(Protocol).is(&[number(range.protocol)]).load(Port);
+                admit(port.lies_between(&range.first.to_be_bytes(), &range.last.to_be_bytes()))
             }));
         }
         rules.push(Rule::default().then(Drop));
