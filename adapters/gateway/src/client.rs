@@ -1,7 +1,7 @@
 //! The state of a client's connection, which its requests share.
 
 use crate::gateway::Gateway;
-use crate::upstream::SpareTimer;
+use crate::upstream::Spare;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use std::io;
@@ -26,7 +26,7 @@ pub(crate) struct Client {
     /// For a request of the gateway itself: the namespace and the host of the request that it is about.
     pub(crate) asks_for: Option<[Str; 2]>,
     pub(crate) was_used: AtomicBool,
-    pub(crate) timer: SpareTimer,
+    pub(crate) spare: Spare,
     /// The relay that follows an upgrade.
     pub(crate) tunnel: Mutex<Option<Tunnel>>,
 }
@@ -54,7 +54,7 @@ impl Client {
             asks_for: None,
             forwarded,
             was_used: AtomicBool::new(false),
-            timer: SpareTimer::default(),
+            spare: Spare::default(),
             tunnel: Mutex::new(None),
         }
     }

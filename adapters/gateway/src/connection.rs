@@ -1,6 +1,5 @@
 //! A connection of a client, from its first bytes to its end.
 
-use crate::batch::Batched;
 use crate::client::Client;
 use crate::gateway::Gateway;
 use crate::request::{handle, receive};
@@ -12,7 +11,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::server::{Accepted, Acceptor};
 use socket2::{SockRef, TcpKeepalive};
-use std::future::poll_fn;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::pin;
@@ -135,7 +133,7 @@ async fn relay(
     let target = pick(&found.rule().backends).and_then(|backend| backend.target.as_ref().ok());
     let target = target.ok_or(io::ErrorKind::NotFound)?;
     let mut tried = Vec::new();
-    while let Some(exchange) = gateway.exchange(&target.service, client.from, &tried, None) {
+    while let Some(exchange) = gateway.exchange(&target.service, &client.spare, client.from, &tried, None) {
         if let Ok((mut backend, _permit)) = exchange.connect().await {
             exchange.upgrade();
             if let Some(tls) = target.tls.as_ref().filter(|_| listener.protocol == Protocol::Terminate) {
@@ -156,11 +154,11 @@ async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) 
     }
     // In a task of its own, no poll passes through the futures of the proxy and of the handshake.
     let mut task = JoinSet::new();
-    task.spawn(serve_http1(Batched::new(stream), Arc::new(client)));
+    task.spawn(serve_http1(stream, Arc::new(client)));
     task.join_next().await.unwrap_or(Ok(Ok(())))?
 }
 
-async fn serve_http1(mut stream: Batched, client: Arc<Client>) -> io::Result<()> {
+async fn serve_http1(mut stream: Box<dyn PodStream>, client: Arc<Client>) -> io::Result<()> {
     let silence = client.gateway.limits.silence;
     let Some(unread) = crate::http1::serve(&mut stream, silence, |request| handle(&client, request)).await? else {
         return Ok(());
@@ -169,11 +167,10 @@ async fn serve_http1(mut stream: Batched, client: Arc<Client>) -> io::Result<()>
     builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
     // Copying a small message costs less than a vectored write.
     builder.writev(false);
-    let rest = TokioIo::new(tokio::io::join(io::Cursor::new(unread).chain(stream.clone()), stream.clone()));
+    let (reader, writer) = tokio::io::split(stream);
+    let rest = TokioIo::new(tokio::io::join(io::Cursor::new(unread).chain(reader), writer));
     let connection = builder.serve_connection(rest, service_fn(|request| receive(client.clone(), request)));
-    let served = Box::pin(connection.with_upgrades()).await;
-    poll_fn(|cx| stream.poll_sent(cx)).await;
-    served.map_err(io::Error::other)?;
+    Box::pin(connection.with_upgrades()).await.map_err(io::Error::other)?;
     let Some(tunnel) = client.tunnel.lock().take() else { return Ok(()) };
     tunnel.await
 }

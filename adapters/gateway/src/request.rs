@@ -237,7 +237,7 @@ async fn forward(
         client: client.from,
         preferred: pinned.as_deref(),
         timeouts: rule.timeouts,
-        timer: &client.timer,
+        spare: &client.spare,
     };
     let mut response = client.gateway.send(&to, request).await?;
     headers::prepare_response(&mut response);

@@ -33,8 +33,12 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
     backends.iter().find(|backend| left.checked_sub(backend.weight.into()).map(|rest| left = rest).is_none())
 }
 
-/// The timer of an earlier request. Postponing it costs less than a new one.
-pub(crate) type SpareTimer = Mutex<Option<Pin<Box<Sleep>>>>;
+/// What the last request of a connection leaves for the next one, since that costs less than new values.
+#[derive(Default)]
+pub(crate) struct Spare {
+    timer: Mutex<Option<Pin<Box<Sleep>>>>,
+    service: Mutex<Option<ServiceKey>>,
+}
 
 /// The destination of a request.
 pub(crate) struct Destination<'a> {
@@ -44,7 +48,7 @@ pub(crate) struct Destination<'a> {
     /// The pod that a cookie names.
     pub(crate) preferred: Option<&'a str>,
     pub(crate) timeouts: Timeouts,
-    pub(crate) timer: &'a SpareTimer,
+    pub(crate) spare: &'a Spare,
 }
 
 /// Gives a request with a `host` header the form of a protocol.
@@ -63,11 +67,15 @@ impl Gateway {
     pub(crate) fn exchange(
         &self,
         to: &ServiceRef,
+        spare: &Spare,
         client: Ipv4Addr,
         tried: &[EndpointHandle],
         preferred: Option<&str>,
     ) -> Option<Exchange> {
-        self.proxy.exchange(&ServiceKey::new(&*to.namespace, &*to.name), to.port, client, tried, preferred)
+        let mut last = spare.service.lock();
+        last.take_if(|last| *last.namespace != *to.namespace || *last.name != *to.name);
+        let service = last.get_or_insert_with(|| ServiceKey::new(&*to.namespace, &*to.name));
+        self.proxy.exchange(service, to.port, client, tried, preferred)
     }
 
     /// Returns the response of a backend once its head has arrived.
@@ -84,7 +92,7 @@ impl Gateway {
             let last = upload.as_ref().map_or(start, |upload| upload.lock().last);
             to.timeouts.silence.map(|silence| last + silence).into_iter().chain(deadline).min()
         };
-        let mut timer = to.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
+        let mut timer = to.spare.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
         let expired = async {
             while let Some(planned) = end() {
                 // The time of an earlier request is postponed only when it has come.
@@ -106,7 +114,7 @@ impl Gateway {
                 false => Failure::new(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond in time"),
             }),
         };
-        *to.timer.lock() = Some(timer);
+        *to.spare.timer.lock() = Some(timer);
         let response =
             result.map_err(|failure| upload.as_ref().and_then(|it| it.lock().failure.clone()).unwrap_or(failure))?;
         Ok(response.map(|lent| ResponseBody::of_backend(lent, to.timeouts.silence, deadline)))
@@ -125,7 +133,7 @@ impl Gateway {
         let mut failure = Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the backend has no ready pod");
         let mut tried = Vec::new();
         for attempt in 0..MAX_ATTEMPTS {
-            let Some(exchange) = self.exchange(service, to.client, &tried, to.preferred) else { break };
+            let Some(exchange) = self.exchange(service, to.spare, to.client, &tried, to.preferred) else { break };
             let pool = self.pools.get(exchange.endpoint(), &transport).map_err(Failure::of_backend)?;
             let pooled = if attempt == 0 { pool.take() } else { None };
             // A pod may close an idle connection at any time, and is no worse for it.

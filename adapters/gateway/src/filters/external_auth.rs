@@ -38,7 +38,7 @@ async fn ask(
         client: client.from,
         preferred: None,
         timeouts: SIDE_TIMEOUTS,
-        timer: &client.timer,
+        spare: &client.spare,
     };
     client.gateway.send(&to, &mut question).await
 }

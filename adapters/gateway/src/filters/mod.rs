@@ -138,7 +138,7 @@ fn mirror(target: &Target, request: &mut Request<RequestBody>, context: &Context
             client,
             preferred: None,
             timeouts: SIDE_TIMEOUTS,
-            timer: &Default::default(),
+            spare: &Default::default(),
         };
         if let Ok(mut response) = gateway.send(&to, &mut copy).await {
             while let Some(Ok(_)) = response.body_mut().frame().await {}

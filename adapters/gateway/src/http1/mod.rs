@@ -7,7 +7,6 @@ mod serve;
 #[cfg(test)]
 mod tests;
 
-use crate::batch::Batched;
 use crate::upload::{Polled, RequestBody};
 use http::{Method, Request, Response};
 use receive::Receiver;
@@ -22,7 +21,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// A connection, which is also the body of its current response.
 pub(crate) struct Connection {
-    stream: Batched,
+    stream: Box<dyn PodStream>,
     sender: Sender<RequestBody>,
     receiver: Receiver,
     _descriptors: [OwnedSemaphorePermit; 2],
@@ -30,7 +29,6 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn PodStream>, descriptors: [OwnedSemaphorePermit; 2]) -> Self {
-        let stream = Batched::new(stream);
         Connection { stream, sender: Sender::default(), receiver: Receiver::default(), _descriptors: descriptors }
     }
 
@@ -58,21 +56,21 @@ impl Connection {
 
     /// Returns whether a part of the request is unsent.
     pub(crate) fn is_sending(&self) -> bool {
-        self.sender.is_busy() || self.stream.is_sending()
+        self.sender.is_busy()
     }
 
     /// Sends the rest of a request whose response has ended, unless the pod closes first.
     pub(crate) async fn finish(&mut self) {
-        poll_fn(|cx| match self.sender.poll(&mut self.stream, cx).is_ready() && self.stream.poll_sent(cx).is_ready() {
-            false => self.receiver.poll_more(&mut self.stream, cx).map(drop),
-            true => Poll::Ready(()),
+        poll_fn(|cx| match self.sender.poll(&mut self.stream, cx) {
+            Poll::Pending => self.receiver.poll_more(&mut self.stream, cx).map(drop),
+            Poll::Ready(_) => Poll::Ready(()),
         })
         .await;
     }
 
     /// Returns whether both messages are complete, and another request may follow.
     pub(crate) fn is_complete(&self) -> bool {
-        self.sender.is_complete() && self.receiver.is_complete() && !self.stream.is_sending()
+        self.sender.is_complete() && self.receiver.is_complete()
     }
 
     /// Returns whether it is complete, and the pod has neither closed nor sent more.

@@ -3,7 +3,6 @@
 
 use super::receive::{MAX_HEADERS, Receiver, collect};
 use super::send::Sender;
-use crate::batch::Batched;
 use crate::download::ResponseBody;
 use crate::upload::RequestBody;
 use bytes::{Buf as _, Bytes};
@@ -16,6 +15,7 @@ use std::mem::MaybeUninit;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use steersman_network::proxy::PodStream;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -40,7 +40,7 @@ fn take_request(unread: &mut Bytes, spare: &mut HeaderMap) -> Option<Status<Requ
 
 /// Serves a client until it leaves, or sends no whole head within `silence`. Returns the bytes for hyper, if it has to go on.
 pub(crate) async fn serve<F: Future<Output = Response<ResponseBody>>>(
-    stream: &mut Batched,
+    stream: &mut impl PodStream,
     silence: Duration,
     handle: impl Fn(Request<RequestBody>) -> F,
 ) -> io::Result<Option<Bytes>> {
@@ -87,7 +87,12 @@ pub(crate) async fn serve<F: Future<Output = Response<ResponseBody>>>(
 }
 
 /// Returns the result of some work, or an error if the client leaves before it. Its next request waits.
-fn watch<T>(work: Poll<T>, receiver: &mut Receiver, stream: &mut Batched, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+fn watch<T>(
+    work: Poll<T>,
+    receiver: &mut Receiver,
+    stream: &mut impl PodStream,
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<T>> {
     if work.is_pending() && receiver.unread.is_empty() {
         ready!(receiver.poll_more(stream, cx))?;
     }
