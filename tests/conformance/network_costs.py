@@ -125,8 +125,8 @@ def cpu_seconds(pids: set[int]) -> float:
     return ended.ru_utime + ended.ru_stime + sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-def compare(name: str, unit: str, target: str, *sides: Callable[[], float], rounds: int = 3) -> None:
-    """Measures two sides in turn, and prints a row. Targets that start with `+` limit the difference."""
+def compare(name: str, unit: str, target: str, *sides: Callable[[], float], rounds: int = 3) -> float:
+    """Measures two sides in turn, prints a row, and returns its result. Targets that start with `+` limit the difference."""
     results: list[list[float]] = [[], []]
     for index in range(rounds):
         for side in (index % 2, 1 - index % 2):
@@ -137,10 +137,12 @@ def compare(name: str, unit: str, target: str, *sides: Callable[[], float], roun
     result = f"{middle:+.1f} {unit} ({low:+.1f} to {high:+.1f})" if is_difference else f"{middle:.2f}"
     if not is_difference and rounds > 1:
         result += f" ({low:.2f} to {high:.2f})"
+    target = "" if target == "+" else target
     limit = target and f"≤ {target}" + (f" {unit}" if is_difference else "")
     cells = [f"{statistics.median(values):.{2 if unit == 's/GB' else 1}f} {unit}" for values in results]
     cells += [result, f"**{limit}**" if target and middle > float(target) else limit]
     print(f"| {name} | {' | '.join(cells)} |", flush=True)
+    return middle
 
 
 def heading(*columns: str) -> None:
@@ -392,21 +394,22 @@ class Benchmark:
         other_client = empty.pod("client")
         other_server = self.serve(empty.pod("server"))
         heading("Measurement", "With them", "Without", "Ratio or difference")
-        threads = self.stack.enter_context(ThreadPoolExecutor(16))
-        list(threads.map(site.policy, range(999)))
-        site.policy(999)
-        reaches = partial(client.reaches, server.address)
-        wait(lambda: not reaches(IPERF_PORT) and reaches(80), "the policies are not enforced")
         # The difference is small, so it takes many short rounds, and one core: wake-ups across cores vary far more.
         cores = os.sched_getaffinity(0)
         servers = [pid for pid in descendants() if b"nginx.conf" in Path(f"/proc/{pid}/cmdline").read_bytes()]
         for pid in (0, *servers):
             os.sched_setaffinity(pid, {min(cores)})
-        sides = (
-            partial(client.connection_time, server.address),
-            partial(other_client.connection_time, other_server.address),
-        )
-        compare("1,000 policies, 10 on the server: CPU per connection", "µs", "+2", *sides, rounds=1001)
+        ours = partial(client.connection_time, server.address)
+        other = partial(other_client.connection_time, other_server.address)
+        # The clusters also differ in their pods.
+        before = compare("before the policies: CPU per connection", "µs", "+", ours, other, rounds=1001)
+        threads = self.stack.enter_context(ThreadPoolExecutor(16))
+        list(threads.map(site.policy, range(999)))
+        site.policy(999)
+        reaches = partial(client.reaches, server.address)
+        wait(lambda: not reaches(IPERF_PORT) and reaches(80), "the policies are not enforced")
+        name = "1,000 policies, 10 on the server: CPU per connection, less that difference"
+        compare(name, "µs", "+2", lambda: ours() - before, other, rounds=1001)
         os.sched_setaffinity(0, cores)
 
         pods = json.load(site.call(PODS))["items"]
