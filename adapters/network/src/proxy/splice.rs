@@ -27,13 +27,20 @@ fn has_closed(stream: &TcpStream) -> bool {
     matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
+/// Holds back a partial packet, or sends it.
+fn set_cork(stream: &TcpStream, is_corked: bool) {
+    #[cfg(target_os = "linux")]
+    let _two_packets = socket2::SockRef::from(stream).set_tcp_cork(is_corked);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (stream, is_corked);
+}
+
 impl Direction {
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut TcpStream, to: &mut TcpStream) -> Poll<io::Result<()>> {
         // The last bytes share a packet with the end, which sends them.
         if !self.is_corked && has_closed(from) {
             self.is_corked = true;
-            #[cfg(target_os = "linux")]
-            let _two_packets = socket2::SockRef::from(&*to).set_tcp_cork(true);
+            set_cork(to, true);
         }
         self.flow.poll_relay(cx, to, |flow, cx, to| {
             if self.last_bytes < BULK_BYTES {
@@ -51,12 +58,13 @@ impl Direction {
 pub(super) async fn copy(client: &mut TcpStream, server: &mut TcpStream) -> io::Result<()> {
     let mut up = Direction::default();
     let mut down = Direction::default();
-    poll_fn(|cx| {
+    let copied = poll_fn(|cx| {
         let up = up.poll(cx, client, server)?;
         let down = down.poll(cx, server, client)?;
         if up.is_ready() && down.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
-    })
-    .await
+    });
+    // The reset that follows a failure would discard a last response.
+    copied.await.inspect_err(|_| [client, server].into_iter().for_each(|stream| set_cork(stream, false)))
 }
 
 #[cfg(target_os = "linux")]
