@@ -29,7 +29,7 @@ BACKEND = "127.200.0.1"
 INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 ROUTES = 5000
 # Many short rounds, since the speed of a virtual machine changes within seconds.
-ROUNDS = 41
+ROUNDS = 101
 REQUESTS = 20_000
 # The core of the proxies, and that of client and backend. Otherwise the CPU time depends on who shares a core.
 CORES = (min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0)))
