@@ -126,7 +126,7 @@ def cpu_seconds(pids: set[int]) -> float:
 
 
 def compare(name: str, unit: str, target: str, *sides: Callable[[], float], rounds: int = 3) -> float:
-    """Measures two sides in turn, prints a row, and returns its result. Targets that start with `+` limit the difference."""
+    """Measures two sides in turn, prints a row and returns its result. A target with `+` limits the difference."""
     results: list[list[float]] = [[], []]
     for index in range(rounds):
         for side in (index % 2, 1 - index % 2):
