@@ -142,7 +142,7 @@ def compare(name: str, unit: str, target: str, *sides: Callable[[], float], roun
     cells = [f"{statistics.median(values):.{2 if unit == 's/GB' else 1}f} {unit}" for values in results]
     cells += [result, f"**{limit}**" if target and middle > float(target) else limit]
     print(f"| {name} | {' | '.join(cells)} |", flush=True)
-    return middle
+    return float(middle)
 
 
 def heading(*columns: str) -> None:
