@@ -33,7 +33,7 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
     backends.iter().find(|backend| left.checked_sub(backend.weight.into()).map(|rest| left = rest).is_none())
 }
 
-/// What the last request of a connection leaves for the next one, since that costs less than new values.
+/// Values that the requests of one connection reuse, to avoid allocations.
 #[derive(Default)]
 pub(crate) struct Spare {
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
@@ -95,7 +95,7 @@ impl Gateway {
         let mut timer = to.spare.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
         let expired = async {
             while let Some(planned) = end() {
-                // The time of an earlier request is postponed only when it has come.
+                // An earlier deadline stays until it expires, which saves a reset for most requests.
                 if timer.deadline() > planned || timer.is_elapsed() {
                     timer.as_mut().reset(planned);
                 }

@@ -1,4 +1,5 @@
-//! Reads responses, with the framing of RFC 9112, 6.3. An ambiguous one is an error.
+//! Reads responses, with the framing of RFC 9112, 6.3. An ambiguous one is an error. The server for plain
+//! requests uses the same buffer.
 
 use crate::upload::Polled;
 use bytes::{Buf as _, Bytes, BytesMut};

@@ -65,9 +65,12 @@ async fn a_client_that_leaves_ends_its_request() {
     for path in ["/hang", "/half"] {
         site.seen.lock().clear();
         let stream = site.send(&get(path)).await;
-        while site.heads().is_empty() {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-        }
+        let arrival = async {
+            while site.heads().is_empty() {
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+        };
+        within(arrival).await;
         drop(stream);
         within(site.proxy.drain(&"2".into()).idle()).await;
         site.proxy.endpoint_up(&"2".into());
