@@ -24,6 +24,7 @@ mod scheduling;
 mod service;
 mod sets;
 mod storage;
+mod volume;
 mod workload;
 
 pub use affinity::*;
@@ -47,6 +48,7 @@ pub use scheduling::*;
 pub use service::*;
 pub use sets::*;
 pub use storage::*;
+pub use volume::*;
 pub use workload::*;
 
 /// Former name.

@@ -11,21 +11,23 @@ mod import;
 mod key_rotation;
 mod notifications;
 mod replace;
+mod rows;
 mod session;
 
 use self::key_rotation::{reencrypt_all, swap_active_key};
 use self::notifications::Notifications;
+use self::rows::{Columns, Tail, decode_row, fetch_page, fetch_tail};
 use self::session::{Location, Session, parse_url, with_timeout};
 use super::SqlError;
 use super::load::{LoadedState, Reader};
-use super::log::{COLUMNS, EncodedObjects, Log, LogError, LogUpdate, Row, signed};
+use super::log::{EncodedObjects, Log, LogError, LogUpdate, signed};
 use crate::keys::KeyRing;
 use crate::memory::{InitialState, TimedChange};
 use crate::migration_backup::save_before_migration;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
 pub(super) use replace::replace;
-use sqlx::postgres::{PgConnection, PgRow};
+use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
 use steersman_domain::{Revision, Time};
 use tokio::sync::oneshot;
@@ -52,9 +54,6 @@ const BEGIN_EXCLUSIVE: &str = "BEGIN; SET LOCAL idle_in_transaction_session_time
                      SELECT 1 FROM steersman_head FOR UPDATE";
 
 type Statement<'a> = sqlx::query::Query<'a, sqlx::Postgres, sqlx::postgres::PgArguments>;
-
-/// Number of rows to read at once.
-const PAGE_ROWS: i64 = 4096;
 
 /// An open database.
 pub(super) struct Postgres {
@@ -236,95 +235,6 @@ async fn read_rows(
         );
     }
     Ok(loaded)
-}
-
-/// Returns the rows after a revision, up to another.
-async fn fetch_page(connection: &mut PgConnection, after: i64, last: i64) -> Result<Vec<PgRow>, sqlx::Error> {
-    let page = format!(
-        "SELECT {COLUMNS} FROM steersman_log WHERE revision > $1 AND revision <= $2 ORDER BY revision LIMIT {PAGE_ROWS}"
-    );
-    connection.fetch_all(sqlx::query(AssertSqlSafe(page)).bind(after).bind(last)).await
-}
-
-fn decode_row(row: &PgRow) -> Result<Row<'_>, sqlx::Error> {
-    Ok(Row {
-        revision: row.try_get(0)?,
-        time: row.try_get(1)?,
-        kind: row.try_get(2)?,
-        namespace: row.try_get(3)?,
-        name: row.try_get(4)?,
-        object: row.try_get(5)?,
-        actor: row.try_get(6)?,
-        request: row.try_get(7)?,
-    })
-}
-
-/// End of the log after a revision.
-struct Tail {
-    newest: i64,
-    oldest: i64,
-    term: i64,
-    /// ID of the key that encrypts Secrets.
-    key: String,
-    rows: Vec<PgRow>,
-}
-
-/// Fetches the changes after a revision. This takes a single query, except after a long absence.
-async fn fetch_tail(connection: &mut PgConnection, after: i64) -> Result<Tail, sqlx::Error> {
-    let first = format!(
-        "SELECT log.*, head.revision, head.oldest, head.term, head.key FROM steersman_head AS head \
-         LEFT JOIN (SELECT {COLUMNS} FROM steersman_log) AS log ON log.revision > $1 AND log.revision <= head.revision \
-         ORDER BY log.revision LIMIT {PAGE_ROWS}"
-    );
-    let mut rows = connection.fetch_all(sqlx::query(AssertSqlSafe(first)).bind(after)).await?;
-    let head = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-    let newest = head.try_get(8)?;
-    let oldest = head.try_get(9)?;
-    let term = head.try_get(10)?;
-    let key = head.try_get(11)?;
-    if newest <= after {
-        rows.clear();
-    }
-    // All pages end at the same revision, so that no transaction is read partially.
-    while let Some(last) = rows.last() {
-        let last: i64 = last.try_get(0)?;
-        let more = if last < newest { fetch_page(connection, last, newest).await? } else { Vec::new() };
-        if more.is_empty() {
-            break;
-        }
-        rows.extend(more);
-    }
-    Ok(Tail { newest, oldest, term, key, rows })
-}
-
-/// Columns of rows as arrays, so that one statement inserts any number of rows.
-#[derive(Default)]
-struct Columns<'a> {
-    revisions: Vec<i64>,
-    times: Vec<i64>,
-    kinds: Vec<&'a str>,
-    namespaces: Vec<&'a str>,
-    names: Vec<&'a str>,
-    objects: Vec<Option<&'a str>>,
-    actors: Vec<&'a str>,
-    requests: Vec<i64>,
-}
-
-impl<'a> Columns<'a> {
-    fn new(rows: impl Iterator<Item = Row<'a>>) -> Self {
-        let mut columns = Columns::default();
-        for row in rows {
-            columns.revisions.push(row.revision);
-            columns.times.push(row.time);
-            columns.kinds.push(row.kind);
-            columns.namespaces.push(row.namespace);
-            columns.names.push(row.name);
-            columns.objects.push(row.object);
-            columns.actors.push(row.actor);
-            columns.requests.push(row.request);
-        }
-        columns
-    }
 }
 
 impl Postgres {

@@ -1,6 +1,7 @@
 //! Tests of the state machine and of the configuration of containers, without runtime or clock.
 
 mod environment;
+mod histories;
 mod machine;
 mod recovery;
 

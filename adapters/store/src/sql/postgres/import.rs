@@ -1,6 +1,7 @@
 //! Initial content for the tables of a PostgreSQL store.
 
-use super::{Columns, PAGE_ROWS, Postgres, read};
+use super::rows::{Columns, PAGE_ROWS};
+use super::{Postgres, read};
 use crate::keys::KeyRing;
 use crate::memory::State;
 use crate::sql::SqlError;
