@@ -56,12 +56,13 @@ impl Extra {
     /// Returns the value of a field, or the default if it is absent or has another type. A list
     /// loses its nulls, which an empty item in YAML gives.
     pub(crate) fn parse<T: Default + serde::de::DeserializeOwned>(&self, field: &str) -> T {
-        let without_nulls = |json| {
+        let without_nulls = |json: &str| {
             let items: Vec<Option<serde_json::Value>> = serde_json::from_str(json).ok()?;
-            serde_json::from_str(&items.into_iter().flatten().collect::<serde_json::Value>().to_string()).ok()
+            serde_json::from_slice(items.into_iter().flatten().collect::<serde_json::Value>().to_string().as_bytes())
+                .ok()
         };
         self.get(field)
-            .and_then(|json| serde_json::from_str(json).ok().or_else(|| without_nulls(json)))
+            .and_then(|json| serde_json::from_slice(json.as_bytes()).ok().or_else(|| without_nulls(json)))
             .unwrap_or_default()
     }
 

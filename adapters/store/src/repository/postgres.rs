@@ -41,7 +41,7 @@ fn unavailable(error: impl std::fmt::Display) -> RepositoryError {
 }
 
 fn decode<T: DeserializeOwned>(json: &str) -> Result<Arc<T>, RepositoryError> {
-    serde_json::from_str(json)
+    serde_json::from_slice(json.as_bytes())
         .map(Arc::new)
         .map_err(|error| unavailable(format!("a stored object is damaged: {error}")))
 }

@@ -37,7 +37,7 @@ fn service(mut metadata: Value, ports: &BTreeSet<u16>) -> Option<Service> {
     let ports: Vec<Value> =
         ports.iter().map(|port| json!({"name": format!("tcp-{port}"), "port": port, "targetPort": port})).collect();
     let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
-    serde_json::from_value(json!({"metadata": metadata, "spec": spec})).ok()
+    steersman_domain::object::from_value(&json!({"metadata": metadata, "spec": spec})).ok()
 }
 
 /// Keeps the Service while an Ingress has an entry. Administrators may change it.

@@ -2,7 +2,6 @@
 
 use crate::api::Api;
 use crate::api::write::batch::WriteBatch;
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,6 +10,7 @@ use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
 use steersman_application::pod_security::{Standard, Subject};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
+use steersman_domain::object::from_value;
 use steersman_domain::ports::{ListQuery, Scope};
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, PodSpec, RuntimeClass, Str};
 
@@ -141,17 +141,20 @@ impl WriteBatch<'_> {
     }
 }
 
+fn unreadable(error: impl ToString) -> ApiError {
+    ApiError::BadRequest(error.to_string())
+}
+
 impl Api {
     /// Returns what is checked of an object, unless its runtime class is exempt.
     async fn subject(&self, object: &Object) -> Result<Option<Subject>, ApiError> {
-        let unreadable = |error: serde_json::Error| ApiError::BadRequest(error.to_string());
         let mut whole: Value = serde_json::from_slice(&object.manifest()).map_err(unreadable)?;
         let template = template_pointer(&object.key()).and_then(|pointer| whole.pointer_mut(pointer));
         let Some(mut template) = template.map(Value::take).filter(|it| it["spec"].is_object()) else { return Ok(None) };
         if object.kind() == Kind::Pod {
             copy_unconfined_profiles(&mut template);
         }
-        let spec = PodSpec::deserialize(&template["spec"]).map_err(unreadable)?;
+        let spec: PodSpec = from_value(&template["spec"]).map_err(unreadable)?;
         let class = if spec.runtime_class_name.is_empty() { self.runtime_of(&spec) } else { spec.runtime_class_name };
         if self.pod_security.exempts_runtime_class(&class) {
             return Ok(None);

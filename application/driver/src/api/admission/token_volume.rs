@@ -57,5 +57,5 @@ fn volume() -> Option<Volume> {
         {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [namespace]}}]}});
-    serde_json::from_str(&volume.to_string()).ok()
+    steersman_domain::object::from_value(&volume).ok()
 }
