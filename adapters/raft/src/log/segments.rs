@@ -103,6 +103,8 @@ pub(super) struct Segments {
 
 /// Preallocation step in bytes: small enough to be written quickly.
 const PREALLOCATE_BYTES: u64 = 1 << 20;
+/// Capacity that the buffer keeps after a large write.
+const MAX_KEPT_BUFFER_BYTES: usize = 1 << 20;
 
 /// Size limits of a log.
 #[derive(Clone, Copy, Debug)]
@@ -307,6 +309,8 @@ impl Segments {
         }
         self.index_frame(records, self.length, self.buffer.len());
         self.length += self.buffer.len() as u64;
+        self.buffer.clear();
+        self.buffer.shrink_to(MAX_KEPT_BUFFER_BYTES);
         self.remove_purged();
         Ok(())
     }
