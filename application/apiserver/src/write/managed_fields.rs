@@ -81,18 +81,22 @@ fn or_unknown(manager: &str) -> &str {
     if manager.is_empty() { "unknown" } else { manager }
 }
 
-/// Makes a manager the owner of all fields of a new object.
-pub fn track_create(address: &Address, manager: &str, now: Time, object: &mut Object) {
-    // The creator also owns what the server is about to derive from its request.
-    let mut derived = object.clone();
-    match &mut derived {
+/// Returns a new object with what the server is about to derive from it, which its creator also owns.
+fn with_derived(mut object: Object) -> Object {
+    match &mut object {
         Object::Pod(pod) => Arc::make_mut(pod).set_defaults(),
         Object::Job(job) => Arc::make_mut(job).set_defaults(),
         Object::Secret(secret) => merge_string_data(Arc::make_mut(secret)),
         _ => {}
     }
+    object
+}
+
+/// Makes a manager the owner of all fields of a new object.
+pub fn track_create(address: &Address, manager: &str, now: Time, object: &mut Object) {
+    let content = content(&with_derived(object.clone()), address.gvk(), address.representation());
     let mut fields = read(object).unwrap_or_default();
-    fields.update(&writer(address, manager, now), None, &content(&derived, address.gvk(), address.representation()));
+    fields.update(&writer(address, manager, now), None, &content);
     write_or_drop(object, &fields);
 }
 
