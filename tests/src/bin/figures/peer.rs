@@ -7,8 +7,10 @@ use crate::cluster::ticks;
 use crate::{median, steer};
 use std::fmt::Write as _;
 use std::path::PathBuf;
+use std::time::Duration;
 use steersman_tests::control_plane::{ControlPlane, TOKEN};
 use steersman_tests::steer::SteerUp;
+use steersman_tests::wait::eventually;
 
 /// Rounds in which the sides take turns.
 pub(crate) const ROUNDS: usize = 3;
@@ -45,10 +47,13 @@ impl Speed {
 impl Side {
     /// Runs work that returns its units per second.
     pub(crate) async fn speed(&self, units: usize, work: impl Future<Output = f64>) -> Speed {
-        let used = || self.pids.iter().map(|pid| ticks(*pid)).sum::<u64>();
-        let before = used();
+        let before = self.ticks();
         let per_second = work.await;
-        Speed { per_second, micros: (used() - before) as f64 * 10_000.0 / units as f64 }
+        Speed { per_second, micros: (self.ticks() - before) as f64 * 10_000.0 / units as f64 }
+    }
+
+    fn ticks(&self) -> u64 {
+        self.pids.iter().map(|pid| ticks(*pid)).sum()
     }
 
     /// Lets every client send a number of requests.
@@ -81,6 +86,18 @@ impl Servers {
         Servers { sides, runtime: runtime.expect("a runtime"), _running: (steer, kubernetes) }
     }
 
+    /// Waits for a second in which the servers use less than a fifth of a core. After their start or their turn, they
+    /// would take the cores from the other side.
+    fn wait_until_idle(&self) {
+        let used = || self.sides.iter().map(Side::ticks).sum::<u64>();
+        eventually(Duration::from_secs(120), "both servers are idle", || {
+            let before = used();
+            std::thread::sleep(Duration::from_secs(1));
+            let percent = used() - before;
+            if percent < 20 { Ok(()) } else { Err(format!("{percent} % of a core")) }
+        });
+    }
+
     /// Measures work on both sides in turn, and publishes a table with the target of each ratio.
     pub(crate) fn compare<const N: usize>(
         &self,
@@ -88,7 +105,11 @@ impl Servers {
         rows: [(&str, Option<u32>); N],
         measure: impl AsyncFn(&Side, usize) -> [Speed; N],
     ) {
-        let round = |round| self.sides.each_ref().map(|side| self.runtime.block_on(measure(side, round)));
+        let turn = |side, round| {
+            self.wait_until_idle();
+            self.runtime.block_on(measure(side, round))
+        };
+        let round = |round| self.sides.each_ref().map(|side| turn(side, round));
         let rounds: Vec<[[Speed; N]; 2]> = (0..ROUNDS).map(round).collect();
         let mut table =
             "| Per second | Steersman | CPU, µs | Kubernetes | CPU, µs | Ratio | Target |\n|---|---|---|---|---|---|---|\n"
