@@ -11,7 +11,7 @@ use crate::routing::path::PathParams;
 use crate::routing::requests::{OTHER, RequestLabels};
 use crate::routing::route::{custom_address, rewrite_legacy_watch};
 use crate::routing::subresources;
-use crate::serve::Handler;
+use crate::serve::{Handler, SniRouter, serve};
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
 use crate::wire::decode::MAX_WARNINGS;
@@ -20,6 +20,7 @@ use crate::wire::error::failure_response;
 use crate::wire::negotiate::{self, Format};
 use crate::wire::query::Query;
 use crate::wire::websocket::{Framing, Handshake};
+use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -28,6 +29,8 @@ use std::sync::Arc;
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
+use steersman_domain::ports::Task;
+use tokio::net::TcpListener;
 
 /// Maximum length of all warnings, above which each is cut, as in Kubernetes. Clients reject headers above 16 to 64 kB.
 const MAX_WARNINGS_BYTES: usize = 4096;
@@ -37,6 +40,21 @@ impl ApiService {
     /// Handles a request. The user comes from a [`User`] in the request's extensions, which only
     /// code in this process can set, or from a bearer token.
     pub async fn call(&self, request: Request<Body>) -> Response<Body> {
+        self.boxed_call(request).await
+    }
+
+    /// Keeps the code of requests in this crate: an `async fn` is compiled in each crate that awaits it.
+    fn boxed_call(&self, request: Request<Body>) -> BoxFuture<'_, Response<Body>> {
+        Box::pin(self.respond(request))
+    }
+
+    /// Like [`serve`], but compiled in this crate, with its optimization level.
+    #[doc(hidden)]
+    pub fn serve(listener: TcpListener, router: Arc<SniRouter<Self>>, stop: Task) -> Task {
+        Box::pin(serve(listener, router, stop))
+    }
+
+    async fn respond(&self, request: Request<Body>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         let handshake = Handshake::of(&parts);
         if let Some(uri) = rewrite_legacy_watch(&parts.uri) {
@@ -62,7 +80,7 @@ impl ApiService {
         let in_flight = requests.start_request(metric_labels);
         let mut warnings = Vec::new();
         let mut record = self.start_record(route.as_ref(), &parts, watch);
-        let result = Box::pin(self.dispatch(route, &parts, body, &mut warnings, &mut record)).await;
+        let result = self.dispatch(route, &parts, body, &mut warnings, &mut record).await;
         let mut response = match record {
             Some(record) => Box::pin(record.finish(result)).await,
             None => result.unwrap_or_else(|failure| failure_response(&failure)),
@@ -215,19 +233,19 @@ impl Call<'_> {
         (subresource.handler)(self, address, body).await
     }
 
-    /// Handles a request for an object or a collection, without a subresource.
+    /// Handles a request for an object or a collection, without a subresource. The boxes keep the future of a get small.
     async fn object_or_collection(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let named = address.name.is_some();
         match *self.method {
-            Method::GET | Method::HEAD if self.query.flag("watch")? => self.watch(address).await,
+            Method::GET | Method::HEAD if self.query.flag("watch")? => Box::pin(self.watch(address)).await,
             Method::GET | Method::HEAD if named => self.get(address).await,
-            Method::GET | Method::HEAD => self.list(address).await,
-            Method::POST if !named => self.create(address, body).await,
-            Method::PUT if named => self.update(address, body).await,
-            Method::PATCH if named => self.patch(address, body).await,
-            Method::DELETE if named => self.delete(address, body).await,
+            Method::GET | Method::HEAD => Box::pin(self.list(address)).await,
+            Method::POST if !named => Box::pin(self.create(address, body)).await,
+            Method::PUT if named => Box::pin(self.update(address, body)).await,
+            Method::PATCH if named => Box::pin(self.patch(address, body)).await,
+            Method::DELETE if named => Box::pin(self.delete(address, body)).await,
             Method::DELETE if address.wire.verbs().contains(&"deletecollection") => {
-                self.delete_collection(address, body).await
+                Box::pin(self.delete_collection(address, body)).await
             }
             _ => Err(Failure::method_not_allowed()),
         }

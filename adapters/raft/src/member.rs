@@ -25,6 +25,7 @@ use crate::rpc::payloads::Restart;
 use crate::runtime::Runtime;
 use crate::state_machine::{PendingResults, SnapshotStore, StateMachine};
 use crate::types::{LogId, MemberId, Membership, Peer, Types};
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::AsyncRuntime as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
@@ -108,6 +109,15 @@ impl Member {
     /// # Errors
     /// If its files are unusable. They stay unchanged.
     pub async fn open(settings: Settings) -> Result<Self, MemberError> {
+        Self::boxed_start(settings).await
+    }
+
+    /// Keeps the code of openraft in this crate: an `async fn` is compiled in each crate that awaits it.
+    fn boxed_start(settings: Settings) -> BoxFuture<'static, Result<Self, MemberError>> {
+        Box::pin(Self::start(settings))
+    }
+
+    async fn start(settings: Settings) -> Result<Self, MemberError> {
         let config = Arc::new(settings.timing.config()?);
         let keys = settings.keys.clone();
         keys.as_ref().map(KeyRing::ready).transpose()?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_http::ApiService;
-use steersman_http::serve::{SniRouter, serve};
+use steersman_http::serve::SniRouter;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -40,10 +40,9 @@ impl ApiListener {
         let mut servers = JoinSet::new();
         for listener in [listener].into_iter().chain(second) {
             let mut stopped = stop.subscribe();
-            servers.spawn(serve(listener, router.clone(), async move {
-                // A closed channel means that the cluster was dropped.
-                let _closed = stopped.wait_for(|stop| *stop).await;
-            }));
+            // A closed channel means that the cluster was dropped.
+            let stopped = Box::pin(async move { drop(stopped.wait_for(|stop| *stop).await) });
+            servers.spawn(ApiService::serve(listener, router.clone(), stopped));
         }
         Ok(ApiListener { address, for_pods, router, stop, servers })
     }

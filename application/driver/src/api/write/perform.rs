@@ -10,6 +10,7 @@ use super::disruption::Deletion;
 use super::update::is_removable;
 use crate::api::read::freshness::Freshness;
 use crate::api::{Api, FieldTracker};
+use crate::background_write::BoxFuture;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions};
 use steersman_domain::ports::Op;
@@ -67,8 +68,16 @@ impl Api {
         }
     }
 
-    async fn perform_one(&self, write: Write, options: &WriteOptions, extras: Extras<'_>) -> WriteResult {
-        Box::pin(perform_with(self, vec![write], options, extras)).await.pop().expect("every write has a result")
+    /// Boxed, since an `async fn` is compiled in each crate that awaits it.
+    fn perform_one<'a>(
+        &'a self,
+        write: Write,
+        options: &'a WriteOptions,
+        extras: Extras<'a>,
+    ) -> BoxFuture<'a, WriteResult> {
+        Box::pin(async move {
+            perform_with(self, vec![write], options, extras).await.pop().expect("every write has a result")
+        })
     }
 }
 
