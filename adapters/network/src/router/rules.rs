@@ -88,7 +88,8 @@ pub(super) fn base(relay: u16) -> BTreeSet<Item> {
         // The relay checks these itself, since a Service may yet have to choose their endpoint.
         range(Rule::default()).differs(&containers).then(Accept),
         when(FlowMark).is(&mark(HOST)).then(Accept),
-        when(Source).load(Destination).occurs_in("hairpin").then(Accept),
+        // The value is unused. Before Linux 6.5, a lookup in a map must load it.
+        when(Source).load(Destination).map("hairpin").then(Accept),
     ];
     let output =
         [responses, state(ESTABLISHED_OR_RELATED).then(Accept), Rule::default().constant(&mark(LOCAL)).set_flow_mark()];
