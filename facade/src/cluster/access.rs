@@ -25,6 +25,12 @@ pub(super) fn with_access_control(service: ApiService, options: &ClusterBuilder,
     service
 }
 
+/// Has the controllers publish the certificate of the authority. The token volumes of pods need it, even if the API
+/// does not listen.
+pub(super) fn publish_certificate(authority: &Authority, core: &Core) {
+    core.api_access.put(ApiAccess { certificate: authority.certificate().into(), ..ApiAccess::default() });
+}
+
 /// The API endpoint of this server.
 #[derive(Clone, Debug)]
 pub(super) struct EndpointPublisher {

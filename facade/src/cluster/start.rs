@@ -2,7 +2,7 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::access::{EndpointPublisher, with_access_control};
+use super::access::{EndpointPublisher, publish_certificate, with_access_control};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
 use super::core::{Core, CorePorts};
@@ -298,7 +298,11 @@ async fn core(
     // The webhooks of a mirror's definitions are in the network of its source.
     let has_network = options.api_server.mirror.is_none();
     let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network };
-    Ok(options.core(ports, options.pod_runtime(), service_cidr))
+    let core = options.core(ports, options.pod_runtime(), service_cidr);
+    if let Some(authority) = authority {
+        publish_certificate(authority, &core);
+    }
+    Ok(core)
 }
 
 /// Returns whether other servers can use the same store.

@@ -8,6 +8,8 @@ use serde_json::json;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use steersman::Cluster;
+use steersman::domain::{Pod, PodPhase};
 use steersman_tests::steer::binary;
 
 /// Runs `steer image`, and returns its output or its error.
@@ -52,6 +54,21 @@ fn images_move_between_hosts_in_archives() {
     std::os::unix::fs::symlink(&target, &link).unwrap();
     image(second, &["save", "myapp:dev", "-o", link.to_str().unwrap()], b"").unwrap();
     assert!(link.is_symlink() && target.metadata().unwrap().len() > 0, "a link is written through");
+}
+
+#[tokio::test]
+async fn an_embedded_cluster_runs_a_loaded_image_without_a_listener() {
+    let data = tempfile::tempdir().unwrap();
+    image(data.path(), &["load"], &busybox().docker_archive(&["myapp:dev"])).unwrap();
+    let shim = vec![binary().into(), "__shim".into()];
+    let cluster = Cluster::builder().data_dir(data.path()).shim(shim).start().await.unwrap();
+    let script = "cd /var/run/secrets/kubernetes.io/serviceaccount && test -s token && test -s ca.crt";
+    let container = json!({"image": "myapp:dev", "command": ["sh", "-c", script]});
+    cluster.apply(&pod("check", json!({"restartPolicy": "Never"}), container).to_string()).await.unwrap();
+    let has_succeeded = |pod: Option<&Pod>| pod.is_some_and(|pod| pod.status.phase == PodPhase::Succeeded);
+    let result = cluster.wait_for(("default", "check"), crate::TIMEOUT, has_succeeded).await;
+    cluster.stop().await;
+    result.unwrap();
 }
 
 #[test]
