@@ -14,7 +14,6 @@
 //! - [`postgres`]: provides databases
 //! - [`disk`]: simulates power failures
 //! - [`agent`] and [`netns`]: add nodes and hosts
-//! - [`register`]: checks the responses to concurrent clients
 //! - [`wait`]: the only place that waits
 //!
 //! Fixtures panic with the observed state when a precondition fails, since tests could not handle
@@ -27,7 +26,6 @@ pub mod dependencies;
 pub mod disk;
 pub mod exchanges;
 pub mod kubectl;
-mod linearizable;
 pub mod links;
 pub mod load;
 pub mod manifests;
@@ -36,7 +34,6 @@ pub mod netns;
 pub mod postgres;
 pub mod process;
 pub mod prometheus;
-pub mod register;
 pub mod search;
 pub mod steer;
 pub mod style;

@@ -3,6 +3,7 @@
 
 use crate::clients::NAMESPACE;
 use crate::invariants::Invariants;
+use crate::register::Record;
 use crate::sim::Server;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,7 +15,6 @@ use steersman_domain::ports::{Change, Consensus as _, ListQuery, Store as _};
 use steersman_domain::{Revision, Uid};
 use steersman_raft::testing::EntryDigest;
 use steersman_store::Replica;
-use steersman_tests::register::Record;
 
 /// Observations from one lifetime of a member.
 #[derive(Clone, Copy, Default)]

@@ -2,6 +2,7 @@
 
 use crate::clients::{NAMESPACE, object};
 use crate::plan::Bug;
+use crate::register::{ClientOp, OpResult};
 use crate::sim::{Server, Sim};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,6 @@ use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Committed, Op, Precondition, Rejected, RequestId, Store, StoreError, Txn};
 use steersman_domain::{ConfigMap, Key, Kind, Revision, Time};
 use steersman_driver::virtual_time::SeededRng;
-use steersman_tests::register::{ClientOp, OpResult};
 
 /// Time for which the same objects are used. It limits the responses per object, so that the
 /// linearizability check stays fast.

@@ -22,7 +22,7 @@ use steersman_tests::agent::{Agent, token};
 use steersman_tests::disk::Disk;
 use steersman_tests::netns::Lan;
 use steersman_tests::process::{Signal, signal};
-use steersman_tests::register::{ClientOp, OpResult, Record};
+use steersman_simulator::register::{ClientOp, OpResult, Record};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};
 

@@ -12,6 +12,7 @@ mod clients;
 mod compare;
 mod conda;
 mod conformance;
+mod crates;
 mod dist;
 mod features;
 mod fuzz;
@@ -22,6 +23,7 @@ mod kubectl;
 mod kubernetes;
 mod layers;
 mod npm;
+mod outside;
 mod packages;
 mod pictures;
 mod postgres;
@@ -45,8 +47,8 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  verify [--all]    format, lints, features, documentation, licences, field tables: reads only. --all adds every
-                    combination of features, and macOS
+  verify [--all]    format, lints, features, documentation, licences, crate archives, field tables: reads only. --all
+                    adds every combination of features, macOS, and a build of each archive
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
@@ -70,6 +72,7 @@ usage: cargo xtask TASK
   kubernetes [--seed N] [--pods N] [--steer FILE]
                     as root, run the mirror and the library against a real Kubernetes, and compare with its scheduler
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
+  outside           install `steer` from the last commit, and run a host program that depends on it, both without our lock file
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
   semver            compare the public API with that of each released commit
@@ -109,6 +112,7 @@ fn main() -> ExitCode {
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
         ["released", "--filter", name] => released::mixed(Some(name)),
+        ["outside"] => outside::outside(),
         ["semver"] => released::semver(),
         ["schema"] => schema::run(false),
         ["schema", "--check"] => schema::run(true),

@@ -59,6 +59,7 @@ pub(crate) fn verify(is_thorough: bool) -> Result<()> {
         let mut machete = std::process::Command::new(tools::cargo_machete()?);
         run(machete.current_dir(crate::run::root()?).arg("--skip-target-dir"))
     });
+    steps.step("crate archives", || crate::crates::check(is_thorough));
     steps.step("Python scripts", python::check_scripts);
     steps.step("field tables", || schema::run(true));
     steps.finish()
