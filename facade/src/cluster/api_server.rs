@@ -26,6 +26,8 @@ pub(super) struct ApiServerSettings {
     is_strict: bool,
     closes_host_loopback: bool,
     pod_security: PodSecurity,
+    continue_token_lifetime: Option<Duration>,
+    pub(super) exempts_host: bool,
     pub(super) authentication: Authentication,
     /// The source of a mirror, and the limit of its history in bytes.
     pub(super) mirror: Option<(Mirrored, u64)>,
@@ -35,7 +37,10 @@ impl ApiServerSettings {
     /// Turns admission steps on or off.
     pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
         let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
-        let api = api.host_loopback(!self.closes_host_loopback);
+        let mut api = api.host_loopback(!self.closes_host_loopback);
+        if let Some(lifetime) = self.continue_token_lifetime {
+            api = api.continue_token_lifetime(lifetime);
+        }
         api.token_volumes(self.adds_token_volumes).strict(self.is_strict).pod_security(self.pod_security.clone())
     }
 }
@@ -66,6 +71,22 @@ impl ClusterBuilder {
     #[must_use]
     pub fn without_service_account_admission(mut self) -> Self {
         self.api_server.ignores_service_accounts = true;
+        self
+    }
+
+    /// Exempts the writes of this program's [`Handle`](crate::Handle) and of its functions from admission webhooks,
+    /// admission policies and the schemas of custom resources. Requests to the API and controllers still pass admission.
+    #[must_use]
+    pub fn without_host_admission(mut self) -> Self {
+        self.api_server.exempts_host = true;
+        self
+    }
+
+    /// Sets the time for which clients can continue a list after its first page, within the
+    /// [history](Self::retention). Default: five minutes, as in Kubernetes.
+    #[must_use]
+    pub fn continue_token_lifetime(mut self, lifetime: Duration) -> Self {
+        self.api_server.continue_token_lifetime = Some(lifetime);
         self
     }
 

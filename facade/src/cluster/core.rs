@@ -59,6 +59,8 @@ pub(crate) struct Core {
     pub(crate) retention: Retention,
     /// True if only the controllers of the API server run, and no scheduler.
     pub(crate) is_api_server_only: bool,
+    /// True if the writes of the host program skip admission and schemas.
+    pub(crate) exempts_host: bool,
     /// The limit of a mirror's history in bytes. A mirror runs no controllers.
     pub(crate) mirror_history: Option<u64>,
     /// Metrics of this process.
@@ -115,6 +117,7 @@ impl Core {
             acme: None,
             retention: Retention::default(),
             is_api_server_only: false,
+            exempts_host: false,
             mirror_history: None,
             meters,
             scheduling,
@@ -133,6 +136,9 @@ impl Core {
 
     /// Returns the client of the host program and its functions.
     pub(crate) fn host_client(&self) -> Arc<dyn Client> {
+        if self.exempts_host {
+            return self.client();
+        }
         self.server.client(User::new("system:steersman", &[]).into())
     }
 

@@ -33,7 +33,8 @@ impl ClusterBuilder {
     #[must_use]
     pub fn simulated_time(self, seed: u64) -> SimulationBuilder {
         let needs_machine = self.needs_machine();
-        let builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
+        let mut builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
+        builder.exempts_host = self.api_server.exempts_host;
         let builder = if self.declared.is_empty() {
             let provisioned = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);
             let nodes = if self.simulated_nodes > 0 { self.simulated_nodes } else { self.nodes + provisioned };

@@ -78,6 +78,7 @@ impl ClusterBuilder {
         core.retention = self.retention;
         core.acme.clone_from(&self.acme);
         core.is_api_server_only = self.api_server.is_alone;
+        core.exempts_host = self.api_server.exempts_host;
         core.mirror_history = self.api_server.mirror.as_ref().map(|(_, bytes)| *bytes);
         Arc::new(core)
     }

@@ -77,6 +77,7 @@ pub struct SimulationBuilder {
     provisioned: bool,
     functions: Option<Registry>,
     default_runtime: Str,
+    pub(crate) exempts_host: bool,
     /// A setting that cannot be simulated.
     pub(crate) needs_machine: Option<&'static str>,
 }
@@ -113,6 +114,7 @@ impl SimulationBuilder {
             provisioned: false,
             functions: None,
             default_runtime: "simulated".into(),
+            exempts_host: false,
             needs_machine: None,
         }
     }
@@ -367,6 +369,7 @@ impl SimulationBuilder {
         let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience: timeouts };
         let toleration = self.healing.not_ready_toleration();
         let mut core = Core::new(ports, config, self.scheduling, |api| api.not_ready_toleration(toleration));
+        core.exempts_host = self.exempts_host;
         core.settings.node_grace = grace;
         core.settings.healer = self.healing.healer.clone();
         core.settings.recovery = self.healing.recovery;

@@ -18,11 +18,11 @@ use std::time::{Duration, Instant, SystemTime};
 use steersman_application::client::{ApiError, Client, Part, WriteOptions};
 use steersman_domain::{ConfigMap, Key, Kind, ObjectMeta, Resource as _, Revision};
 use steersman_http::RemoteClient;
+use steersman_simulator::register::{ClientOp, OpResult, Record};
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::disk::Disk;
 use steersman_tests::netns::Lan;
 use steersman_tests::process::{Signal, signal};
-use steersman_simulator::register::{ClientOp, OpResult, Record};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};
 

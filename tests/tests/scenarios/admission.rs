@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman::Query;
 use steersman::domain::{ConfigMap, Deployment, Namespace, Pod};
 use steersman::simulation::{SimulatedCluster, Simulation};
+use steersman::{Cluster, Query};
 use steersman_application::client::{ApiError, Part, Write, WriteOptions};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
 
@@ -52,6 +52,17 @@ fn a_policy_denies_the_writes_of_a_host_program() {
         assert!(matches!(cluster.delete::<Deployment>("default", "web").await, Err(ApiError::Forbidden { .. })));
         assert_eq!(pods(cluster).await, 1);
     });
+}
+
+#[test]
+fn an_exempt_host_program_passes_a_policy_that_stops_controllers() {
+    let builder = Cluster::builder().without_host_admission().simulated_time(1);
+    let scenario = async |cluster: &SimulatedCluster| {
+        enforce(cluster, rule("CREATE", "*"), "!(request.resource.resource in ['deployments', 'pods'])").await;
+        cluster.apply(&web(2)).await.expect("exempt");
+        assert_eq!(pods(cluster).await, 0);
+    };
+    builder.start().expect("starts").run(scenario).expect("ends");
 }
 
 #[test]

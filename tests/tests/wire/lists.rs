@@ -3,6 +3,7 @@
 use crate::fixture::{CONFIG_MAPS, TestEnv};
 use http::{Method, header};
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman_domain::Revision;
 use steersman_domain::ports::Store as _;
 
@@ -71,6 +72,23 @@ async fn a_list_can_continue_after_its_revision_is_compacted() {
     let token = status["metadata"]["continue"].as_str().expect("a continue token");
     let rest = env.get(&format!("{CONFIG_MAPS}?limit=2&continue={token}")).await.expect(200);
     assert_eq!(names(&rest), ["d", "e"]);
+}
+
+#[tokio::test]
+async fn a_continue_token_lasts_five_minutes_or_as_configured() {
+    let hour = Duration::from_secs(3600);
+    let configured = TestEnv::with_api("process", |api| api.continue_token_lifetime(hour)).await;
+    for (env, lifetime) in [(TestEnv::new().await, Duration::from_secs(300)), (configured, hour)] {
+        env.config_map("a", "x").await;
+        env.config_map("b", "x").await;
+        let first = env.get(&format!("{CONFIG_MAPS}?limit=1")).await.expect(200);
+        let token = first["metadata"]["continue"].as_str().expect("there is more");
+        let rest = format!("{CONFIG_MAPS}?continue={token}");
+        env.clock.advance(lifetime);
+        assert_eq!(names(&env.get(&rest).await.expect(200)), ["b"]);
+        env.clock.advance(Duration::from_secs(1));
+        env.get(&rest).await.failure(410, "Expired");
+    }
 }
 
 #[tokio::test]

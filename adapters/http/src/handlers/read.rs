@@ -100,7 +100,7 @@ impl Call<'_> {
             token => Some(Continuation::decode(address.kind, token)?),
         };
         let now = self.api().now().secs();
-        if let Some(from) = from.as_ref().filter(|from| from.is_expired(now)) {
+        if let Some(from) = from.as_ref().filter(|from| from.is_expired(now, self.api().continue_token_lifetime())) {
             return Err(expired(from));
         }
         let (at, cached) = self.list_revision(limit, from.as_ref()).await?;

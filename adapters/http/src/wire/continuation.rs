@@ -4,6 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_domain::{Key, Kind, Revision};
 
@@ -19,9 +20,6 @@ struct Token {
     since: Option<i64>,
 }
 
-/// Seconds for which a list can be continued, as in Kubernetes, however long the history is.
-const LIFETIME_SECS: i64 = 300;
-
 const VERSION: &str = "steersman/v1";
 
 /// Position at which a list continues.
@@ -35,8 +33,9 @@ pub(crate) struct Continuation {
 }
 
 impl Continuation {
-    pub(crate) fn is_expired(&self, now: i64) -> bool {
-        self.since.is_some_and(|since| now.saturating_sub(since) > LIFETIME_SECS)
+    pub(crate) fn is_expired(&self, now: i64, lifetime: Duration) -> bool {
+        let lifetime = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
+        self.since.is_some_and(|since| now.saturating_sub(since) > lifetime)
     }
 
     pub(crate) fn encode(&self) -> String {

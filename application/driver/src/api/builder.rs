@@ -72,6 +72,12 @@ impl ApiBuilder {
         self
     }
 
+    /// Sets the time for which a list can be continued after its first page. Default: five minutes.
+    pub fn continue_token_lifetime(mut self, lifetime: Duration) -> Self {
+        self.0.continue_token_lifetime = lifetime;
+        self
+    }
+
     /// Returns the API. Call [`Api::bootstrap`] as soon as the store is writable.
     pub fn build(self) -> Api {
         self.0

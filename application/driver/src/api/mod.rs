@@ -105,6 +105,7 @@ pub struct Api {
     pub(crate) not_ready_toleration: OnceLock<Shared<Toleration>>,
     pub(crate) switches: admission::switches::AdmissionSwitches,
     pub(crate) pod_security: PodSecurity,
+    continue_token_lifetime: Duration,
 }
 
 impl std::fmt::Debug for Api {
@@ -154,6 +155,7 @@ impl Api {
             not_ready_toleration: OnceLock::new(),
             switches: admission::switches::AdmissionSwitches::default(),
             pod_security: PodSecurity::default(),
+            continue_token_lifetime: read::page::CONTINUE_TOKEN_LIFETIME,
         }
     }
 

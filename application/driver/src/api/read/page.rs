@@ -3,9 +3,13 @@
 use super::select;
 use crate::api::{Api, fields};
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_domain::ports::{ListPage, ListQuery, StoreError};
 use steersman_domain::{Key, Kind, Revision, Stored};
+
+/// Default time for which a list can be continued, as in Kubernetes.
+pub(crate) const CONTINUE_TOKEN_LIFETIME: Duration = Duration::from_secs(300);
 
 /// Pagination options of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +39,11 @@ pub struct Page {
 }
 
 impl Api {
+    /// Returns the time for which a list can be continued after its first page.
+    pub fn continue_token_lifetime(&self) -> Duration {
+        self.continue_token_lifetime
+    }
+
     /// Returns a page of selected objects.
     pub async fn list_page(&self, selection: &Selection, page: &PageQuery) -> Result<Page, ApiError> {
         fields::check(selection)?;

@@ -91,6 +91,9 @@ pub(crate) struct Serve {
     /// Requests that run at once; a list counts as 10. One user gets at most half, nodes are not limited
     #[arg(long, value_name = "N", default_value_t = 600, value_parser = clap::value_parser!(u16).range(2..))]
     max_requests_inflight: u16,
+    /// Seconds for which a client can continue a list after its first page, within `--history-retention`
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<1, 31_536_000>)]
+    continue_token_lifetime: u64,
     /// Get missing certificates of Ingresses and Gateways from this ACME directory, and accept its terms. `letsencrypt`
     /// stands for that of Let's Encrypt
     #[arg(long, value_name = "URL", value_parser = acme_directory)]
@@ -227,6 +230,7 @@ pub(crate) struct ServeOptions {
     pub(crate) audit: Option<AuditOptions>,
     /// Maximum requests that run at once.
     pub(crate) max_requests: u16,
+    continue_token_lifetime: Duration,
     /// Minimum time on a node before a pod may be moved to balance the load; `None` disables moves.
     pub(crate) rebalance: Option<Duration>,
     /// Time until a silent node counts as unreachable, and times until pods leave nodes that are
@@ -277,6 +281,7 @@ impl ServeOptions {
             .authentication(self.authentication.settings()?)
             .host_loopback(self.host_loopback)
             .max_requests(self.max_requests.into())
+            .continue_token_lifetime(self.continue_token_lifetime)
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
         let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
         let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
@@ -375,6 +380,7 @@ impl Serve {
             acme: self.acme_directory.map(|directory| AcmeSettings::new(directory).email(self.acme_email)),
             audit,
             max_requests: self.max_requests_inflight,
+            continue_token_lifetime: Duration::from_secs(self.continue_token_lifetime),
             rebalance,
             healing,
             retention,
