@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commits that count as released, oldest first.
-const COMMITS: [&str; 2] = ["790b5b7", "accfa4c6"];
+const COMMITS: [&str; 3] = ["790b5b7", "accfa4c6", "460ebdc3"];
 
 /// The crates that programs reach through `steersman`, and the store that the guides use.
 const CRATES: [&str; 6] = [
