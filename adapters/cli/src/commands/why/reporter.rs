@@ -1,64 +1,125 @@
 //! The diagnosis for commands that wait: `steer up`, `apply --wait` and `rollout status`.
+//!
+//! A cause may appear late, such as a crash after a long pull, or the loss of a node. So the pause between two
+//! diagnoses stays short while a workload waits without a known error.
 
 use super::reader::ApiReader;
 use crate::client::{Api, ApiRequest};
 use crate::out;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_diagnosis::{Collection, Severity, Subject, examine};
+use steersman_diagnosis::{Collection, Diagnosis, Subject, examine};
 use steersman_domain::Key;
 use tokio::time::Instant;
 
-/// The pause between two diagnoses doubles from the first to the second.
-const PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(60)];
-/// The workloads of one diagnosis, each of which lists the pods of its namespace.
+/// The pause between two diagnoses while a cause is missing.
+const SHORT_PAUSE: Duration = Duration::from_secs(2);
+/// The pause once every workload has a known error, which a further one may follow.
+const LONG_PAUSE: Duration = Duration::from_secs(10);
+/// A pause is at least this many times as long as the diagnosis took, which limits the load on a large cluster.
+const PAUSE_PER_WORK: u32 = 5;
+/// The workloads of one diagnosis, each of which lists the pods of its namespace. Further ones take turns.
 const MAX_WORKLOADS: usize = 5;
 
-/// Words each error of some workloads once.
+/// Words each finding of some workloads once.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     reported: BTreeSet<String>,
-    pause: Duration,
+    /// The position of the workload with which the next diagnosis begins.
+    turn: usize,
     /// The earliest time of the next diagnosis.
     pub(crate) due: Instant,
 }
 
 impl Default for Reporter {
     fn default() -> Self {
-        Reporter { reported: BTreeSet::new(), pause: PAUSES[0], due: Instant::now() + PAUSES[0] }
+        Reporter { reported: BTreeSet::new(), turn: 0, due: Instant::now() + SHORT_PAUSE }
     }
 }
 
+async fn diagnose(api: &Api, key: &Key) -> anyhow::Result<Diagnosis> {
+    let reader = ApiReader::at(api, api, None).await?;
+    let object = api.json(ApiRequest::get(reader.path(key).await?)).await?;
+    Ok(examine(&reader, &Subject::Object(Collection::of(key).decode(object)?), reader.now).await)
+}
+
 impl Reporter {
-    /// Returns the errors that are new, escaped for a terminal. What cannot be read has none.
+    /// Returns the findings that are new, escaped for a terminal. What cannot be read has none.
     pub(crate) async fn news(&mut self, api: &Api, workloads: &[Key]) -> String {
+        let began = Instant::now();
         let mut text = String::new();
-        for key in workloads.iter().take(MAX_WORKLOADS) {
-            let diagnosis = async {
-                let reader = ApiReader::at(api, api, None).await?;
-                let object = api.json(ApiRequest::get(reader.path(key).await?)).await?;
-                anyhow::Ok(examine(&reader, &Subject::Object(Collection::of(key).decode(object)?), reader.now).await)
-            };
-            for finding in diagnosis.await.unwrap_or_default().findings {
-                if finding.severity == Severity::Error
-                    && self.reported.insert(format!("{:?} {}", finding.object, finding.reason))
-                {
+        let mut with_errors = 0;
+        for _ in 0..workloads.len().min(MAX_WORKLOADS) {
+            self.turn %= workloads.len();
+            let diagnosis = diagnose(api, &workloads[self.turn]).await.unwrap_or_default();
+            self.turn += 1;
+            with_errors += usize::from(diagnosis.has_errors());
+            for finding in diagnosis.findings {
+                if self.reported.insert(format!("{:?} {:?} {}", finding.severity, finding.object, finding.reason)) {
                     text.extend(finding.to_string().lines().map(|line| format!("{}\n", out::escaped(line))));
                 }
             }
         }
-        self.pause = PAUSES[1].min(self.pause * 2);
-        self.due = Instant::now() + self.pause;
+        let is_explained = !workloads.is_empty() && with_errors == workloads.len();
+        let pause = if is_explained { LONG_PAUSE } else { SHORT_PAUSE };
+        self.due = Instant::now() + pause.max(began.elapsed() * PAUSE_PER_WORK);
         text
     }
 
-    /// Begins with the shortest pause again, after all was well.
+    /// Begins with a short pause again, after all was well.
     pub(crate) fn rest(&mut self) {
-        *self = Reporter { reported: std::mem::take(&mut self.reported), ..Reporter::default() };
+        self.due = Instant::now() + SHORT_PAUSE;
     }
 
-    /// Prints the new errors on standard error.
+    /// Prints the new findings on standard error.
     pub(crate) async fn print(&mut self, api: &Api, workloads: &[Key]) {
         self.news(api, workloads).await.lines().for_each(out::eprintln);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::testing::{plain_client, serve, test_response};
+    use serde_json::json;
+    use steersman_domain::Kind;
+
+    /// Returns a client of a cluster in which every Deployment is paused in the middle of its rollout.
+    async fn paused_deployments() -> Api {
+        let (address, _) = serve(|_, uri| match uri.split_once("/deployments/") {
+            Some((_, name)) if !name.contains('/') => {
+                let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
+                    "metadata": {"namespace": "default", "name": name, "uid": name},
+                    "spec": {"replicas": 1, "paused": true}, "status": {"observedGeneration": 1}});
+                test_response(200, &deployment.to_string())
+            }
+            _ => test_response(404, "{}"),
+        })
+        .await;
+        plain_client(address)
+    }
+
+    #[tokio::test]
+    async fn the_warnings_of_any_number_of_workloads_are_reported_once() {
+        let api = paused_deployments().await;
+        let workloads: Vec<Key> = (0..7).map(|n| Key::new(Kind::Deployment, "default", &format!("web-{n}"))).collect();
+        let mut reporter = Reporter::default();
+        let mut counts = Vec::new();
+        for _ in 0..3 {
+            counts.push(reporter.news(&api, &workloads).await.matches("its rollout is paused").count());
+        }
+        assert_eq!(counts, [MAX_WORKLOADS, 2, 0]);
+    }
+
+    #[tokio::test]
+    async fn the_pause_does_not_grow_while_no_error_is_known() {
+        let api = paused_deployments().await;
+        let mut reporter = Reporter::default();
+        for _ in 0..5 {
+            let began = Instant::now();
+            reporter.news(&api, &[Key::new(Kind::Deployment, "default", "web")]).await;
+            let longest = SHORT_PAUSE.max(began.elapsed() * PAUSE_PER_WORK);
+            assert!(reporter.due <= Instant::now() + longest);
+        }
     }
 }
