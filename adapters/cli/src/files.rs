@@ -1,5 +1,7 @@
 //! Manifests: the documents in files, directories and standard input, in order.
 
+mod other_tools;
+
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 use std::io::Read as _;
@@ -54,10 +56,14 @@ pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> a
             texts.push(("standard input".to_owned(), text));
             continue;
         }
+        other_tools::refuse_url(source)?;
         for path in expand(source, recursive, endings)? {
             let context = || format!("cannot read {}", path.display());
             let file = std::fs::File::open(&path).with_context(context)?;
-            texts.push((path.display().to_string(), read_limited(file).with_context(context)?));
+            let text = read_limited(file).with_context(context)?;
+            // Before any file is parsed: patches and templates beside this one have errors that would mislead.
+            other_tools::refuse_project_file(&path, &text)?;
+            texts.push((path.display().to_string(), text));
         }
     }
     Ok(texts)
@@ -74,7 +80,7 @@ fn read_limited(reader: impl std::io::Read) -> anyhow::Result<String> {
 ///
 /// # Errors
 /// For any other encoding, with the line.
-pub(crate) fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
+pub fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
     let from_utf16 = |pairs: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = pairs.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16(&units).context("the file starts as UTF-16 but has invalid characters: save it as UTF-8")
