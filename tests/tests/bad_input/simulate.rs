@@ -74,3 +74,20 @@ fn invalid_input_is_refused_with_its_position() {
         steer_fails(nowhere(), &[&["simulate"], args].concat(), words);
     }
 }
+
+#[test]
+fn the_tables_of_spreadsheets_are_read_and_doubtful_numbers_named() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let nodes = dir.path().join("nodes.CSV").display().to_string();
+    let jobs = dir.path().join("jobs.csv").display().to_string();
+    let utf16 = "\u{feff}name\tduration\tcpu_milli\r\na\t60\t1000\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    std::fs::write(&jobs, utf16.collect::<Vec<u8>>()).expect("written");
+    let simulate = |table: &str| {
+        std::fs::write(&nodes, table).expect("written");
+        steer(nowhere(), &["simulate", "--nodes", &nodes, "--trace", &jobs, "--exit-code"])
+    };
+    let plain = simulate("name,cpu_milli,memory_mib\nbig,16000,65536\n,,\n \n");
+    assert_eq!((plain.status, plain.stderr.contains("warning")), (Some(0), false), "{plain}");
+    let grouped = simulate("name;cpu_milli;memory_mib\nbig;16.000;65.536\n");
+    assert!(grouped.stderr.contains("cpu_milli has 16.000") && grouped.stderr.contains("write 65536"), "{grouped}");
+}

@@ -29,14 +29,14 @@ pub(super) struct Job {
 /// # Errors
 /// When a row is invalid; the error names the line.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Job>> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let (jobs, unused) = parse(&text).with_context(|| format!("in {}", path.display()))?;
-    csv::print_unused(&unused);
+    let text = csv::read_text(path)?;
+    let (jobs, notes) = parse(&text).with_context(|| format!("in {}", path.display()))?;
+    csv::print_notes(&notes);
     Ok(jobs)
 }
 
 fn parse(text: &str) -> anyhow::Result<(Vec<Job>, Vec<String>)> {
-    let (mut jobs, unused) = csv::read(text, job)?;
+    let (mut jobs, notes) = csv::read(text, job)?;
     ensure!(!jobs.is_empty(), "no jobs found");
     let mut names = BTreeSet::new();
     for job in &jobs {
@@ -51,7 +51,7 @@ fn parse(text: &str) -> anyhow::Result<(Vec<Job>, Vec<String>)> {
         let years = MAX_SIMULATED_TIME.as_secs() / (365 * 24 * 3600);
         bail!("{name} arrives more than {years} years after the first job: creation_time is in seconds");
     }
-    Ok((jobs, unused))
+    Ok((jobs, notes))
 }
 
 fn job(row: &Row<'_>) -> anyhow::Result<Job> {
@@ -131,8 +131,8 @@ mod tests {
     fn rows_become_jobs_in_arrival_order() {
         let text = "name,creation_time,deletion_time,scheduled_time,cpu_milli,memory_mib,num_gpu,gpu_milli,gpu_spec,qos\n\
                     late,110,130.5,120,500,64,1,460,P100|T4,LS\nearly,100,,,12000,16384,0,0,,LS\n";
-        let (jobs, unused) = parse(text).expect("well-formed");
-        assert_eq!(unused, ["qos"]);
+        let (jobs, notes) = parse(text).expect("well-formed");
+        assert_eq!(notes, ["note: unused columns: qos"]);
         let names: Vec<_> = jobs.iter().map(|job| job.object["metadata"]["name"].as_str().expect("named")).collect();
         assert_eq!(names, ["early", "late"]);
         assert_eq!((jobs[0].at, jobs[1].at), (Duration::ZERO, Duration::from_secs(10)));
@@ -157,7 +157,7 @@ mod tests {
             ("name,creation_time\na,0\nb,999999999999\n", "\"b\" arrives more than 10 years after the first job"),
             ("name\na\na\n", "duplicate job name \"a\""),
             ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: requests 500/1000 of each of 2 GPUs"),
-            ("name,cpu_milli\na\n", "record 1"),
+            ("name,cpu_milli\na\n", "line 2: the number of cells is 1"),
         ] {
             let error = format!("{:#}", parse(text).expect_err(expected));
             assert!(error.contains(expected), "{text}: {error}");

@@ -35,13 +35,13 @@ pub(super) struct Spec {
     pub(super) labels: steersman::domain::Map<steersman::domain::Str>,
 }
 
-/// Reads nodes from a YAML or JSON file, or from a table if the name ends with `.csv`.
+/// Reads nodes from a YAML or JSON file, or from a table if the name ends with `.csv` or `.tsv`.
 ///
 /// # Errors
 /// When the input is invalid; the error says what is wrong and where.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Spec>> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let specs = if path.extension().is_some_and(|end| end == "csv") { table(&text) } else { documents(&text) };
+    let text = csv::read_text(path)?;
+    let specs = if csv::is_table(path) { table(&text) } else { documents(&text) };
     specs.with_context(|| format!("in {}", path.display()))
 }
 
@@ -115,7 +115,10 @@ fn expand_short_form(item: &Value) -> anyhow::Result<Vec<Value>> {
 /// Reads a table of nodes; see `docs/guides/simulate.md` for its columns.
 fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
     let node = |row: &Row<'_>| -> anyhow::Result<Value> {
-        let name = row.text("name").or_else(|| row.text("sn")).context("the column name (or sn) is missing")?;
+        let name = row
+            .text("name")
+            .or_else(|| row.text("sn"))
+            .context("every row needs a value in the column name (or sn)")?;
         let mut amounts = row.amounts()?;
         if let Some(count) = row.number("gpu")?.filter(|count| *count > 0.0) {
             amounts.insert(GPU.into(), csv::round_up(count).into());
@@ -129,8 +132,8 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
             "status": {"allocatable": amounts},
         }))
     };
-    let (nodes, unused) = csv::read(text, node)?;
-    csv::print_unused(&unused);
+    let (nodes, notes) = csv::read(text, node)?;
+    csv::print_notes(&notes);
     to_specs(nodes)
 }
 
