@@ -300,7 +300,11 @@ impl Cron {
 /// Parses a duration with units; the result is at least one second.
 fn seconds(span: &str) -> Option<i64> {
     let has_unit = span.ends_with(|end: char| end.is_ascii_alphabetic());
-    let span = spans::read(span).ok().filter(|span| has_unit && *span < MAX_INTERVAL)?;
+    // Kubernetes reads the interval with Go's parser, which has no days.
+    if !has_unit || span.contains('d') {
+        return None;
+    }
+    let span = spans::read(span).ok().filter(|span| *span < MAX_INTERVAL)?;
     i64::try_from(span.as_secs().max(1)).ok()
 }
 

@@ -1,4 +1,4 @@
-//! Durations in Go notation: `90s`, `1m30s`, `1.5h`, `250ms`; a plain number is in seconds.
+//! Durations in Go notation, and in days of 24 hours: `90s`, `1m30s`, `1.5h`, `250ms`, `30d`. A plain number is in seconds.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// # Errors
 /// A message with the expected format.
 pub fn read(text: &str) -> Result<Duration, String> {
-    let bad = || format!("invalid duration {text:?}: write 90s, 1m30s or 1.5h");
+    let bad = || format!("invalid duration {text:?}: write 90s, 1m30s, 1.5h or 30d");
     if text.is_empty() {
         return Err(bad());
     }
@@ -26,6 +26,7 @@ pub fn read(text: &str) -> Result<Duration, String> {
             "s" => 1.0,
             "m" => 60.0,
             "h" => 3600.0,
+            "d" => 86_400.0,
             _ => return Err(bad()),
         };
         rest = &rest[end..];
@@ -44,7 +45,9 @@ mod tests {
         for (text, millis) in [("90s", 90_000), ("1m30s", 90_000), ("1.5h", 5_400_000), ("250ms", 250), ("7", 7000)] {
             assert_eq!(read(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for bad in ["", "s", "-1s", "5 s", "1d", "1e400h", "999999999999999999999h", "1.2.3s"] {
+        assert_eq!((read("30d"), read("1d12h"), read("0.5d")), (read("720h"), read("36h"), read("12h")));
+        assert_eq!(read("1d"), Ok(Duration::from_secs(86_400)));
+        for bad in ["", "s", "-1s", "5 s", "1w", "1e400h", "999999999999999999999h", "1.2.3s"] {
             assert!(read(bad).is_err(), "{bad}");
         }
     }
