@@ -41,6 +41,11 @@ pub trait LinkIssuer: Send + Sync {
     /// # Errors
     /// A message for the user.
     fn issue(&self, user: &User) -> Result<String, String>;
+
+    /// Returns the URL of the dashboard, for users who get no link and sign in with their token.
+    fn url(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The cluster that a service mirrors.

@@ -108,7 +108,7 @@ fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
     let steer = k.with_program(steersman_tests::steer::binary());
     k.ok(&["create", "namespace", "team"]);
     let grant = ["access", "grant", "ann", "--role=edit", "--namespace=team"];
-    let granted = steer.run(&[&grant[..], &["--ttl=2h"]].concat());
+    let granted = steer.run(&[&grant[..], &["--ttl=30d"]].concat());
     assert!(granted.stderr.contains("unless Pod Security is enforced"), "{granted}");
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), &granted.stdout).expect("written");
@@ -118,7 +118,11 @@ fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
     ann.fails(&["get", "configmaps", "--namespace=default"], &["Forbidden"]);
     ann.fails(&["get", "serviceaccount", "ann", "--namespace=steersman-access"], &["forbidden"]);
 
+    let dashboard = ["may not get a link: open http://127.0.0.1:", "the `token` of your kubeconfig"];
+    ann.with_program(steersman_tests::steer::binary()).fails(&["dashboard"], &dashboard);
+
     steer.fails(&grant, &["ann has a grant"]);
+    steer.fails(&["access", "grant", "Ann@example.com", "--role=view"], &["lower-case", "such as ann-example-com"]);
     steer.fails(&["access", "grant", "bob", "--role=edit/../view"], &["there is no role"]);
     steer.fails(&["access", "grant", "bob", "--role=edit", "--namespace=missing"], &["not found"]);
     steer.fails(&["access", "grant", "bob", "--role=edit", "--ttl=2000000h"], &["2^32"]);

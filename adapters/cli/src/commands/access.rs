@@ -41,13 +41,13 @@ pub enum Access {
 /// The arguments of `access grant`.
 #[derive(Debug, Args)]
 pub struct Grant {
-    /// Name of the person or pipeline
+    /// Name of the person or pipeline: lower-case letters and digits, with `-` or `.` between them
     #[arg(value_parser = name)]
     name: String,
     /// A Role of the namespace, or a ClusterRole such as `view`, `edit` or `admin`
     #[arg(long, value_name = "NAME")]
     role: String,
-    /// Lifetime of the kubeconfig, at least 10m
+    /// Lifetime of the kubeconfig, such as `8h` or `90d`; at least 10m
     #[arg(long, value_name = "SPAN", default_value = "720h", value_parser = spans::read)]
     ttl: Duration,
     /// URL by which its user reaches the API. Default: that of your kubeconfig
@@ -58,7 +58,14 @@ pub struct Grant {
 }
 
 fn name(text: &str) -> Result<String, String> {
-    names::subdomain(text).map(|()| text.to_owned()).map_err(|reason| reason.to_string())
+    if names::subdomain(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let lower = text.to_ascii_lowercase();
+    let words: Vec<&str> = lower.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let similar = words.join("-");
+    let example = if names::subdomain(&similar).is_ok() { &similar } else { "ann" };
+    Err(format!("use up to 253 lower-case letters and digits, with `-` or `.` between them, such as {example}"))
 }
 
 /// Runs `access`.

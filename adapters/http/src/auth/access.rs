@@ -83,11 +83,6 @@ impl Access {
         Access { users, denial_message, precedes_method: false, equivalent }
     }
 
-    /// Admits users by their groups only.
-    pub(crate) const fn without_rbac(self) -> Self {
-        Access { equivalent: Equivalent::Nothing, ..self }
-    }
-
     pub(crate) fn equivalent(&self) -> Equivalent {
         self.equivalent
     }

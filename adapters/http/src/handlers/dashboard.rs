@@ -18,6 +18,15 @@ impl Call<'_> {
                 "this server has no dashboard: start it with `--dashboard ADDR`, or without `--dashboard off`";
             Failure::not_supported(message)
         })?;
+        // A session from a link would outlast the revocation of the user's token.
+        if !self.user.can_read() {
+            let place = dashboard.url().unwrap_or_else(|| "the dashboard".to_owned());
+            return Err(Failure::forbidden(format!(
+                "User \"{}\" may not get a link: open {place} and sign in with the `token` of your kubeconfig. A \
+                 loopback address works only on the server's host",
+                self.user.name
+            )));
+        }
         let bytes = body.read().await?;
         let (request, _) = parse(media_type(self.headers), &bytes)?;
         let user = if request["view"] == true { User::viewer(&self.user.name) } else { self.user.clone() };

@@ -283,8 +283,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/dashboardlinks"],
         methods: POST,
-        access: Access::only(Users::Readers, "User {user} may not get a link: sign in to the dashboard with a token")
-            .without_rbac(),
+        access: Access::HANDLER,
         label: ["steersman.io", "v1", "dashboardlinks", ""],
         handler: |call, _, body| Box::pin(async move { call.dashboard_link(body).await }),
     },

@@ -112,6 +112,10 @@ impl LinkIssuer for Links {
         // Browsers never send the fragment after `#`, so it appears in no log and on no other site.
         Ok(format!("{}/#/sign-in/{key}", self.origin))
     }
+
+    fn url(&self) -> Option<String> {
+        Some(self.origin.clone())
+    }
 }
 
 /// Serves the dashboard and prints its URL. With `link`, the URL signs in an administrator.
