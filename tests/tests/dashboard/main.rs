@@ -1,6 +1,7 @@
 //! The dashboard in a real browser, served by a real `steer up`.
 
 mod access;
+mod broken_probe;
 mod browser;
 mod editor;
 mod every_kind;

@@ -10,9 +10,7 @@ use steersman_tests::wait::until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Connects, and waits for the prompt.
-async fn connect(page: &mut Page) {
-    page.click("Connect").await;
+async fn wait_for_prompt(page: &mut Page) {
     page.wait_text("Connected.").await;
     page.until("/[#$] +$/.test(document.querySelector('.terminal pre').textContent)").await;
 }
@@ -21,7 +19,12 @@ pub(crate) async fn check_shell(page: &mut Page, k: &Kubectl) {
     k.wait_for(TIMEOUT, "pod/box", "{.status.phase}", "Running");
     page.navigate("#/pod/default/box").await;
     page.click("Shell").await;
-    connect(page).await;
+
+    // With one container it connects at once, and keeps what is typed meanwhile.
+    page.until("document.activeElement.matches('.terminal textarea')").await;
+    page.type_text("echo early $((2 + 3))\n").await;
+    page.wait_text("early 5").await;
+    wait_for_prompt(page).await;
 
     // Keys reach the shell, also those that are shortcuts elsewhere, and its output stays text.
     page.type_text("printf '\\033[31m<b>%s</b>\\033[0m\\n' ü$((6 * 7))").await;
@@ -38,7 +41,8 @@ pub(crate) async fn check_shell(page: &mut Page, k: &Kubectl) {
     page.wait_text("The shell has exited with code 3.").await;
 
     // Leaving the page ends what runs in the shell.
-    connect(page).await;
+    page.click("Connect").await;
+    wait_for_prompt(page).await;
     let seconds = format!("600.{}", std::process::id());
     let runs = || !process::find_by_args(|args| args == ["sleep", seconds.as_str()]).is_empty();
     page.type_text(&format!("exec sleep {seconds}\n")).await;

@@ -48,19 +48,26 @@ const INTERNAL = new RegExp(
 
 const short = value => (value === null ? 'none' : typeof value === 'object' ? '…' : String(value));
 
+const MOST_FIELDS = 4; // of one change; the others are counted
+
+function describeField({path, from, to}) {
+  if (path.includes('restartedAt')) return 'Restarted';
+  const values = `${short(from)} → ${short(to)}`;
+  if (path.endsWith('.image')) return `Image ${values}`;
+  if (path.endsWith('spec.replicas')) return `Replicas ${values}`;
+  return `${path}: ${values}`;
+}
+
+/** Orders the fields of a change: images, the rest of the specification or data, and then labels and annotations. */
+const rankOf = ({path}) => (path.endsWith('.image') ? 0 : path.startsWith('metadata') ? 2 : 1);
+
 /** Describes a change. */
 export function describe({type, differences = []}) {
   if (type !== 'MODIFIED') return type === 'ADDED' ? 'Created' : 'Deleted';
-  const told = differences.filter(({path}) => !INTERNAL.test(path));
-  const find = end => told.find(({path}) => path.endsWith(end));
-  const image = find('.image');
-  const replicas = find('spec.replicas');
-  if (image) return `Image ${short(image.from)} → ${short(image.to)}`;
-  if (replicas) return `Replicas ${short(replicas.from)} → ${short(replicas.to)}`;
-  if (told.some(({path}) => path.includes('restartedAt'))) return 'Restarted';
-  const [first] = told;
-  if (!first) return '';
-  return `${first.path}: ${short(first.from)} → ${short(first.to)}${told.length > 1 ? `, and ${told.length - 1} more` : ''}`;
+  const told = differences.filter(({path}) => !INTERNAL.test(path)).sort((a, b) => rankOf(a) - rankOf(b));
+  const shown = told.slice(0, MOST_FIELDS).map(describeField);
+  if (told.length > MOST_FIELDS) shown.push(`and ${told.length - MOST_FIELDS} more`);
+  return shown.join('; ');
 }
 
 /** User changes by object. */

@@ -96,7 +96,7 @@ export function overview(world) {
         charts(
           own.filter(({node}) => node),
           time,
-          metricsOf.cluster(),
+          metricsOf.cluster(own),
         ),
       ],
     ),

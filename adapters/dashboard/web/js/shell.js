@@ -98,7 +98,7 @@ customElements.define(
       this.end('');
     }
 
-    /** Offers the containers of the pod. */
+    /** Offers the containers of the pod. The first time, it connects if there is no choice. */
     refresh({pods}) {
       const pod = pods.find(({ns, name}) => ns === this.getAttribute('ns') && name === this.getAttribute('pod'));
       const names = pod?.containers ?? [];
@@ -106,6 +106,10 @@ customElements.define(
         this.container.replaceChildren(...names.map(name => h('option', name)));
       }
       this.button.disabled = !this.socket && (!pod || document.documentElement.dataset.when !== 'now');
+      if (this.button.disabled || this.hasBegun) return;
+      this.hasBegun = true;
+      // Keys are shortcuts unless a field has the focus. A new page first gives the focus to `main`, so this waits.
+      queueMicrotask(() => (names.length === 1 ? this.connect() : this.container.focus()));
     }
 
     connect() {
@@ -116,14 +120,15 @@ customElements.define(
       const socket = new WebSocket(`${location.origin.replace('http', 'ws')}${pathOf('Pod', ns, pod)}/exec?${query}`, PROTOCOL);
       const decoder = new TextDecoder();
       let opened = false;
-      Object.assign(this, {socket, screen: new Screen()});
+      Object.assign(this, {socket, screen: new Screen(), typedAhead: ''});
       this.say('Connecting…');
+      this.input.focus();
       socket.binaryType = 'arraybuffer';
       socket.onopen = () => {
         opened = true;
         this.sendSize();
         this.say('Connected.');
-        this.input.focus();
+        this.send(STDIN, this.typedAhead);
       };
       socket.onmessage = ({data}) => {
         const bytes = new Uint8Array(data);
@@ -148,11 +153,12 @@ customElements.define(
       this.status.textContent = text;
       this.button.textContent = this.socket ? 'Disconnect' : 'Connect';
       this.container.disabled = !!this.socket;
-      this.input.disabled = this.socket?.readyState !== WebSocket.OPEN;
+      this.input.disabled = !this.socket;
     }
 
     send(channel, text) {
-      if (text && this.socket?.readyState === WebSocket.OPEN) {
+      if (this.socket?.readyState === WebSocket.CONNECTING) this.typedAhead += text;
+      else if (text && this.socket?.readyState === WebSocket.OPEN) {
         this.socket.send(new TextEncoder().encode(String.fromCharCode(channel) + text));
       }
     }

@@ -56,13 +56,18 @@ export function usage(pods, key, time) {
 
 const METRICS = '/apis/metrics.k8s.io/v1beta1';
 
-/** Metrics paths: all nodes, one node, pods by namespace and selector, or one pod. */
+const MOST_PODS = 200; // for more pods, an hour of samples is too large to fetch every minute
+
+/**
+ * The paths of the metrics of some pods. Charts compare them with the requests of those pods, so they never use the
+ * metrics of nodes, which include the other programs of a host.
+ */
 export const metricsOf = {
-  cluster: () => `${METRICS}/nodes?`,
-  node: name => `${METRICS}/nodes?fieldSelector=metadata.name%3D${name}&`,
+  cluster: pods => (pods.length < MOST_PODS ? `${METRICS}/pods?` : null),
+  node: name => `${METRICS}/pods?fieldSelector=spec.nodeName%3D${name}&`,
   pod: ({ns, name}) => `${METRICS}/namespaces/${ns}/pods?fieldSelector=metadata.name%3D${name}&`,
   workload: ({ns, selector, pods}) =>
-    selector && pods.length < 200 ? `${METRICS}/namespaces/${ns}/pods?labelSelector=${encodeURIComponent(selector)}&` : null,
+    selector && pods.length < MOST_PODS ? `${METRICS}/namespaces/${ns}/pods?labelSelector=${encodeURIComponent(selector)}&` : null,
 };
 
 /** Returns the usage per minute from the server's one-hour history, up to a time. */
