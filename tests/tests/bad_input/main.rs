@@ -1,6 +1,7 @@
 //! User errors through the real binary. Each must be rejected with a message that says what is
 //! wrong, where, and how to correct it, without side effects.
 
+mod commands;
 mod machine;
 mod manifests;
 mod nodes;

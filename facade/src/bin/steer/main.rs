@@ -9,6 +9,7 @@ mod config;
 mod dashboard;
 mod envtest;
 mod example;
+mod foreign_commands;
 mod help;
 mod maintenance;
 mod manual;
@@ -61,7 +62,13 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
     if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
         return server::network::run().map(|()| ExitCode::SUCCESS);
     }
-    run(config::command_line::<Cli>(&kclone::expand_alias(line), help::arrange)?.command)
+    let line = kclone::expand_alias(line);
+    if let Some(message) = foreign_commands::explain(line.get(1..).unwrap_or_default()) {
+        out::eprintln(format!("error: {message}"));
+        // As for every other invalid command line.
+        return Ok(ExitCode::from(2));
+    }
+    run(config::command_line::<Cli>(&line, help::arrange)?.command)
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {
