@@ -143,3 +143,48 @@ fn the_cluster_ends_with_its_parent() {
     parent.wait().expect("ended");
     until(TIMEOUT, "the cluster ends", || !process::is_running(pid), || format!("process {pid} runs"));
 }
+
+/// A home directory whose test clusters are stopped when it is dropped.
+struct Home(tempfile::TempDir);
+
+impl Home {
+    /// Runs a step of a CI job, in which `$STEER` is the tested program.
+    fn step(&self, script: &str) -> steersman_tests::kubectl::Output {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).current_dir(self.0.path()).env("STEER", steersman_tests::steer::binary());
+        shell.env("HOME", self.0.path()).env_remove("XDG_STATE_HOME");
+        run(shell)
+    }
+}
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        self.step(r#""$STEER" test-cluster --stop; "$STEER" test-cluster --stop --name other"#);
+    }
+}
+
+#[test]
+fn a_detached_cluster_outlives_its_step_until_it_is_stopped() {
+    let home = Home(tempfile::tempdir().expect("a directory"));
+    let started = home.step(r#""$STEER" test-cluster --detach --nodes 2 > kubeconfig"#);
+    has(&started.stderr, "stop it with: steer test-cluster --stop\n");
+    let nodes = || home.step(r#""$STEER" get nodes --kubeconfig kubeconfig"#);
+    assert_eq!(nodes().stdout.matches(" Ready ").count(), 2);
+
+    let again = home.step(r#""$STEER" test-cluster --detach"#);
+    assert!(again.status == Some(1) && again.stderr.contains("choose another --name"), "{again}");
+    // The pipe ends although the cluster runs on.
+    has(&home.step(r#""$STEER" test-cluster --detach --name other --api-only | cat"#).stdout, "current-context:");
+    has(&home.step(r#""$STEER" test-cluster --stop --name other"#).stdout, "`other` has stopped");
+    assert_eq!(nodes().status, Some(0));
+
+    let dir = home.0.path().join(".local/state/steersman-test/default");
+    let pid: u32 = std::fs::read_to_string(dir.join("steer.pid")).expect("a PID file").trim().parse().expect("a PID");
+    has(&home.step(r#""$STEER" test-cluster --stop"#).stdout, "`default` has stopped");
+    until(TIMEOUT, "the cluster ends", || !process::is_running(pid), || format!("process {pid} runs"));
+    assert!(!dir.exists(), "the credentials are removed");
+    assert_eq!(home.step(r#""$STEER" test-cluster --stop"#).status, Some(0));
+    for invalid in ["--name a", "--detach --stop", "--detach -- true", "--stop --nodes 2", "--stop --name ../a"] {
+        assert_eq!(home.step(&format!(r#""$STEER" test-cluster {invalid}"#)).status, Some(2), "{invalid}");
+    }
+}

@@ -1,9 +1,11 @@
 //! `steer test-cluster`: an isolated cluster in memory, for the tests of other programs.
 
+mod detached;
+
 use crate::server::parent::Parent;
 use crate::server::stop::{self, StopSignals};
 use anyhow::Context as _;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -21,6 +23,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The arguments of `test-cluster`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("background").args(["detach", "stop"]).conflicts_with("command")))]
 pub(crate) struct TestCluster {
     /// Number of simulated nodes, whose pods become ready without running anything
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
@@ -31,6 +34,15 @@ pub(crate) struct TestCluster {
     /// Run only the API server, as envtest does: no nodes, controllers or garbage collection
     #[arg(long, conflicts_with = "nodes")]
     api_only: bool,
+    /// Run in the background, beyond the end of the parent process: print the kubeconfig and return
+    #[arg(long)]
+    detach: bool,
+    /// Stop the cluster that `--detach` has started
+    #[arg(long, conflicts_with_all = ["nodes", "runtime_handler", "api_only"])]
+    stop: bool,
+    /// Name for `--detach` and `--stop`, so that one user can run several clusters. Default: `default`
+    #[arg(long, value_name = "NAME", requires = "background", value_parser = detached::name)]
+    name: Option<String>,
     /// Run this command with KUBECONFIG set, and exit with its status. Without one, the kubeconfig
     /// is printed and the cluster runs until its parent process ends
     #[arg(last = true, value_name = "COMMAND")]
@@ -74,6 +86,13 @@ impl TestCluster {
 /// # Errors
 /// When the cluster or the command cannot start.
 pub(crate) fn run(options: &TestCluster) -> anyhow::Result<ExitCode> {
+    let name = options.name.as_deref().unwrap_or(detached::DEFAULT_NAME);
+    if options.detach {
+        return detached::run(options, name).map(|()| ExitCode::SUCCESS);
+    }
+    if options.stop {
+        return crate::run_client(detached::stop(name)).map(|()| ExitCode::SUCCESS);
+    }
     let parent = Parent::current();
     let code = &Cell::new(ExitCode::SUCCESS);
     stop::block_on(async move |mut stop| {

@@ -75,6 +75,18 @@ pub(crate) fn allow_stop(dir: &Path) {
 /// # Errors
 /// When another process uses the data directory, or the new one ends before it is ready.
 pub(crate) fn detach(subject: &str, dir: &Path, input: Stdio) -> anyhow::Result<()> {
+    launch(subject, dir, input, out::print_escaped)?;
+    out::println(format!("log: {}", dir.join(LOG_FILES[0]).display()))?;
+    out::println(format!("stop it with: steer down{}", data_dir_flag(dir)))
+}
+
+/// Does the work of [`detach`], and gives the log to `show` instead of printing anything on standard output.
+pub(crate) fn launch(
+    subject: &str,
+    dir: &Path,
+    input: Stdio,
+    show: fn(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
         match Leftovers::find(dir, None).await {
             Ok(_) | Err(LeftoversError::Absent { .. }) => {}
@@ -112,12 +124,10 @@ pub(crate) fn detach(subject: &str, dir: &Path, input: Stdio) -> anyhow::Result<
                     out::eprintln(read_new_output(&mut log_reader)?.trim_end());
                     bail!("the {subject} ended before it was ready ({}); its log is {}", ended?, path.display());
                 }
-                () = tokio::time::sleep(POLL_INTERVAL) => out::print_escaped(&read_new_output(&mut log_reader)?)?,
+                () = tokio::time::sleep(POLL_INTERVAL) => show(&read_new_output(&mut log_reader)?)?,
             }
         }
-        out::print_escaped(&read_new_output(&mut log_reader)?)?;
-        out::println(format!("log: {}", path.display()))?;
-        out::println(format!("stop it with: steer down{}", data_dir_flag(dir)))
+        show(&read_new_output(&mut log_reader)?)
     })
 }
 
