@@ -120,6 +120,25 @@ fn two_hosts_need_no_root() {
 
 #[test]
 #[ignore = "needs root"]
+fn down_deletes_the_files_of_subordinate_ids() {
+    let (mut up, k, dir) = cluster(RANGES);
+    let volumes = json!({"terminationGracePeriodSeconds": 0, "volumes": [{"name": "v", "emptyDir": {}}]});
+    let mounts = json!({"securityContext": {"runAsUser": 1001}, "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    crate::start(&k, &[pod("writer", volumes, mounts)]);
+    crate::shell(&k, "writer", "mkdir -m 700 /v/private && touch /v/private/file");
+    // The pod keeps running, and keeps its volume.
+    up.stop(steersman_tests::process::Signal::KILL);
+    let data = up.data();
+    let home = tempfile::tempdir().unwrap();
+    let mut down = std::process::Command::new(dir.path().join("steer"));
+    down.args(["down", "--delete-data", "--grace=0s", "--data-dir"]).arg(data.path()).env("HOME", home.path());
+    let output = down.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(!data.path().exists());
+}
+
+#[test]
+#[ignore = "needs root"]
 fn with_one_id_containers_run_as_root_only() {
     let (_up, k, _dir) = cluster(r#"set -- "$@" --pod-network shim"#);
     has(&condition(&k, "ContainerUsers"), "/etc/subuid");

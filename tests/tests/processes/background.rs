@@ -85,6 +85,51 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
 }
 
 #[test]
+fn down_deletes_a_data_directory_on_request_and_nothing_else() {
+    let user = User::new();
+    let photos = user.home().join("photos");
+    std::fs::create_dir(&photos).expect("made");
+    std::fs::write(photos.join("addresses"), "Ann, Main Street 1").expect("written");
+    let (success, output) = user.steer(&["down", "--delete-data", "--data-dir", photos.to_str().expect("UTF-8")]);
+    assert!(!success && output.contains("is not the data directory"), "{output}");
+    assert_eq!(std::fs::read_dir(&photos).expect("kept").count(), 1, "not even a lock is written");
+
+    // As after `steer up --data-dir ~`.
+    for name in ["lock", "addresses"] {
+        std::fs::write(user.home().join(name), "1\n").expect("written");
+    }
+    let (success, output) = user.steer(&["down", "--delete-data", "--data-dir", user.home().to_str().expect("UTF-8")]);
+    assert!(!success && output.contains("contains your home directory"), "{output}");
+
+    user.ok(&User::UP);
+    let data = user.home().join(".local/state/steersman");
+    std::os::unix::fs::symlink(&photos, data.join("link")).expect("linked");
+    let output = user.ok(&["down", "--delete-data"]);
+    assert!(output.contains("has stopped\n") && output.ends_with("is deleted\n"), "{output}");
+    assert!(!data.exists() && photos.join("addresses").exists());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn down_unmounts_memory_volumes_and_refuses_other_mounts() {
+    let user = User::new();
+    let script = r#"
+        cd "$HOME"; mkdir -p data/backups data/volume outside; echo 1 | tee data/lock data/addresses outside/file
+        mount -t tmpfs steersman-volume data/volume; touch data/volume/secret
+        mount --bind outside data/backups
+        if "$0" down --delete-data --data-dir data; then exit 1; fi
+        test -e data/volume/secret
+        umount data/backups
+        "$0" down --delete-data --data-dir data
+        test ! -e data; test -e outside/file"#;
+    let mut shell = Command::new("unshare");
+    shell.args(["--mount", "sh", "-ec", script]).arg(binary()).env("HOME", user.home());
+    let output = shell.output().expect("unshare starts");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && errors.contains("data/backups: unmount it first"), "{errors}");
+}
+
+#[test]
 fn a_start_in_the_background_that_fails_is_reported() {
     let user = User::new();
     let missing = user.home().join("missing.yaml");

@@ -30,6 +30,8 @@ pub(super) const EXIT: &str = "exit.json";
 pub(super) const VOLUMES: &str = "volumes";
 pub(super) const VOLUME: &str = "volume.json";
 pub(super) const VOLUME_DATA: &str = "data";
+/// The source of a memory volume in the table of mounts.
+pub(super) const MEMORY_VOLUME_SOURCE: &str = "steersman-volume";
 pub(super) const LINKS: &str = "links.json";
 pub(super) const WORK: &str = "work";
 pub(super) const HOSTS: &str = "hosts";

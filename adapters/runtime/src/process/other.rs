@@ -100,6 +100,14 @@ pub fn claimed_addresses() -> std::io::Result<Vec<std::net::Ipv4Addr>> {
     Ok(Vec::new())
 }
 
+/// Fails, since this system has no data directories of nodes.
+///
+/// # Errors
+/// Always.
+pub fn empty_data_dir(_: &std::path::Path, _: &[&str], _: Vec<OsString>) -> std::io::Result<()> {
+    Err(std::io::Error::other(NEEDS_LINUX))
+}
+
 /// Does nothing, since this system has no such scores.
 pub fn protect_from_oom_killer() {}
 

@@ -4,6 +4,7 @@
 pub(crate) mod admission_file;
 pub(crate) mod agent;
 pub(crate) mod authentication_flags;
+mod data_removal;
 pub(crate) mod down;
 mod eviction_flags;
 pub(crate) mod host_check;

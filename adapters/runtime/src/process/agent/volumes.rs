@@ -166,7 +166,7 @@ fn create_data_dir(data: &Path, kind: &Kind) -> Result<()> {
         let size = if kind.limit_bytes > 0 { format!(",size={}", kind.limit_bytes) } else { String::new() };
         let options = std::ffi::CString::new(format!("mode={:o}{size}", kind.mode)).unwrap_or_default();
         let flags = MountFlags::NOSUID | MountFlags::NODEV;
-        rustix::mount::mount("steersman-volume", data, "tmpfs", flags, Some(options.as_c_str()))
+        rustix::mount::mount(layout::MEMORY_VOLUME_SOURCE, data, "tmpfs", flags, Some(options.as_c_str()))
             .map_err(|e| unavailable(data, &e.into()))?;
     }
     Ok(())

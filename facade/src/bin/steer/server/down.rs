@@ -1,6 +1,7 @@
 //! `steer down`: stops an agent or the cluster in the background, and ends the processes that a stopped server
 //! or agent has left running.
 
+use crate::server::data_removal;
 use crate::server::up::background;
 use anyhow::bail;
 use clap::Args;
@@ -20,6 +21,9 @@ pub(crate) struct Down {
     /// Time that programs have to stop, such as `30s`; `0s` kills them immediately
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
     grace: Duration,
+    /// Then delete the data directory, with the objects, volumes, images and backups in it. This cannot be undone
+    #[arg(long)]
+    delete_data: bool,
 }
 
 /// Runs `down`.
@@ -29,11 +33,15 @@ pub(crate) struct Down {
 /// cannot be ended.
 pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     let data_dir = local::data_dir(down.data_dir)?;
+    if down.delete_data {
+        data_removal::check(&data_dir)?;
+    }
     let was_running = background::stop(&data_dir, down.grace).await?;
     if was_running {
         // Only servers write one.
         let subject = if data_dir.join("kubeconfig").exists() { "cluster" } else { "agent" };
-        out::println(format!("the {subject} in {} has stopped; its objects are kept", data_dir.display()))?;
+        let objects = if down.delete_data { "" } else { "; its objects are kept" };
+        out::println(format!("the {subject} in {} has stopped{objects}", data_dir.display()))?;
     }
     let leftovers = match Leftovers::find(&data_dir, None).await {
         Err(LeftoversError::DataDir(DataDirError::InUse { path, pid })) => bail!(
@@ -47,8 +55,13 @@ pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     let pods = leftovers.pods().map(|pod| format!("pod {pod}"));
     let all: Vec<String> = pods.chain(leftovers.nodes().map(|node| format!("node {node} with its pods"))).collect();
     leftovers.end(down.grace).await?;
+    all.iter().try_for_each(|item| out::println(format!("{item} ended")))?;
+    if down.delete_data {
+        data_removal::delete(&data_dir)?;
+        return out::println(format!("the data in {} is deleted", data_dir.display()));
+    }
     if all.is_empty() && !was_running {
         return out::println(format!("nothing is running in {}", data_dir.display()));
     }
-    all.iter().try_for_each(|item| out::println(format!("{item} ended")))
+    Ok(())
 }
