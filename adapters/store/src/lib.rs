@@ -5,8 +5,8 @@
 //! - the state machine of a replicated log
 //!
 //! Also the shared parts: encryption keys for Secrets, the file format of a saved state, in-memory
-//! lease renewals on top of any store, consensus for a single server, and repositories of pods and
-//! nodes for programs without a cluster.
+//! lease renewals on top of any store, consensus for a single server, repositories of pods and
+//! nodes, and writing through to such repositories on top of any store.
 
 #![warn(missing_docs)]
 
@@ -36,6 +36,8 @@ pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
 #[cfg(feature = "postgres")]
 pub use repository::postgres::PostgresRepository;
+#[doc(hidden)]
+pub use repository::write_through::WriteThroughStore;
 pub use repository::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepository};
 pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;

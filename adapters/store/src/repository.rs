@@ -1,19 +1,38 @@
-//! Repositories of pods and nodes that need no cluster.
+//! Repositories of pods and nodes that need no cluster, and the store of a cluster that writes to
+//! repositories.
 
+mod calls;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+pub(crate) mod write_through;
 
 use dashmap::{DashMap, Entry};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use steersman_domain::ports::{NodeRepository, PodRepository, RepositoryError};
+use steersman_domain::ports::{NodeRepository, PodRepository, RepositoryError, RepositoryLock};
 use steersman_domain::{Key, Node, Pod, Resource, Revision, Str, Uid};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// The locks of a repository within this process.
+#[derive(Debug, Default)]
+struct LocalLocks(DashMap<RepositoryLock, Arc<Mutex<()>>>);
+
+// The mutexes guard no data that a panic could leave inconsistent.
+impl std::panic::UnwindSafe for LocalLocks {}
+
+impl LocalLocks {
+    async fn acquire(&self, lock: RepositoryLock) -> OwnedMutexGuard<()> {
+        let mutex = self.0.entry(lock).or_default().clone();
+        mutex.lock_owned().await
+    }
+}
 
 /// Objects of one kind in memory. Writers of different objects do not wait for each other.
 #[derive(Debug)]
 pub struct InMemoryRepository<T> {
     objects: DashMap<Key, Arc<T>>,
     last_revision: AtomicU64,
+    locks: LocalLocks,
 }
 
 /// Pods in memory.
@@ -23,7 +42,7 @@ pub type InMemoryNodeRepository = InMemoryRepository<Node>;
 
 impl<T> Default for InMemoryRepository<T> {
     fn default() -> Self {
-        InMemoryRepository { objects: DashMap::new(), last_revision: AtomicU64::new(0) }
+        InMemoryRepository { objects: DashMap::new(), last_revision: AtomicU64::new(0), locks: LocalLocks::default() }
     }
 }
 
@@ -78,11 +97,15 @@ impl<T: Resource> InMemoryRepository<T> {
     async fn delete(&self, key: Key) -> Result<(), RepositoryError> {
         self.objects.remove(&key).map(drop).ok_or_else(|| RepositoryError::NotFound(key.to_string()))
     }
+
+    async fn hold(&self, lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
+        Ok(Box::new(self.locks.acquire(lock).await))
+    }
 }
 
 /// Implements a port by the methods that are generic over the kind.
 macro_rules! implement {
-    ($port:ident, $entity:ident, $repository:ty) => {
+    ($port:ident, $entity:ident, $repository:ty $(, $hold:ident)?) => {
         #[async_trait::async_trait]
         impl $port for $repository {
             async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<$entity>>, RepositoryError> {
@@ -97,13 +120,16 @@ macro_rules! implement {
             async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError> {
                 self.delete(Key::new($entity::KIND, namespace, name)).await
             }
+            $(async fn acquire_lock(&self, lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
+                self.$hold(lock).await
+            })?
         }
     };
 }
-implement!(PodRepository, Pod, InMemoryPodRepository);
+implement!(PodRepository, Pod, InMemoryPodRepository, hold);
 implement!(NodeRepository, Node, InMemoryNodeRepository);
 #[cfg(feature = "postgres")]
-implement!(PodRepository, Pod, postgres::PostgresRepository);
+implement!(PodRepository, Pod, postgres::PostgresRepository, hold);
 #[cfg(feature = "postgres")]
 implement!(NodeRepository, Node, postgres::PostgresRepository);
 

@@ -1,11 +1,12 @@
-//! Mocks that cannot be derived: the runtime consists of three ports, and the inputs of the
-//! decisions are borrowed.
+//! Mocks that cannot be derived: the runtime consists of three ports, the inputs of the
+//! decisions are borrowed, and a repository of pods keeps the default of its locks.
 
 #![allow(missing_debug_implementations, reason = "mocks have nothing to display")]
 
 use super::*;
-use crate::{Condition, Pod, Uid};
+use crate::{Condition, Pod, Str, Uid};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 mockall::mock! {
@@ -72,5 +73,18 @@ mockall::mock! {
 
     impl Scheduler for Scheduler {
         fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement;
+    }
+}
+
+mockall::mock! {
+    /// A repository of pods with test-defined behaviour. Its locks are always free.
+    pub PodRepository {}
+
+    #[async_trait::async_trait]
+    impl PodRepository for PodRepository {
+        async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Pod>>, RepositoryError>;
+        async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError>;
+        async fn save(&self, object: Pod) -> Result<Arc<Pod>, RepositoryError>;
+        async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
     }
 }

@@ -4,10 +4,14 @@
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
 use crate::{Node, Pod, Revision, Str};
+use std::fmt;
 use std::sync::Arc;
 
+/// The beginning of the message of a rejection.
+const REJECTED: &str = "rejected";
+
 /// Reason why a repository operation failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RepositoryError {
     /// The object does not exist.
     #[error("{0} does not exist")]
@@ -26,37 +30,77 @@ pub enum RepositoryError {
         found: Revision,
     },
     /// The store does not respond, and the outcome is unknown. Also the rejection of an object by the
-    /// API of a live cluster, whose message begins with `rejected`.
-    #[error("store unavailable: {0}")]
+    /// API of a live cluster, whose message begins with `rejected`: ask
+    /// [`RepositoryError::is_rejection`] before a retry.
+    #[error("{}", describe_unavailable(.0))]
     Unavailable(String),
 }
 
-macro_rules! repository {
-    ($(#[$doc:meta])* $name:ident, $entity:ident) => {
-        $(#[$doc])*
-        /// Reads return the latest state. Writes use the revision in the object's metadata.
-        /// Revision 0 creates the object or fails with `AlreadyExists`. Any other revision replaces
-        /// it, or fails with `Conflict` if it has changed.
-        #[cfg_attr(feature = "testing", mockall::automock)]
-        #[async_trait::async_trait]
-        pub trait $name: Send + Sync {
-            /// Returns the object, or `None` if it does not exist.
-            async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<$entity>>, RepositoryError>;
-            /// Returns all objects of one namespace or of all, in key order.
-            async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<$entity>>, RepositoryError>;
-            /// Creates or replaces an object and returns the stored version.
-            async fn save(&self, object: $entity) -> Result<Arc<$entity>, RepositoryError>;
-            /// Removes an object immediately; fails with `NotFound` if it does not exist.
-            async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
-        }
-    };
+fn describe_unavailable(message: &str) -> String {
+    if message.starts_with(REJECTED) { message.to_owned() } else { format!("store unavailable: {message}") }
 }
 
-repository!(
-    /// Pods.
-    PodRepository, Pod
-);
-repository!(
-    /// Nodes; the namespace is empty.
-    NodeRepository, Node
-);
+impl RepositoryError {
+    /// Returns whether the object was rejected, for example as invalid. Unlike after an outage, nothing
+    /// was saved, and a retry with the same object fails again.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, RepositoryError::Unavailable(message) if message.starts_with(REJECTED))
+    }
+}
+
+/// Shows the message, since a `main` that returns an error prints its `Debug`.
+impl fmt::Debug for RepositoryError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The locks of a [`PodRepository`]. They are independent of each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum RepositoryLock {
+    /// Held by a service from its look at the free room of the nodes until it has saved its pods.
+    Placement,
+    /// Held by a cluster for as long as it keeps its pods in the repository.
+    Cluster,
+}
+
+/// Pods.
+///
+/// Reads return the latest state. Writes use the revision in the object's metadata. Revision 0
+/// creates the object or fails with `AlreadyExists`. Any other revision replaces it, or fails with
+/// `Conflict` if it has changed.
+#[async_trait::async_trait]
+pub trait PodRepository: Send + Sync {
+    /// Returns the object, or `None` if it does not exist.
+    async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Pod>>, RepositoryError>;
+    /// Returns all objects of one namespace or of all, in key order.
+    async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError>;
+    /// Creates or replaces an object and returns the stored version.
+    async fn save(&self, object: Pod) -> Result<Arc<Pod>, RepositoryError>;
+    /// Removes an object immediately; fails with `NotFound` if it does not exist.
+    async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
+
+    /// Waits until nobody else holds a lock, and returns a guard that releases it when dropped. Reads and
+    /// writes do not wait for locks.
+    ///
+    /// The default locks nothing. A repository that several programs share must implement this method, and
+    /// a wrapper must forward it.
+    async fn acquire_lock(&self, _lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
+        Ok(Box::new(()))
+    }
+}
+
+/// Nodes; the namespace is empty. Revisions work as in a [`PodRepository`].
+#[cfg_attr(feature = "testing", mockall::automock)]
+#[async_trait::async_trait]
+pub trait NodeRepository: Send + Sync {
+    /// Returns the object, or `None` if it does not exist.
+    async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Node>>, RepositoryError>;
+    /// Returns all objects of one namespace or of all, in key order.
+    async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Node>>, RepositoryError>;
+    /// Creates or replaces an object and returns the stored version.
+    async fn save(&self, object: Node) -> Result<Arc<Node>, RepositoryError>;
+    /// Removes an object immediately; fails with `NotFound` if it does not exist.
+    async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
+}
