@@ -140,3 +140,15 @@ async fn a_cluster_changes_between_redis_and_its_database_by_a_setting() {
         cluster.stop().await;
     }
 }
+
+#[tokio::test]
+async fn the_start_names_a_redis_that_is_down() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let socket = dir.path().join("socket").display().to_string();
+    let redis = format!("redis+unix://{socket}?pass=secret");
+    let clock = Arc::new(SystemClock::new());
+    let joined = DatabaseGroup::join_with_redis("postgres://127.0.0.1:1/none", &redis, Member::default(), clock).await;
+    let error = joined.expect_err("down").to_string();
+    assert!(error.contains(&format!("Redis at {socket}")) && error.contains("the setting `redis`"), "{error}");
+    assert!(!error.contains("secret") && !error.contains("quorum"), "{error}");
+}

@@ -103,10 +103,14 @@ impl Drop for DatabaseGroup {
 }
 
 fn unavailable(error: LogError) -> ConsensusError {
-    ConsensusError::Unavailable(match error {
+    ConsensusError::Unavailable(reason(error))
+}
+
+fn reason(error: LogError) -> String {
+    match error {
         LogError::Refused(reason) | LogError::OutcomeUnknown(reason) | LogError::Fatal(reason) => reason,
         LogError::Outdated => "another server has written first".into(),
-    })
+    }
 }
 
 impl DatabaseGroup {
@@ -128,7 +132,7 @@ impl DatabaseGroup {
         let (options, location) = parse_url(url)?;
         let session = || Session::new(options.clone(), location.clone(), "");
         let random_id = "SELECT ('x' || left(md5(gen_random_uuid()::text), 16))::bit(64)::bigint";
-        let failed = |error| SqlError::Unavailable { place: location.0.clone(), what: unavailable(error).to_string() };
+        let failed = |error| SqlError::Unavailable { place: location.0.clone(), what: reason(error) };
         let mut query_session = session();
         let rows = fetch(&mut query_session, sqlx::query(random_id)).await.map_err(failed)?;
         let id = rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or_default();

@@ -52,10 +52,17 @@ impl DatabaseGroup {
         member: Member,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, SqlError> {
-        let invalid =
-            |error: redis::RedisError| SqlError::Unavailable { place: "redis://…".into(), what: error.to_string() };
-        let client = redis::Client::open(redis).map_err(invalid)?;
-        let lease = RedisLease { client, connection: None, key: None, held_since: None, failing_since: None };
+        // The URL may contain a password, so errors show the address only.
+        let client = redis::Client::open(redis).map_err(|error| SqlError::Unavailable {
+            place: "of the setting `redis`".into(),
+            what: format!("{error}; expected redis://[USER:PASSWORD@]HOST:PORT/DB"),
+        })?;
+        let connection = client.get_multiplexed_async_connection().await.map_err(|error| SqlError::Unavailable {
+            place: format!("Redis at {}", client.get_connection_info().addr()),
+            what: format!("{error}; start it, or correct the setting `redis`"),
+        })?;
+        let lease =
+            RedisLease { client, connection: Some(connection), key: None, held_since: None, failing_since: None };
         Self::start(url, member, clock, |task| task.redis = Some(lease)).await
     }
 }
