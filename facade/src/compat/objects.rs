@@ -14,6 +14,7 @@ use steersman_domain::{
     RestartPolicy, Shared, Str, Taint, names,
 };
 pub(super) use steersman_driver::services::DEPLOYMENT;
+use steersman_driver::services::REPLICAS;
 
 /// Annotation with the original specification as JSON, for fields that Kubernetes does not have.
 pub(super) const SPEC_ANNOTATION: &str = "steersman.io/founding";
@@ -117,10 +118,16 @@ pub(super) fn objects(pod: &Pod, program: Option<&Program>) -> Vec<steersman_dom
     (1..=pod.replicas).map(replica).collect()
 }
 
-/// Converts one replica, for the [`services`](crate::services).
+/// Converts the first replica, for the [`services`](crate::services). An annotation tells their scheduler
+/// about the others.
 impl From<Pod> for steersman_domain::Pod {
     fn from(pod: Pod) -> Self {
-        objects(&Pod { replicas: 1, ..pod }, None).remove(0)
+        let replicas = pod.replicas;
+        let mut first = objects(&Pod { replicas: 1, ..pod }, None).remove(0);
+        if replicas != 1 {
+            first.metadata.annotations.insert(REPLICAS, replicas.to_string().into());
+        }
+        first
     }
 }
 

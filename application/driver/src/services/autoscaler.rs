@@ -6,12 +6,14 @@ use std::marker::PhantomData;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use steersman_application::autoscaling::{HorizontalAutoScaler, remember};
+use steersman_application::client::ApiError;
 use steersman_application::controllers::workloads::horizontal::validate_decision;
 use steersman_domain::ports::{
     self, Clock, ContainerReading, MetricsSource, NodeRepository, PodMetrics, PodRepository, RepositoryError,
     ScaleHistory, ScaleInput,
 };
-use steersman_domain::{HorizontalPodAutoscaler, ObjectMeta, Pod, ReportedMetrics, Str, Uid, names};
+use steersman_domain::validate::validate_create;
+use steersman_domain::{HorizontalPodAutoscaler, ObjectMeta, Pod, ReportedMetrics, Resource as _, Str, Uid, names};
 use tokio::sync::Mutex;
 
 /// The label by which a pod belongs to a deployment.
@@ -98,11 +100,23 @@ impl<C> AutoScaler<C> {
         AutoScaler { clock, ..self }
     }
 
-    /// Sets the rules for the deployment that `scaleTargetRef` names.
+    /// Sets the rules for the deployment that `scaleTargetRef` names. Under invalid rules it is not scaled,
+    /// and the [`Scaling::reason`] of each check names the fields.
     pub fn configure_autoscaling(&self, config: impl Into<HorizontalPodAutoscaler>) {
         let config = config.into();
         let name = (config.metadata.namespace.clone(), config.spec.scale_target_ref.name.clone());
         self.configs.lock().unwrap_or_else(PoisonError::into_inner).insert(name, config);
+    }
+
+    /// Sets the rules as [`configure_autoscaling`](Self::configure_autoscaling) does, if they are valid.
+    ///
+    /// # Errors
+    /// The error of a cluster, which names the fields. The former rules stay in force.
+    pub fn try_configure_autoscaling(&self, config: impl Into<HorizontalPodAutoscaler>) -> Result<(), ApiError> {
+        let config = config.into();
+        validate(&config)?;
+        self.configure_autoscaling(config);
+        Ok(())
     }
 
     /// Scales each configured deployment once.
@@ -159,6 +173,9 @@ impl<C> AutoScaler<C> {
         let deployment = config.spec.scale_target_ref.name.clone();
         let reason = format!("no pod has the label {DEPLOYMENT}={deployment}");
         let mut scaling = Scaling { namespace, deployment, from, to: from, reason };
+        if let Err(error) = validate(config) {
+            return Ok(Scaling { reason: error.to_string(), ..scaling });
+        }
         let Some(template) = pods.last() else { return Ok(scaling) };
         let input = ScaleInput {
             autoscaler: config,
@@ -176,13 +193,13 @@ impl<C> AutoScaler<C> {
         let mut suffixes = template.metadata.resource_version.0..;
         while scaling.to < wanted {
             let suffix = names::suffix(suffixes.next().unwrap_or_default());
-            match self.scheduler.schedule_pod(copy(template, &scaling.deployment, &suffix)).await {
+            match self.scheduler.schedule(vec![copy(template, &scaling.deployment, &suffix)]).await {
                 Ok(_) => scaling.to += 1,
                 Err(ScheduleError::Repository(RepositoryError::AlreadyExists(_)))
                     if suffixes.start < limit(template) => {}
-                Err(ScheduleError::Repository(error)) => return Err(error),
-                Err(ScheduleError::Unschedulable(reason)) => {
-                    scaling.reason = reason;
+                Err(ScheduleError::Repository(error)) if !error.is_rejection() => return Err(error),
+                Err(obstacle) => {
+                    scaling.reason = obstacle.to_string();
                     break;
                 }
             }
@@ -199,6 +216,18 @@ impl<C> AutoScaler<C> {
     }
 }
 
+/// Validates rules as a cluster does. The service needs neither their name nor the kind of their target.
+fn validate(config: &HorizontalPodAutoscaler) -> Result<(), ApiError> {
+    let mut config = config.clone();
+    if config.metadata.name.is_empty() {
+        config.metadata.name = "autoscaler".into();
+    }
+    config.spec.scale_target_ref.kind = "ReplicaSet".into();
+    let key = config.key();
+    let errors = validate_create(&HorizontalPodAutoscaler::into_object(Arc::new(config)));
+    if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { key, errors }) }
+}
+
 /// Returns the number at which the search for free names ends: beyond the size of any deployment.
 fn limit(template: &Pod) -> u64 {
     template.metadata.resource_version.0 + 100_000
@@ -208,6 +237,7 @@ fn limit(template: &Pod) -> u64 {
 fn copy(template: &Pod, deployment: &str, suffix: &str) -> Pod {
     let ObjectMeta { namespace, labels, mut annotations, .. } = template.metadata.clone();
     annotations.remove(steersman_domain::healing::DEPARTURES);
+    annotations.remove(super::REPLICAS);
     let name = names::generated(&format!("{deployment}-"), suffix).into();
     let metadata = ObjectMeta { name, namespace, labels, annotations, ..ObjectMeta::default() };
     let mut spec = template.spec.clone();

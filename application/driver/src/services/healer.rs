@@ -1,6 +1,7 @@
 //! The service that restarts and moves pods.
 
-use super::monitor::{exit_code, restarts};
+use super::monitor::{exit_code, is_init, restarts};
+use super::scheduler::obstacle;
 use super::{Finding, PodScheduler, is_lost};
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -130,15 +131,19 @@ impl<C> SelfHealer<C> {
                 };
                 healed.status.phase = PodPhase::Pending;
                 healed.status.conditions.retain(|it| !matches!(it.kind.as_str(), "Ready" | "ContainersReady"));
-                healed.status.container_statuses.retain(|other| other.name != *container);
-                healed.status.container_statuses.push(status);
+                let statuses = match is_init(&pod, container) {
+                    true => &mut healed.status.init_container_statuses,
+                    false => &mut healed.status.container_statuses,
+                };
+                statuses.retain(|other| other.name != *container);
+                statuses.push(status);
                 HealingKind::PodRestart
             }
-            Remedy::Move(node) if !ports::NodeView::nodes(&nodes).any(|(other, _)| other.metadata.name == node) => {
-                let obstacle = format!("the healer has selected the node {node:?}, which is not available");
-                return Ok(vec![self.record(state, &pod, HealingKind::PodMove, problem, Err(obstacle))]);
-            }
             Remedy::Move(node) => {
+                if let Some(obstacle) = obstacle(&pod, &node, &nodes) {
+                    let obstacle = format!("the healer has selected {obstacle}");
+                    return Ok(vec![self.record(state, &pod, HealingKind::PodMove, problem, Err(obstacle))]);
+                }
                 self.relocate(&mut healed, node, true);
                 HealingKind::PodMove
             }

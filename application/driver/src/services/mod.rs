@@ -8,11 +8,12 @@ mod monitor;
 mod scheduler;
 #[cfg(test)]
 mod tests;
+mod turn;
 
 pub use autoscaler::{AutoScaler, DEPLOYMENT, Scaling};
 pub use healer::SelfHealer;
 pub use monitor::{Finding, HealthMonitor};
-pub use scheduler::{PodScheduler, ScheduleError};
+pub use scheduler::{PodScheduler, REPLICAS, ScheduleError};
 use steersman_domain::Node;
 use steersman_domain::meta::condition;
 

@@ -5,14 +5,14 @@ use crate::node_agent::probe_action;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::ports::{self, HealthCheck, NodeRepository, PodRepository, RepositoryError, Unhealthy};
-use steersman_domain::{Container, Key, Pod, PodPhase, Resource as _, Str, Uid};
+use steersman_domain::{Container, Key, Pod, PodPhase, Resource as _, RestartPolicy, Str, Uid};
 use tokio::sync::Mutex;
 
 /// Something to heal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// A container has exited with an error, or has failed its liveness probe.
+    /// A container has crashed, is in a crash loop, or has failed its liveness probe.
     Pod {
         /// Its pod.
         pod: Key,
@@ -65,7 +65,7 @@ impl HealthMonitor {
         for pod in
             self.pods.list(None).await?.iter().filter(|pod| pod.is_active() && !lost.contains(&pod.spec.node_name))
         {
-            for container in &pod.spec.containers {
+            for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
                 let id = (pod.metadata.uid.clone(), container.name.clone());
                 let reason = match (exit_code(pod, &container.name), self.probe(pod, container).await) {
                     (Some(code), _) => format!("exit code {code}"),
@@ -111,9 +111,22 @@ impl HealthMonitor {
     }
 }
 
-/// Returns the exit code of a container that has ended with an error.
+/// Returns the exit code of a container that has failed and does not run again yet. As in a cluster, any
+/// exit is a failure of a container that should always run.
 pub(super) fn exit_code(pod: &Pod, container: &str) -> Option<i32> {
-    Some(pod.status.container(container)?.state.terminated.as_ref()?.exit_code.0).filter(|code| *code != 0)
+    let status = pod.status.container(container)?;
+    if status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff") {
+        return Some(status.last_state.terminated.as_ref()?.exit_code.0);
+    }
+    let end = status.state.terminated.as_ref()?;
+    let should_run = pod.spec.restart_policy == RestartPolicy::Always && !is_init(pod, container);
+    // With other reasons, a node agent has stopped the container.
+    let has_completed = matches!(end.reason.as_str(), "" | "Completed");
+    (end.exit_code.0 != 0 || should_run && has_completed).then_some(end.exit_code.0)
+}
+
+pub(super) fn is_init(pod: &Pod, container: &str) -> bool {
+    pod.spec.init_containers.iter().any(|init| init.name == container)
 }
 
 pub(super) fn restarts(pod: &Pod, container: &str) -> i32 {

@@ -95,6 +95,19 @@ async fn a_node_that_a_scheduler_invents_is_refused() {
 }
 
 #[tokio::test]
+async fn replicas_are_removed_again_if_one_cannot_be_saved() {
+    let mut pods = pods(vec![]);
+    expect_saves(&mut pods, 1, |pod| pod.metadata.name == "p" && pod.metadata.annotations.is_empty());
+    let taken = RepositoryError::AlreadyExists("pod default/p-2".into());
+    pods.expect_save().withf(|pod| pod.metadata.name == "p-2").once().return_const(Err(taken.clone()));
+    pods.expect_remove().withf(|_, name| name == "p").once().return_const(Ok(()));
+    let mut three = pod("p", 1);
+    three.metadata.annotations.insert(REPLICAS, "3".into());
+    let service = PodScheduler::new(Arc::new(pods), nodes(vec![node("a", 4)]));
+    assert_eq!(service.schedule_pod(three).await, Err(taken.into()));
+}
+
+#[tokio::test]
 async fn the_failure_of_a_repository_is_returned() {
     let down = RepositoryError::Unavailable("no route".into());
     let mut nodes = MockNodeRepository::new();
@@ -181,6 +194,31 @@ async fn a_crashed_container_is_restarted() {
         pod.status.phase == PodPhase::Pending && pod.status.container_statuses[0].restart_count.0 == 2
     });
     assert_eq!(heal_all(pods, vec![node("a", 4)], Arc::new(DefaultHealer)).await, [HealingKind::PodRestart]);
+}
+
+#[tokio::test]
+async fn an_init_container_in_a_crash_loop_is_restarted() {
+    let status = json!({
+        "name": "init",
+        "restartCount": 2,
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": {"exitCode": 3}},
+    });
+    let mut looping = web("p", json!({"initContainerStatuses": [status]}));
+    looping.spec.init_containers = vec![serde_json::from_value(json!({"name": "init"})).expect("a container")];
+    let mut pods = pods(vec![looping]);
+    expect_saves(&mut pods, 1, |pod| {
+        pod.status.container_statuses.is_empty() && pod.status.init_container_statuses[0].restart_count.0 == 3
+    });
+    assert_eq!(heal_all(pods, vec![node("a", 4)], Arc::new(DefaultHealer)).await, [HealingKind::PodRestart]);
+}
+
+#[tokio::test]
+async fn a_healer_cannot_move_a_pod_to_a_full_node() {
+    let mut healer = MockSelfHealer::new();
+    healer.expect_heal().return_const(HealDecision { remedy: Remedy::Move("b".into()), reason: "away".into() });
+    let all = vec![node("a", 4), node("b", 0)];
+    assert_eq!(heal_all(pods(vec![crashed(1)]), all, Arc::new(healer)).await, [HealingKind::PodMove], "and no write");
 }
 
 #[tokio::test]
