@@ -6,6 +6,9 @@
 //! | in PostgreSQL | `PostgresRepository`, with the feature `postgres` |
 //! | in a cluster | [`Handle::pod_repository`], [`Handle::node_repository`] |
 //!
+//! The [`services`](crate::services) work on them, and so does a cluster that gets them by
+//! [`ClusterBuilder::repositories`](crate::ClusterBuilder::repositories).
+//!
 //! ```
 //! use steersman::{Cluster, domain::ports::NodeRepository, repositories::InMemoryNodeRepository};
 //!
@@ -54,7 +57,9 @@ fn convert(error: ApiError) -> RepositoryError {
     match error {
         ApiError::NotFound(key) => RepositoryError::NotFound(key.to_string()),
         ApiError::AlreadyExists(key) => RepositoryError::AlreadyExists(key.to_string()),
-        ApiError::Unavailable(message) | ApiError::Late(message) => RepositoryError::Unavailable(message),
+        ApiError::Unavailable(message) | ApiError::Late(message) | ApiError::TooManyRequests { message, .. } => {
+            RepositoryError::Unavailable(message)
+        }
         other => RepositoryError::Unavailable(format!("rejected: {other}")),
     }
 }

@@ -2,10 +2,39 @@
 
 use super::ClusterBuilder;
 use super::host_ports::HostConsensus;
+use super::repositories::HostRepositories;
 use std::sync::Arc;
-use steersman_domain::ports::{Consensus, HealthMonitor, Runtime};
+use steersman_domain::ports::{Consensus, HealthMonitor, NodeRepository, PodRepository, Runtime};
 
 impl ClusterBuilder {
+    /// Keeps the pods and nodes of the cluster in these repositories, also in virtual time. All other objects
+    /// stay in its store.
+    ///
+    /// The start takes the pods and nodes from the repositories, in place of those in the store. A write is
+    /// acknowledged once the repository has it. It fails if the repository fails, panics, or does not respond
+    /// within 10 seconds. While the cluster runs it must be the only writer, so the start refuses a store that
+    /// several servers can share.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use steersman::domain::ports::PodRepository as _;
+    /// use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let pods = Arc::new(InMemoryPodRepository::new());
+    /// let nodes = Arc::new(InMemoryNodeRepository::new());
+    /// let cluster = steersman::Cluster::builder().repositories(pods.clone(), nodes).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: app}]}}").await?;
+    /// assert!(pods.find("default", "p").await?.is_some());
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn repositories(mut self, pods: Arc<dyn PodRepository>, nodes: Arc<dyn NodeRepository>) -> Self {
+        self.repositories = Some(HostRepositories { pods, nodes });
+        self
+    }
+
     /// Gives each node in this process a further runtime, which `make` creates for the node's name. It
     /// replaces a built-in one with the same handler. Pods select it by `runtimeClassName`, or by
     /// [`ClusterBuilder::default_runtime`].

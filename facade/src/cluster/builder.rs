@@ -3,6 +3,7 @@
 use super::Storage;
 use super::api_server::ApiServerSettings;
 use super::host_ports::{HostClock, HostConsensus, HostStore};
+use super::repositories::HostRepositories;
 use crate::NetworkSettings;
 use crate::functions::Registry;
 use crate::nodes::adapters::NodeAdapters;
@@ -37,6 +38,7 @@ use steersman_runtime::ImageSettings;
 pub struct ClusterBuilder {
     pub(crate) data_dir: Option<PathBuf>,
     pub(super) store: Option<HostStore>,
+    pub(super) repositories: Option<HostRepositories>,
     pub(super) clock: Option<HostClock>,
     pub(super) consensus: Option<HostConsensus>,
     #[cfg(feature = "redis")]
@@ -91,6 +93,7 @@ impl ClusterBuilder {
         ClusterBuilder {
             data_dir: None,
             store: None,
+            repositories: None,
             clock: None,
             consensus: None,
             #[cfg(feature = "redis")]

@@ -4,8 +4,8 @@ use crate::data_dir::DataDirError;
 use crate::network::PathError;
 #[cfg(feature = "raft")]
 use crate::replication::GroupError;
-use std::io;
 use std::net::SocketAddr;
+use std::{fmt, io};
 use steersman_application::client::ApiError;
 use steersman_domain::ports::ClusterAdminError;
 use steersman_driver::api::InvalidCidr;
@@ -14,7 +14,7 @@ use steersman_runtime::OpenError;
 use steersman_store::{JournalError, KeyError, StateFileError};
 
 /// The reason why a cluster did not start. Nothing is left running.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum StartError {
     /// The data directory is unusable.
     #[error(transparent)]
@@ -98,12 +98,28 @@ pub enum StartError {
             directory of one of them, and restart", .0.display()
     )]
     OtherAuthority(std::path::PathBuf),
-    /// The API rejected the initial objects.
-    #[error("the initial objects of the cluster were rejected: {0}")]
+    /// Settings contradict each other, an adapter of the host program has failed, or the API rejected the
+    /// initial objects.
+    #[error("{}", describe_bootstrap(.0))]
     Bootstrap(#[from] ApiError),
     /// The range of Service addresses is invalid.
     #[error(transparent)]
     Addresses(#[from] InvalidCidr),
+}
+
+/// Shows the message, since a `main` that returns an error prints its `Debug`.
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Returns the message of a start that has failed with an error of the API.
+pub(crate) fn describe_bootstrap(error: &ApiError) -> String {
+    match error {
+        ApiError::BadRequest(message) | ApiError::Unavailable(message) | ApiError::Late(message) => message.clone(),
+        rejection => format!("the initial objects of the cluster were rejected: {rejection}"),
+    }
 }
 
 fn hint(error: &io::Error) -> &'static str {

@@ -17,7 +17,6 @@ impl std::fmt::Debug for StoreLease {
 }
 
 impl StoreLease {
-    #[cfg(any(feature = "sqlite", feature = "postgres", feature = "raft"))]
     pub(super) fn with(mut self, cleanup: impl Future<Output = ()> + Send + 'static) -> Self {
         self.cleanups().insert(0, Box::pin(cleanup));
         self

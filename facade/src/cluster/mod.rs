@@ -10,7 +10,7 @@ mod builder;
 pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;
-mod error;
+pub(crate) mod error;
 mod gateway;
 pub(crate) mod host_ports;
 mod kubeconfig;
@@ -20,6 +20,7 @@ mod listener;
 mod migration;
 mod nodes;
 mod old_state;
+pub(crate) mod repositories;
 mod restore;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 mod shared_config;

@@ -30,6 +30,11 @@ impl ClusterBuilder {
     /// When the state or its keys are unusable, a server uses the store, or a write fails. The old
     /// state stays in place then.
     pub async fn restore_state(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
+        if self.repositories.is_some() {
+            let problem = "the next start would replace the restored pods and nodes by those of the `repositories`: \
+                leave them out";
+            return Err(steersman_application::client::ApiError::BadRequest(problem.into()).into());
+        }
         let keys = storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "raft"))]
         let state = &super::shared_config::without_shared_config(state);

@@ -51,6 +51,7 @@ impl ClusterBuilder {
         let builder = builder.healing(self.healing).metrics(self.metrics);
         let mut builder = self.rebalancing.into_iter().fold(builder, SimulationBuilder::rebalancing);
         builder.needs_machine = needs_machine;
+        builder.repositories = self.repositories;
         builder
     }
 }

@@ -85,6 +85,7 @@ impl ClusterBuilder {
 }
 
 async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
+    storage::check_repositories(&options)?;
     let data_dir = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
     let socket = bind_api(options.listen, options.network.is_routed).await?;
     let local = member(&options, socket.as_ref());

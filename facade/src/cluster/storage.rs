@@ -10,6 +10,7 @@ use super::storage_kind::Storage;
 use super::store_files::marker_beside;
 use super::store_files::{JOURNAL, SQLITE_FILE, marker_path};
 use super::{ClusterBuilder, DataDirLease, StartError};
+use crate::live::OsEntropy;
 #[cfg(feature = "raft")]
 use crate::replication::{self, Group};
 #[cfg(feature = "raft")]
@@ -153,8 +154,20 @@ pub(super) async fn open(
     if let (true, Some(data_dir)) = (is_replicated(options), data_dir) {
         return open_replicated(options, data_dir, opener).await;
     }
-    #[cfg_attr(not(feature = "postgres"), allow(unused_mut))]
     let mut objects = open_local(options, data_dir, None).await?;
+    if let Some(repositories) = &options.repositories {
+        match repositories.open(objects.store.clone(), opener.clock, &OsEntropy).await {
+            Ok(open) => {
+                objects.store = open.store.clone();
+                objects.lease = std::mem::take(&mut objects.lease).with(open.close());
+                return Ok(objects);
+            }
+            Err(error) => {
+                objects.lease.release().await;
+                return Err(error.into());
+            }
+        }
+    }
     #[cfg(feature = "postgres")]
     if let (Storage::Postgres(url), ConcreteStore::Sql(_)) = (&options.storage, &objects.backend) {
         if let Some(consensus) = &options.consensus {
@@ -166,8 +179,6 @@ pub(super) async fn open(
         objects.lease = std::mem::take(&mut objects.lease).with(async move { leaving.leave().await });
         objects.group = Some(group);
     }
-    #[cfg(not(feature = "postgres"))]
-    let _unused = opener;
     Ok(objects)
 }
 
@@ -179,6 +190,21 @@ async fn join_database(options: &ClusterBuilder, url: &str, opener: Opener) -> R
         return Ok(DatabaseGroup::join_with_redis(url, &redis.0, opener.member, opener.clock).await?);
     }
     Ok(DatabaseGroup::join(url, opener.member, opener.clock).await?)
+}
+
+/// Rejects repositories in a cluster that can have several servers, each of which would write to its own.
+pub(super) fn check_repositories(options: &ClusterBuilder) -> Result<(), StartError> {
+    let is_shared = is_replicated(options);
+    #[cfg(feature = "raft")]
+    let is_shared = is_shared || options.join.is_some();
+    #[cfg(feature = "postgres")]
+    let is_shared = is_shared || matches!(options.storage, Storage::Postgres(_));
+    if options.repositories.is_some() && is_shared {
+        let problem = "`repositories` are for a single server, but `join` and a `store` in Raft or PostgreSQL are for \
+            several: leave out one or the other";
+        return Err(ApiError::BadRequest(problem.into()).into());
+    }
+    Ok(())
 }
 
 /// Rejects a consensus that the store cannot use.

@@ -56,9 +56,16 @@ impl std::fmt::Debug for Storage {
 }
 
 /// The error for a string that names no [`Storage`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown store: use raft, sqlite:PATH, postgres://USER@HOST/DATABASE or memory")]
 pub struct InvalidStorage;
+
+/// Shows the message, since a `main` that returns an error prints its `Debug`.
+impl std::fmt::Debug for InvalidStorage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
 
 impl FromStr for Storage {
     type Err = InvalidStorage;

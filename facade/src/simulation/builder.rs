@@ -1,9 +1,11 @@
 //! The configuration of a simulation.
 
-use super::cluster::{RNG_STREAM_API, RNG_STREAM_FUNCTIONS};
+use super::cluster::{RNG_STREAM_API, RNG_STREAM_FUNCTIONS, RNG_STREAM_REPOSITORIES};
 use super::nodes::{Nodes, SharedNodeConfig, SimulatedNode};
 use super::record::{Recorder, RecorderOptions};
 use super::{Life, Resources, RuntimeFactory, RuntimeSeat, SimulatedCluster, Simulation, Stalled};
+use crate::cluster::error::describe_bootstrap;
+use crate::cluster::repositories::{HostRepositories, OpenRepositories};
 use crate::cluster::{Core, CorePorts};
 use crate::functions::{self, FunctionEnvironment, Functions, Registry};
 use crate::{Autoscaling, Healing, Metrics, Scheduling, Timeout};
@@ -12,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::scheduling::Rebalancing;
-use steersman_domain::ports::{Change, ContainerSpec, Runtime, Spawner};
+use steersman_domain::ports::{Change, ContainerSpec, Runtime, Spawner, Store};
 use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
 use steersman_driver::node_agent::SimulatedLife;
@@ -28,13 +30,13 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 /// The reason why a simulation did not start.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum StartError {
     /// A setting needs the machine itself.
     #[error("{0} is not available in virtual time: leave it out, or start a live cluster")]
     NeedsMachine(&'static str),
-    /// The API rejected the initial objects.
-    #[error("the initial objects of the cluster were rejected: {0}")]
+    /// Settings contradict each other, a repository has failed, or the API rejected the initial objects.
+    #[error("{}", describe_bootstrap(.0))]
     Bootstrap(#[from] ApiError),
     /// The nodes did not become ready in time.
     #[error(transparent)]
@@ -42,6 +44,13 @@ pub enum StartError {
     /// The simulation stalled before the nodes were ready.
     #[error(transparent)]
     Stalled(#[from] Stalled),
+}
+
+/// Shows the message, since a `main` that returns an error prints its `Debug`.
+impl std::fmt::Debug for StartError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 /// Returns the resources of a node with this many cores and GiB of memory, and room for 110 pods.
@@ -78,6 +87,7 @@ pub struct SimulationBuilder {
     functions: Option<Registry>,
     default_runtime: Str,
     pub(crate) exempts_host: bool,
+    pub(crate) repositories: Option<HostRepositories>,
     /// A setting that cannot be simulated.
     pub(crate) needs_machine: Option<&'static str>,
 }
@@ -115,6 +125,7 @@ impl SimulationBuilder {
             functions: None,
             default_runtime: "simulated".into(),
             exempts_host: false,
+            repositories: None,
             needs_machine: None,
         }
     }
@@ -329,8 +340,10 @@ impl SimulationBuilder {
             .clone()
             .unwrap_or_else(|| SimulationBuilder::new().nodes(3, size(8, 16)).nodes.unwrap_or_default());
         let provisioned = self.provisioned;
-        let cluster = self.cluster(&executor);
-        let mut simulation = Simulation { executor, cluster };
+        let recorder = Arc::new(Recorder::new(executor.clock().clone(), self.recording.clone()));
+        let repositories = self.open_repositories(&mut executor, &recorder)?;
+        let cluster = self.cluster(&executor, recorder, repositories.as_ref());
+        let mut simulation = Simulation { executor, cluster, _repositories: repositories };
         simulation.run(async |cluster| {
             cluster.api().bootstrap().await?;
             cluster.api().ensure_storage_class().await?;
@@ -350,14 +363,42 @@ impl SimulationBuilder {
         Ok(simulation)
     }
 
-    fn cluster(mut self, executor: &Executor) -> SimulatedCluster {
+    fn open_repositories(
+        &self,
+        executor: &mut Executor,
+        recorder: &Arc<Recorder>,
+    ) -> Result<Option<OpenRepositories>, StartError> {
+        let Some(repositories) = &self.repositories else { return Ok(None) };
+        let clock = Arc::new(executor.clock().clone());
+        let entropy = SeededRng::of(self.seed, RNG_STREAM_REPOSITORIES);
+        match executor.run(repositories.open(recorder.clone(), clock, &entropy))? {
+            Ok(open) => Ok(Some(open)),
+            Err(ApiError::Unavailable(problem)) => {
+                let hint = "In virtual time, a repository cannot wait for a database or for tokio";
+                Err(ApiError::Unavailable(format!("{problem}. {hint}")).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn cluster(
+        mut self,
+        executor: &Executor,
+        recorder: Arc<Recorder>,
+        repositories: Option<&OpenRepositories>,
+    ) -> SimulatedCluster {
         let clock = executor.clock().clone();
         let spawner = executor.spawner();
-        let recorder = Arc::new(Recorder::new(clock.clone(), self.recording));
+        let store: Arc<dyn Store> = match repositories {
+            Some(open) => open.store.clone(),
+            None => recorder.clone(),
+        };
+        // With the seed of an earlier run, new pods would get the UIDs of those that it has left in the repositories.
+        let api_seed = self.seed.wrapping_add(repositories.map_or(0, |open| open.revision) << 40);
         let ports = CorePorts {
-            store: Arc::new(HeartbeatStore::new(recorder.clone())),
+            store: Arc::new(HeartbeatStore::new(store)),
             clock: Arc::new(clock.clone()),
-            entropy: Arc::new(SeededRng::of(self.seed, RNG_STREAM_API)),
+            entropy: Arc::new(SeededRng::of(api_seed, RNG_STREAM_API)),
             consensus: Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone()))),
             authority: None,
             has_network: false,

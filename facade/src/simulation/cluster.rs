@@ -89,6 +89,7 @@ impl std::fmt::Debug for SimulatedCluster {
 /// Streams of the random number generator, one per component. Those of nodes count up from 2¹⁶.
 pub(super) const RNG_STREAM_API: u64 = 1;
 pub(super) const RNG_STREAM_FUNCTIONS: u64 = 2;
+pub(super) const RNG_STREAM_REPOSITORIES: u64 = 3;
 const RNG_STREAM_SCHEDULERS: u64 = 256;
 /// The upper half of the stream number; the lower half is the caller's number.
 const RNG_STREAM_TESTS: u64 = 1;

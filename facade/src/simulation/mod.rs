@@ -91,6 +91,7 @@ pub struct Simulation {
     // Dropped first, since its tasks belong to the cluster.
     executor: Executor,
     cluster: SimulatedCluster,
+    _repositories: Option<crate::cluster::repositories::OpenRepositories>,
 }
 
 impl std::fmt::Debug for Simulation {

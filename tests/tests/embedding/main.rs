@@ -11,7 +11,9 @@ mod ports;
 mod programs;
 mod provisioner;
 mod raft_simulation;
+mod repositories;
 mod servers;
+mod services;
 mod volumes;
 
 use std::ffi::OsString;

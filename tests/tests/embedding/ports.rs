@@ -24,8 +24,11 @@ async fn the_repositories_of_a_cluster_conform_and_reject_invalid_objects() {
     let pods = cluster.pod_repository();
     repository::pods(&*pods).await;
     repository::nodes(&*cluster.node_repository()).await;
-    let error = pods.save(pod("Not A Name", 1)).await.expect_err("invalid").to_string();
-    assert!(error.contains("rejected") && error.contains("metadata.name"), "{error}");
+    let error = pods.save(pod("Not A Name", 1)).await.expect_err("invalid");
+    assert!(error.is_rejection());
+    for text in [error.to_string(), format!("{error:?}")] {
+        assert!(text.starts_with("rejected") && text.contains("metadata.name"), "{text}");
+    }
     cluster.stop().await;
 }
 

@@ -5,6 +5,7 @@ mod failover;
 mod notifications;
 mod outage;
 mod redis;
+mod repositories;
 mod tables;
 
 use super::{TIMEOUT, serve, serving, version};
@@ -19,7 +20,7 @@ use steersman_domain::ports::{
 use steersman_domain::testing::store::conformance;
 use steersman_domain::testing::{consensus, differential};
 use steersman_domain::{ConfigMap, Key, ObjectMeta, Resource as _, Revision, Stored, Time};
-use steersman_store::{DatabaseGroup, KeyRing, MemoryStore, PostgresRepository, SqlStore};
+use steersman_store::{DatabaseGroup, KeyRing, MemoryStore, SqlStore};
 use steersman_tests::load::fetch;
 use steersman_tests::manifests::Web;
 use steersman_tests::postgres::Postgres;
@@ -171,14 +172,6 @@ async fn watches_at_each_server_see_every_revision_once_and_in_order() {
         write(c.clone(), 4),
         write(c.clone(), 5),
     );
-}
-
-#[tokio::test]
-async fn the_repositories_in_postgresql_conform() {
-    let postgres = Postgres::start();
-    let repository = PostgresRepository::connect(&postgres.url("public")).await.expect("connected");
-    steersman_domain::testing::repository::pods(&repository).await;
-    steersman_domain::testing::repository::nodes(&repository).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

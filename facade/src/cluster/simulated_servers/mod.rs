@@ -56,6 +56,10 @@ impl Drop for RaftSimulation {
 
 impl RaftSimulation {
     pub(crate) fn start(options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
+        if options.repositories.is_some() {
+            let problem = "`repositories` are for a single server: leave out `servers`, or the repositories";
+            return Err(ApiError::BadRequest(problem.into()).into());
+        }
         let own_nodes = !options.declared.is_empty() || options.provisioned.is_some();
         if let Some(setting) =
             options.needs_machine().or(own_nodes.then_some("a declared or provisioned node of several servers"))
