@@ -1,6 +1,6 @@
 //! Devices, addresses and routes of a network namespace.
 
-use crate::netlink::{Body, CREATE, Netlink, REPLACE};
+use crate::netlink::{Body, CREATE, Netlink, REPLACE, refused};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
@@ -78,7 +78,8 @@ impl Netlink {
         let index = self.index_of(name).ok_or_else(|| io::Error::other(format!("there is no device {name}")))?;
         let body = link(index, UP | NO_ARP).native(4, MTU).native(13, queue);
         let body = hardware_address.into_iter().fold(body, |body, address| body.bytes(1, &address));
-        self.change(19, 0, &body).map(|()| index)
+        self.change(19, 0, &body).map_err(|error| refused(format!("start the device {name}"), error, &[]))?;
+        Ok(index)
     }
 
     /// Lets a device carry packets with any loopback address, whatever the routes to their sources.
@@ -86,17 +87,20 @@ impl Netlink {
         // `rp_filter` and `route_localnet`.
         let settings = Body::default().nested(1, &Body::default().native(8, 0).native(26, 1));
         self.change(19, 0, &link(device, 0).nested(26, &Body::default().nested(INET.into(), &settings)))
+            .map_err(|error| refused("let a veth device carry loopback addresses", error, &[]))
     }
 
     /// Brings `lo` up without the address that the kernel gives it.
     pub fn start_loopback(&self) -> io::Result<()> {
-        self.change(19, 0, &link(LOOPBACK, UP))?;
-        self.change(21, 0, &address(LOOPBACK, Ipv4Addr::LOCALHOST, 8))
+        self.change(19, 0, &link(LOOPBACK, UP))
+            .and_then(|()| self.change(21, 0, &address(LOOPBACK, Ipv4Addr::LOCALHOST, 8)))
+            .map_err(|error| refused("start the device lo", error, &[]))
     }
 
     /// Adds an address to a device, unless it has it.
     pub fn add_address(&self, device: u32, ip: Ipv4Addr, prefix: u8) -> io::Result<()> {
         self.change(20, CREATE | REPLACE, &address(device, ip, prefix))
+            .map_err(|error| refused(format!("add the address {ip}/{prefix}"), error, &[]))
     }
 
     /// Gives the device of a pod its address and the default route.
@@ -109,6 +113,7 @@ impl Netlink {
             CREATE | REPLACE,
             &route.native(4, device).bytes(5, &HOST_ALIAS.octets()).bytes(7, &ip.octets()),
         )
+        .map_err(|error| refused("add the default route of a pod", error, &[]))
     }
 
     /// Creates a veth pair. The device `peer` is in another namespace.
@@ -117,7 +122,11 @@ impl Netlink {
         let settings = || link(0, NO_ARP).native(4, MTU).native(13, 0).native(31, 1).native(32, 1);
         let end = |name| settings().text(LINK_NAME, name).bytes(1, &HARDWARE_ADDRESS);
         let peer = Body::default().bytes(1, &end(peer).native(28, namespace.as_raw_fd().cast_unsigned()).0);
-        self.change(16, CREATE, &end(name).nested(18, &Body::default().text(1, "veth").nested(2, &peer)))
+        let pair = end(name).nested(18, &Body::default().text(1, "veth").nested(2, &peer));
+        self.change(16, CREATE, &pair).map_err(|error| {
+            let modules: &[&str] = if error.raw_os_error() == Some(libc::EOPNOTSUPP) { &["veth"] } else { &[] };
+            refused(format!("create the veth device {name}"), error, modules)
+        })
     }
 
     /// Removes a device and its peer, if it exists.
@@ -127,6 +136,7 @@ impl Netlink {
 
     pub(crate) fn add_route(&self, route: &Route) -> io::Result<()> {
         self.change(24, CREATE | REPLACE, &route.body())
+            .map_err(|error| refused(format!("add the route to {}/{}", route.network, route.prefix), error, &[]))
     }
 
     pub(crate) fn remove_route(&self, route: &Route) -> io::Result<()> {
@@ -139,7 +149,7 @@ impl Netlink {
         let rule = Body(vec![INET, 0, 0, 0, mark, 0, 0, 1, 0, 0, 0, 0]).native(10, mark.into()).native(6, mark.into());
         match self.change(32, CREATE | 0x200, &rule) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            other => other,
+            other => other.map_err(|error| refused(format!("add the routing rule for the mark {mark}"), error, &[])),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Messages to the kernel over netlink. It handles a request while it is sent, so nothing here waits.
 
+use std::fmt::Display;
 use std::io;
 use std::os::fd::OwnedFd;
 
@@ -49,23 +50,51 @@ impl Body {
 
     /// Returns the request with this body.
     pub(crate) fn request(&self, kind: u16, flags: u16) -> Vec<u8> {
-        let length = (HEADER_BYTES + self.0.len()) as u32;
-        [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags | 1).to_ne_bytes(), &[0; 8], &self.0].concat()
+        self.numbered_request(kind, flags, 0)
+    }
+
+    /// Returns the request with a sequence number, which the kernel repeats in a [`Failure`].
+    pub(crate) fn numbered_request(&self, kind: u16, flags: u16, sequence: u32) -> Vec<u8> {
+        let length = ((HEADER_BYTES + self.0.len()) as u32).to_ne_bytes();
+        let flags = (flags | 1).to_ne_bytes();
+        [&length[..], &kind.to_ne_bytes(), &flags, &sequence.to_ne_bytes(), &[0; 4], &self.0].concat()
     }
 }
 
-/// Returns the value at a path of nested attributes.
-pub(crate) fn attribute<'a>(mut attributes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
-    let Some((wanted, below)) = path.split_first() else { return Some(attributes) };
-    loop {
-        let [a, b, c, d] = *attributes.first_chunk()?;
-        let length = usize::from(u16::from_ne_bytes([a, b]));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes([c, d]) & !NESTED == *wanted {
-            return attribute(value, below);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
+/// The first error of a call.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) error: io::Error,
+    /// The sequence number of the refused request, or 0.
+    pub(crate) sequence: u32,
+}
+
+/// Returns an error of the same kind that says what the kernel has refused to do. `modules` are those whose
+/// absence would cause this very error.
+pub(crate) fn refused(action: impl Display, error: io::Error, modules: &[&str]) -> io::Error {
+    let mut message = format!("the kernel refused to {action}: {error}");
+    if !modules.is_empty() {
+        message.push_str(&format!("; a module may be missing: as root, try `modprobe --all {}`", modules.join(" ")));
     }
+    io::Error::new(error.kind(), message)
+}
+
+/// Returns the types and values of a list of attributes.
+pub(crate) fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let [a, b, c, d] = *list.first_chunk()?;
+        let length = usize::from(u16::from_ne_bytes([a, b]));
+        let value = list.get(4..length)?;
+        list = list.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some((u16::from_ne_bytes([c, d]) & !NESTED, value))
+    })
+}
+
+/// Returns the value at a path of nested attributes.
+pub(crate) fn attribute<'a>(list: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
+    let Some((wanted, below)) = path.split_first() else { return Some(list) };
+    let (_, value) = attributes(list).find(|(kind, _)| kind == wanted)?;
+    attribute(value, below)
 }
 
 /// A non-blocking netlink socket. It acts on the network namespace in which it was created.
@@ -87,19 +116,29 @@ impl Netlink {
 
     /// Sends requests. Returns the bodies of the responses, or the first error.
     pub(crate) fn call(&self, requests: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-        self.send(requests)?;
+        self.call_numbered(requests).map_err(|failure| failure.error)
+    }
+
+    /// Like [`call`](Self::call), but also says which request has failed.
+    pub(crate) fn call_numbered(&self, requests: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+        let of_socket = |error| Failure { error, sequence: 0 };
+        self.send(requests).map_err(of_socket)?;
         let mut responses = Ok(Vec::new());
+        let mut has_overflowed = false;
         let mut buffer = Vec::with_capacity(MAX_RESPONSE_BYTES);
         // Reads to the end, so that nothing is left for the next call.
         loop {
             buffer.clear();
             match rustix::io::read(&self.0, rustix::buffer::spare_capacity(&mut buffer)) {
-                Err(rustix::io::Errno::AGAIN) => return responses,
-                Err(rustix::io::Errno::NOBUFS) => responses = responses.and(Err(rustix::io::Errno::NOBUFS.into())),
-                Err(error) => return Err(error.into()),
+                Err(rustix::io::Errno::AGAIN) => break,
+                Err(rustix::io::Errno::NOBUFS) => has_overflowed = true,
+                Err(error) => return Err(of_socket(error.into())),
                 Ok(_) => responses = responses.and_then(|all| parse(&buffer, all)),
             }
         }
+        // One refused request can cause an error for each later one. The first says more than their overflow.
+        let responses = responses?;
+        if has_overflowed { Err(of_socket(rustix::io::Errno::NOBUFS.into())) } else { Ok(responses) }
     }
 
     /// With an explicit recipient, the kernel checks the rights of this process and not those of the
@@ -116,13 +155,16 @@ impl Netlink {
     }
 }
 
-fn parse(mut messages: &[u8], mut bodies: Vec<Vec<u8>>) -> io::Result<Vec<Vec<u8>>> {
-    while let Some(&[a, b, c, d, e, f, ..]) = messages.first_chunk::<HEADER_BYTES>() {
+fn parse(mut messages: &[u8], mut bodies: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Failure> {
+    while let Some(&[a, b, c, d, e, f, _, _, i, j, k, l, ..]) = messages.first_chunk::<HEADER_BYTES>() {
         let length = (u32::from_ne_bytes([a, b, c, d]) as usize).clamp(HEADER_BYTES, messages.len());
         let body = &messages[HEADER_BYTES..length];
         match (u16::from_ne_bytes([e, f]), body.first_chunk().map_or(0, |code| i32::from_ne_bytes(*code))) {
             (ERROR | DONE, 0) => {}
-            (ERROR | DONE, code) => return Err(io::Error::from_raw_os_error(-code)),
+            (ERROR | DONE, code) => {
+                let sequence = u32::from_ne_bytes([i, j, k, l]);
+                return Err(Failure { error: io::Error::from_raw_os_error(-code), sequence });
+            }
             _ => bodies.push(body.to_vec()),
         }
         messages = messages.get(length.next_multiple_of(4)..).unwrap_or_default();

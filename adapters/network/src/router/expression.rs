@@ -1,7 +1,7 @@
 //! Rules of nftables in the kernel's encoding. Loads fill registers from left to right, and the next
 //! comparison, lookup or statement uses them up.
 
-use crate::netlink::Body;
+use crate::netlink::{Body, attribute, attributes};
 
 /// The first register of 32 bits.
 const FIRST: u32 = 8;
@@ -64,6 +64,12 @@ impl Rule {
         Rule { expressions: self.expressions.nested(1, &Body::default().text(1, name).nested(2, data)), loaded: 0 }
     }
 
+    /// Returns the names of the expressions.
+    pub(super) fn names(&self) -> Vec<&str> {
+        let names = attributes(&self.expressions.0).filter_map(|(_, expression)| attribute(expression, &[1]));
+        names.filter_map(|name| str::from_utf8(name.strip_suffix(&[0])?).ok()).collect()
+    }
+
     pub(super) fn load(self, field: Field) -> Self {
         let loaded = self.loaded;
         let register = [1, FIRST + loaded];
@@ -111,6 +117,7 @@ impl Rule {
         self.compare(5, first).compare(3, last)
     }
 
+    /// Tests for a key of a set. Before Linux 6.5, the kernel refuses this for a map.
     pub(super) fn occurs_in(self, set: &str) -> Self {
         self.push("lookup", &numbers(&[[2, FIRST]]).text(1, set))
     }

@@ -13,6 +13,7 @@
 mod expression;
 mod holder;
 mod mesh;
+mod request;
 mod rules;
 mod services;
 mod table;
@@ -26,7 +27,7 @@ pub use holder::{Held, Holder, SOCKET};
 pub use mesh::Mesh;
 use parking_lot::{Mutex, RwLock};
 pub(crate) use rules::REACHED;
-pub use services::{RoutedPort, Withdrawal};
+pub use services::{RoutedPort, Withdrawal, load_connection_tracking};
 use socket2::Socket;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -152,9 +153,11 @@ impl Router {
         let listener = TcpListener::from_std(listener.into())?;
         let mut table = Table::new(holder.get(Held::Filter)?.into());
         table.replace("base", rules::base(listener.local_addr()?.port()))?;
-        // Without a table there is nothing to keep, and loading one shows whether the kernel can.
+        // Without a table there is nothing to keep, and loading one shows whether the kernel takes every kind of rule.
         if table.is_missing()? {
+            table.replace("samples", rules::samples())?;
             table.load()?;
+            table.replace("samples", BTreeSet::new())?;
         }
         let state = State {
             table,

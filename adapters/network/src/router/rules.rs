@@ -127,6 +127,20 @@ pub(super) fn sources(node: Ipv4Addr, ranges: &BTreeSet<Ipv4Addr>) -> BTreeSet<I
     pods.map(|pod| element("hairpin", [pod, pod].concat())).chain([element("node", mark(HOST).to_vec())]).collect()
 }
 
+/// Returns a sample of every kind of item that [`base`] lacks, for addresses that are reserved for examples.
+pub(super) fn samples() -> BTreeSet<Item> {
+    let [node, pod, cluster_ip] = [0, 1, 2].map(|host| Ipv4Addr::new(192, 0, 2, host));
+    let protocol = steersman_domain::Protocol::Tcp;
+    let ports = Some(vec![network_policy::PortRange { protocol, first: 80, last: 81 }]);
+    let ingress = network_policy::Rule { peers: [node..=pod].into_iter().collect(), ports };
+    let egress = network_policy::Rule { peers: network_policy::AddressSet::all(), ports: None };
+    let mut items = isolation(pod, &Isolation { ingress: Some(vec![ingress]), egress: Some(vec![egress]) });
+    let endpoints = [80, 81].map(|port| SocketAddrV4::new(pod, port));
+    items.extend(service(number(protocol), SocketAddrV4::new(cluster_ip, 80), &endpoints));
+    items.extend(sources(node, &BTreeSet::from([node])));
+    items
+}
+
 /// Returns a port as a register holds it.
 fn padded(port: u16) -> [u8; 4] {
     (u32::from(port) << 16).to_be_bytes()

@@ -3,7 +3,7 @@
 
 use super::table::header;
 use super::{Router, State, rules};
-use crate::netlink::{DUMP, Netlink, attribute};
+use crate::netlink::{DUMP, Netlink, attribute, refused};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -136,6 +136,13 @@ impl Router {
     }
 }
 
+/// Makes the kernel load the module for connection tracking, whose settings do not exist before. `filter` is a
+/// socket of netfilter.
+pub fn load_connection_tracking(filter: &Netlink) -> io::Result<()> {
+    // Any request does that. This one asks for the number of connections.
+    filter.call(&header().request(CONNTRACK | 5, 0)).map(drop)
+}
+
 /// Deletes the UDP flows to a Service port that lead elsewhere than to these endpoints. A flow has
 /// no end, and would keep its endpoint for as long as the client sends.
 fn forget_datagrams(netlink: &Netlink, service: SocketAddrV4, kept: &[SocketAddrV4]) -> io::Result<()> {
@@ -145,7 +152,8 @@ fn forget_datagrams(netlink: &Netlink, service: SocketAddrV4, kept: &[SocketAddr
         let port = attribute(flow, &[direction, 2, end + 1])?.first_chunk()?;
         Some(SocketAddrV4::new(ip.into(), u16::from_be_bytes(*port)))
     };
-    for flow in netlink.call(&header().request(CONNTRACK | 1, DUMP))? {
+    let flows = netlink.call(&header().request(CONNTRACK | 1, DUMP));
+    for flow in flows.map_err(|error| refused("list the tracked connections", error, &[]))? {
         let flow = flow.get(4..).unwrap_or_default();
         if attribute(flow, &[1, 2, 1]) == Some(&[17])
             && end(flow, 1, 2) == Some(service)

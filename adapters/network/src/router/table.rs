@@ -2,7 +2,8 @@
 //! owner sends only the items that come or go.
 
 use super::expression::{Rule, value};
-use crate::netlink::{Body, CREATE, DUMP, Netlink, attribute};
+use super::request::Request;
+use crate::netlink::{Body, CREATE, DUMP, Failure, Netlink, attribute, refused};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -67,6 +68,8 @@ struct Batch<'a> {
     netlink: &'a Netlink,
     table: &'a str,
     requests: Vec<u8>,
+    /// The meaning of each request. Their sequence numbers count from 1.
+    meanings: Vec<Request<'a>>,
 }
 
 impl Table {
@@ -98,8 +101,7 @@ impl Table {
             self.owners.insert(owner.to_owned(), items);
         }
         let Some(table) = &self.name else { return Ok(()) };
-        let batch = Batch { netlink: &self.netlink, table, requests: Vec::new() };
-        batch.update(&added, &removed).or_else(|error| {
+        Batch::new(&self.netlink, table).update(&added, &removed).or_else(|error| {
             tracing::debug!(%error, owner, "loading all rules again");
             self.load()
         })
@@ -115,26 +117,39 @@ impl Table {
     }
 
     fn in_kernel(&self) -> io::Result<Vec<Vec<u8>>> {
-        self.netlink.call(&header().request(NFTABLES | 1, DUMP))
+        self.netlink.call(&header().request(NFTABLES | 1, DUMP)).map_err(|error| {
+            // That is the answer for an unknown part of netfilter.
+            let modules: &[&str] = if error.kind() == io::ErrorKind::InvalidInput { &["nf_tables"] } else { &[] };
+            refused("list the tables of nftables", error, modules)
+        })
     }
 
     /// Builds a new table beside the kernel's, and swaps them in one transaction.
     pub(super) fn load(&mut self) -> io::Result<()> {
         let old = self.in_kernel()?;
         let name = format!("steersman-{:08x}", RandomState::new().hash_one(()) as u32);
-        let mut batch = Batch { netlink: &self.netlink, table: &name, requests: Vec::new() };
-        batch.push(0, CREATE, &header().text(1, &name))?;
+        if let Err(error) = self.build(&name, &old) {
+            // The next process would take a partial table for one that works.
+            let mut batch = Batch::new(&self.netlink, &name);
+            let _not_created = batch.remove_table(name.as_bytes()).and_then(|()| batch.commit());
+            return Err(error);
+        }
+        self.name = Some(name);
+        Ok(())
+    }
+
+    fn build(&self, name: &str, old: &[Vec<u8>]) -> io::Result<()> {
+        let mut batch = Batch::new(&self.netlink, name);
+        batch.push(Request::AddTable, 0, CREATE, &header().text(1, name))?;
         let (hooked, others): (Vec<_>, Vec<_>) =
             self.counts.keys().partition(|item| matches!(item, Item::Hooked { .. }));
         others.into_iter().try_for_each(|item| batch.add(item))?;
         batch.commit()?;
         hooked.into_iter().try_for_each(|item| batch.add(item))?;
         for table in old.iter().filter_map(|table| attribute(table.get(4..)?, &[1])) {
-            batch.push(2, 0, &header().bytes(1, table))?;
+            batch.remove_table(table)?;
         }
-        batch.commit()?;
-        self.name = Some(name);
-        Ok(())
+        batch.commit()
     }
 }
 
@@ -143,8 +158,12 @@ pub(super) fn header() -> Body {
     Body(vec![2, 0, 0, 0])
 }
 
-impl Batch<'_> {
-    fn update(mut self, added: &[Item], removed: &[Item]) -> io::Result<()> {
+impl<'a> Batch<'a> {
+    fn new(netlink: &'a Netlink, table: &'a str) -> Self {
+        Batch { netlink, table, requests: Vec::new(), meanings: Vec::new() }
+    }
+
+    fn update(mut self, added: &'a [Item], removed: &'a [Item]) -> io::Result<()> {
         let is_element = |item: &&Item| matches!(item, Item::Element { .. });
         added.iter().filter(|item| !is_element(item)).try_for_each(|item| self.add(item))?;
         // The elements of a pod must change in one transaction.
@@ -157,8 +176,9 @@ impl Batch<'_> {
         self.commit()
     }
 
-    fn push(&mut self, operation: u16, flags: u16, body: &Body) -> io::Result<()> {
-        self.requests.extend(body.request(NFTABLES | operation, flags));
+    fn push(&mut self, meaning: Request<'a>, operation: u16, flags: u16, body: &Body) -> io::Result<()> {
+        self.meanings.push(meaning);
+        self.requests.extend(body.numbered_request(NFTABLES | operation, flags, self.meanings.len() as u32));
         if self.requests.len() > MAX_BATCH_BYTES { self.commit() } else { Ok(()) }
     }
 
@@ -166,30 +186,32 @@ impl Batch<'_> {
         if self.requests.is_empty() {
             return Ok(());
         }
+        let meanings = std::mem::take(&mut self.meanings);
         let [begin, end] = [16, 17].map(|kind| Body(vec![0, 0, 0, 10]).request(kind, 0));
-        self.netlink.call(&[begin, std::mem::take(&mut self.requests), end].concat()).map(drop)
+        let outcome = self.netlink.call_numbered(&[begin, std::mem::take(&mut self.requests), end].concat());
+        let Err(Failure { error, sequence }) = outcome else { return Ok(()) };
+        let meaning = sequence.checked_sub(1).and_then(|index| meanings.get(index as usize));
+        Err(meaning.copied().unwrap_or(Request::Transaction).refused(error))
     }
 
     fn named(&self, attribute: u16, name: &str) -> Body {
         header().text(1, self.table).text(attribute, name)
     }
 
-    fn element(&mut self, operation: u16, set: &str, key: &[u8], rest: Body) -> io::Result<()> {
-        let elements = Body::default().nested(1, &rest.nested(1, &value(key)));
-        self.push(operation, CREATE, &self.named(2, set).nested(3, &elements))
+    fn element(&self, set: &str, key: &[u8], rest: Body) -> Body {
+        self.named(2, set).nested(3, &Body::default().nested(1, &rest.nested(1, &value(key))))
     }
 
-    fn chain(&mut self, name: &str, hook: Option<Hook>, rules: &[Rule]) -> io::Result<()> {
-        let chain = hook.into_iter().fold(self.named(3, name), |chain, (kind, hook, priority)| {
-            chain.text(7, kind).nested(4, &Body::default().big(1, hook).big(2, priority.cast_unsigned()))
-        });
-        self.push(3, CREATE, &chain)?;
-        rules
-            .iter()
-            .try_for_each(|rule| self.push(6, CREATE | APPEND, &self.named(2, name).nested(4, &rule.expressions)))
+    fn add_rules(&mut self, chain: &'a str, rules: &'a [Rule]) -> io::Result<()> {
+        for (number, rule) in (1..).zip(rules) {
+            let body = self.named(2, chain).nested(4, &rule.expressions);
+            self.push(Request::AddRule { chain, number, rule }, 6, CREATE | APPEND, &body)?;
+        }
+        Ok(())
     }
 
-    fn add(&mut self, item: &Item) -> io::Result<()> {
+    fn add(&mut self, item: &'a Item) -> io::Result<()> {
+        let meaning = Request::Add(item);
         let concatenated = |types: &[u32]| types.iter().fold(0, |all, one| all << 6 | one);
         let length = |types: &[u32]| 4 * types.len() as u32;
         match item {
@@ -199,38 +221,53 @@ impl Batch<'_> {
                     [] => map.big(6, 0xffff_ff00),
                     _ => map.big(6, concatenated(values)).big(7, length(values)),
                 };
-                self.push(9, CREATE, &map)
+                self.push(meaning, 9, CREATE, &map)
             }
             Item::Recent { name, keys, millis } => {
                 // The flags say that its keys expire, and that packets add them.
                 let set = self.named(2, name).big(3, 0x30).big(4, concatenated(keys)).big(5, length(keys)).big(10, 1);
                 let size = Body::default().big(1, MAX_RECENT);
-                self.push(9, CREATE, &set.nested(9, &size).bytes(11, &millis.to_be_bytes()))
+                self.push(meaning, 9, CREATE, &set.nested(9, &size).bytes(11, &millis.to_be_bytes()))
             }
             Item::Addresses { name, addresses } => {
-                self.push(9, CREATE, &self.named(2, name).big(3, 4).big(4, 7).big(5, 4).big(10, 1))?;
+                self.push(meaning, 9, CREATE, &self.named(2, name).big(3, 4).big(4, 7).big(5, 4).big(10, 1))?;
                 for range in addresses.ranges() {
-                    self.element(12, name, &range.start().octets(), Body::default())?;
+                    self.push(meaning, 12, CREATE, &self.element(name, &range.start().octets(), Body::default()))?;
                     // An interval ends before an element with flag 1.
                     if let Some(after) = range.end().to_bits().checked_add(1) {
-                        self.element(12, name, &after.to_be_bytes(), Body::default().big(3, 1))?;
+                        let end = self.element(name, &after.to_be_bytes(), Body::default().big(3, 1));
+                        self.push(meaning, 12, CREATE, &end)?;
                     }
                 }
                 Ok(())
             }
-            Item::Chain { name, rules } => self.chain(name, None, rules),
-            Item::Element { map, key, data } => self.element(12, map, key, Body::default().nested(2, data)),
-            Item::Hooked { name, hook, rules } => self.chain(name, Some(*hook), rules),
+            Item::Chain { name, rules } => {
+                self.push(meaning, 3, CREATE, &self.named(3, name))?;
+                self.add_rules(name, rules)
+            }
+            Item::Element { map, key, data } => {
+                self.push(meaning, 12, CREATE, &self.element(map, key, Body::default().nested(2, data)))
+            }
+            Item::Hooked { name, hook: (kind, hook, priority), rules } => {
+                let hook = Body::default().big(1, *hook).big(2, priority.cast_unsigned());
+                self.push(meaning, 3, CREATE, &self.named(3, name).text(7, kind).nested(4, &hook))?;
+                self.add_rules(name, rules)
+            }
         }
     }
 
-    fn remove(&mut self, item: &Item) -> io::Result<()> {
-        match item {
-            Item::Map { name, .. } | Item::Recent { name, .. } => self.push(11, 0, &self.named(2, name)),
-            Item::Addresses { name, .. } => self.push(11, 0, &self.named(2, name)),
-            Item::Chain { name, .. } => self.push(5, 0, &self.named(3, name)),
-            Item::Element { map, key, .. } => self.element(14, map, key, Body::default()),
-            Item::Hooked { name, .. } => self.push(5, 0, &self.named(3, name)),
-        }
+    fn remove(&mut self, item: &'a Item) -> io::Result<()> {
+        let (operation, body) = match item {
+            Item::Map { name, .. } | Item::Recent { name, .. } => (11, self.named(2, name)),
+            Item::Addresses { name, .. } => (11, self.named(2, name)),
+            Item::Chain { name, .. } => (5, self.named(3, name)),
+            Item::Element { map, key, .. } => (14, self.element(map, key, Body::default())),
+            Item::Hooked { name, .. } => (5, self.named(3, name)),
+        };
+        self.push(Request::Remove(item), operation, 0, &body)
+    }
+
+    fn remove_table(&mut self, name: &[u8]) -> io::Result<()> {
+        self.push(Request::RemoveTable, 2, 0, &header().bytes(1, name))
     }
 }

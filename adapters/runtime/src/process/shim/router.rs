@@ -10,7 +10,7 @@ use crate::process::sys::exec;
 use crate::process::sys::namespaces::{create_tun, defer_port, unshare};
 use crate::process::wire::READY;
 use rustix::event::{PollFd, PollFlags, Timespec};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
+use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 use rustix::thread::UnshareFlags;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -19,7 +19,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use steersman_network::descriptors;
 use steersman_network::netlink::Netlink;
-use steersman_network::router::{Held, SOCKET, pod_device};
+use steersman_network::router::{Held, SOCKET, load_connection_tracking, pod_device};
 
 /// Time for the agent that has started the holder to connect.
 const FIRST_WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
@@ -56,6 +56,23 @@ const OPTIONAL_SETTINGS: [(&str, &str); 4] = [
     ("net.netfilter.nf_conntrack_tcp_timeout_time_wait", "5"),
 ];
 
+const SOCKET_FLAGS: SocketFlags = SocketFlags::CLOEXEC.union(SocketFlags::NONBLOCK);
+
+fn netlink(protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+    Ok(rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SOCKET_FLAGS, protocol)?)
+}
+
+fn tun(name: &str, has_offloads: bool) -> io::Result<OwnedFd> {
+    let tun = open_tun()?;
+    create_tun(tun.as_fd(), name, has_offloads)
+        .map_err(|error| explain(&format!("cannot create the tun device {name}"), &error))?;
+    Ok(tun)
+}
+
+fn explain(step: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{step}: {error}"))
+}
+
 struct Holder {
     listener: UnixListener,
     out: OwnedFd,
@@ -90,13 +107,14 @@ impl Holder {
         if IdMap::detect() != IdMap::Host {
             IdMap::Single.enter()?;
         }
-        unshare(UnshareFlags::NEWNET)?;
+        unshare(UnshareFlags::NEWNET).map_err(|error| explain("cannot create a network namespace", &error))?;
         Netlink::routing()?.start_loopback()?;
-        let tun =
-            |name, has_offloads| open_tun().and_then(|tun| create_tun(tun.as_fd(), name, has_offloads).map(|()| tun));
         let out = tun("out", false)?;
         let mesh = tun("mesh", true)?;
         SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("net.ipv4.{name}"), value))?;
+        let filter = netlink(Some(netlink::NETFILTER))
+            .map_err(|error| explain("cannot open a socket of netfilter, which needs the module nfnetlink", &error))?;
+        let _optional = load_connection_tracking(&filter.into());
         OPTIONAL_SETTINGS.iter().for_each(|(name, value)| drop(set_sysctl(name, value)));
         let _missing = fs::remove_file(SOCKET);
         let listener = UnixListener::bind(SOCKET)?;
@@ -146,11 +164,8 @@ impl Holder {
     }
 
     fn descriptor(&self, held: Held) -> io::Result<OwnedFd> {
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let netlink =
-            |protocol| Ok(rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?);
         let transparent = |kind| {
-            let socket = rustix::net::socket_with(AddressFamily::INET, kind, flags, None)?;
+            let socket = rustix::net::socket_with(AddressFamily::INET, kind, SOCKET_FLAGS, None)?;
             socket2::SockRef::from(&socket).set_ip_transparent_v4(true)?;
             defer_port(socket.as_fd()).map(|()| socket)
         };

@@ -137,8 +137,16 @@ pub(in crate::process::shim) fn probe_mounts(directory: &Path) -> io::Result<()>
         .and_then(|()| stop_propagation())
         .map_err(explain("cannot create a mount namespace"))?;
     let mounted = overlay(&[], directory, MountFlags::empty());
-    let mounted = mounted
-        .map_err(explain("cannot mount overlayfs in the data directory, which must not be on an overlay or NFS"));
+    let mounted = mounted.map_err(|error| {
+        let what = match error.raw_os_error() {
+            Some(libc::ENODEV) => "cannot mount overlayfs, which needs the module overlay",
+            Some(libc::EPERM) if is_in_user_namespace() => {
+                "cannot mount overlayfs, which without root needs Linux 5.11"
+            }
+            _ => "cannot mount overlayfs in the data directory, which must not be on an overlay or NFS",
+        };
+        explain(what)(error)
+    });
     let checked = mounted.and_then(|root| {
         let changed = add_mount_attributes(root.0.as_fd(), INERT, false);
         rustix::mount::unmount(directory.join("mount"), UnmountFlags::DETACH)?;

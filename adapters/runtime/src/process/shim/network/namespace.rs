@@ -4,6 +4,7 @@ use super::device::hardware_address;
 use crate::process::shim::isolation::set_sysctl;
 use crate::process::sys::namespaces::{create_tap, unshare};
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use rustix::thread::UnshareFlags;
 use std::fs::File;
 use std::io;
@@ -31,7 +32,14 @@ pub(super) fn on_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) ->
 /// Opens the file from which tun and TAP devices are made.
 pub(in crate::process::shim) fn open_tun() -> io::Result<OwnedFd> {
     let tun = rustix::fs::open("/dev/net/tun", OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
-    tun.map_err(|error| io::Error::other(format!("/dev/net/tun: {error}")))
+    tun.map_err(|error| {
+        let advice = match error {
+            Errno::NOENT | Errno::NODEV => "; load the module tun, or give this container the device",
+            Errno::ACCESS => "; give that file the mode 666",
+            _ => "",
+        };
+        io::Error::other(format!("cannot open /dev/net/tun: {error}{advice}"))
+    })
 }
 
 /// Returns the namespace, and the shim's end of its device. A routed pod gets its device later.
