@@ -7,7 +7,7 @@ use steersman_domain::{Node, Pod, RuntimeClass};
 
 /// The runtime of pods that have a network of their own.
 pub(crate) const CONTAINER: &str = "container";
-const SIMULATED: &str = "simulated";
+pub(crate) const SIMULATED: &str = "simulated";
 
 /// Returns whether the simulated runtime stands in for all others on a node. A real machine can offer it
 /// too, but has a port for the traffic of its pods, or reports the state of their network.

@@ -60,7 +60,7 @@ pub struct Demand {
     pub(super) gpus: GpuRequest,
     /// True if it requests resources that the node order does not track.
     pub(super) needs_untracked: bool,
-    /// True for containers that a NetworkPolicy selects.
+    /// True for a pod that a NetworkPolicy selects.
     pub(super) is_isolated: bool,
 }
 

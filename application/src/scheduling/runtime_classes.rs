@@ -1,6 +1,6 @@
 //! Runtime classes, and the runtime of pods that name none.
 
-use crate::network::attachment::CONTAINER;
+use crate::network::attachment::SIMULATED;
 use crate::network::policy::Policies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use steersman_domain::{Pod, RuntimeClass, Str};
 pub struct RuntimeClasses {
     classes: BTreeMap<Str, Arc<RuntimeClass>>,
     default_runtime: Str,
-    /// Only the container runtime enforces them. They need no version: each pod is checked anew.
+    /// The NetworkPolicies. They need no version: each pod is checked anew.
     pub(super) policies: Policies,
     pub(super) routed_nodes: BTreeSet<Str>,
     /// Incremented by each change; invalidates results that were computed from an older state.
@@ -39,9 +39,9 @@ impl RuntimeClasses {
         }
     }
 
-    /// Returns whether a pod needs a node that enforces NetworkPolicies.
+    /// Returns whether NetworkPolicies restrict the nodes of a pod.
     pub(super) fn isolates(&self, pod: &Pod) -> bool {
-        !self.routed_nodes.is_empty() && self.policies.selects(pod) && self.handler(pod) == CONTAINER
+        !self.routed_nodes.is_empty() && self.policies.selects(pod) && self.handler(pod) != SIMULATED
     }
 
     /// Adds or updates a RuntimeClass.

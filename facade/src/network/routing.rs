@@ -3,6 +3,7 @@
 use super::PathConfig;
 use std::io;
 use std::sync::Arc;
+use steersman_application::network::policy::UNROUTED_CONTAINERS;
 use steersman_domain::network_policy::ROUTER_UNAVAILABLE;
 use steersman_network::router::{Mesh, Router};
 
@@ -30,16 +31,13 @@ impl Routing {
             (true, false) if !running.is_empty() => {
                 let detail = "running containers have no router: drain this node or end them, then restart steer";
                 tracing::warn!("{detail}");
-                return Err(Unrouted { reason: "UnroutedContainers", detail: detail.into() });
+                return Err(Unrouted { reason: UNROUTED_CONTAINERS, detail: detail.into() });
             }
             (true, _) => {}
         }
         let router = open_router(config).map_err(|error| Unrouted {
             reason: ROUTER_UNAVAILABLE,
-            detail: format!(
-                "{error}; a router needs network namespaces, veth, tun, and nftables with nat, ct, numgen and tproxy. \
-                    With --pod-network shim, pods that a policy selects run without it"
-            ),
+            detail: format!("{error}. Pods that a policy selects do not start, unless you set --pod-network shim"),
         })?;
         Ok(Routing { mesh: Arc::new(Mesh::new(router.clone())), router })
     }

@@ -111,6 +111,14 @@ impl<'a> View<'a> {
                 "Load the image into the node, or change the policy.",
                 "image",
             ),
+            "NetworkPolicyNotEnforced" => (
+                format!(
+                    "waits because a NetworkPolicy selects its pod, and node {} has no router",
+                    it.pod.spec.node_name
+                ),
+                super::nodes::ROUTER_REMEDY,
+                "nodeName",
+            ),
             _ if message.contains("runAsNonRoot") => (
                 format!("must not run as root, but the image {image} names no other user by number"),
                 "Set securityContext.runAsUser to the number of a user.",

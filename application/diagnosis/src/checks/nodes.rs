@@ -3,8 +3,11 @@
 use super::list;
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
+use steersman_application::network::policy::missing_router;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Key, Kind, Node, Pod, Resource as _};
+
+pub(super) const ROUTER_REMEDY: &str = "Correct what the node's condition PodNetwork names and restart it, or do without policies by `--pod-network shim`.";
 
 pub(super) fn cordoned(node: &Node) -> Finding {
     let finding = Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods");
@@ -55,7 +58,13 @@ impl View<'_> {
             Some(finding.remedy(remedy(it)?).since(it.last_transition_time))
         };
         let is_cordoned = node.spec.unschedulable && self.is_subject(&key);
-        let troubles = conditions.iter().filter(|it| it.is_true()).filter_map(trouble);
+        let unrouted = missing_router(conditions).filter(|_| self.is_subject(&key)).map(|network| {
+            Finding::error(&key, &network.reason, "it has no router, so it starts no pod that a NetworkPolicy selects")
+                .evidence([&network.message])
+                .remedy(ROUTER_REMEDY)
+                .minor_if(true)
+        });
+        let troubles = conditions.iter().filter(|it| it.is_true()).filter_map(trouble).chain(unrouted);
         troubles.chain(is_cordoned.then(|| cordoned(node).minor_if(true))).collect()
     }
 

@@ -6,12 +6,13 @@ use crate::near;
 use crate::reader::Collection;
 use crate::view::{GRACE, View, has_labels};
 use std::collections::BTreeMap;
+use steersman_application::network::policy::missing_router;
 use steersman_domain::ledger::{Resources, Shortage, counts};
 use steersman_domain::meta::condition;
 use steersman_domain::{Key, Kind, Node, Pod, PodSpec, Quantity, Resource as _, untolerated};
 
 /// The rules that only the scheduler evaluates: phrases of its message, the reason, the cause and the remedy.
-const RULES: [[&str; 4]; 5] = [
+const RULES: [[&str; 4]; 6] = [
     [
         "free ports",
         "HostPortInUse",
@@ -42,6 +43,12 @@ const RULES: [[&str; 4]; 5] = [
         "no suitable node can reach its volumes",
         "Add a node where the volumes are, or volumes where the nodes are.",
     ],
+    [
+        "networkpolicy",
+        "NetworkPolicyNotEnforced",
+        "a NetworkPolicy selects it, and no suitable node has a router to enforce that",
+        super::nodes::ROUTER_REMEDY,
+    ],
 ];
 
 pub(super) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
@@ -58,6 +65,12 @@ pub(super) fn unselected(spec: &PodSpec, nodes: &[&Node]) -> String {
     let near = near::labels(&spec.node_selector, nodes.iter().map(|node| (&node.metadata.name, &node.metadata.labels)));
     let near = near.map(|(node, instead)| format!("; node {node} has {instead}")).unwrap_or_default();
     format!("no node has the labels {} of its nodeSelector{near}", near::text(&spec.node_selector))
+}
+
+/// Says why a node has no router, if the message of the scheduler blames that.
+fn unrouted(node: &Node, message: &str) -> Option<String> {
+    let network = missing_router(&node.status.conditions)?;
+    mentions(message, "networkpolicy").then(|| format!("node {}: {}", node.metadata.name, network.message))
 }
 
 fn amount(shortage: &Shortage, value: i64) -> Quantity {
@@ -198,7 +211,7 @@ impl View<'_> {
             &|| if open.is_empty() { self.check_each(closed.iter().copied()) } else { Vec::new() },
             &|| list(cordoned().filter(|_| open.is_empty())),
             &|| list(crowded.then(|| shortage(&open, false)).flatten()),
-            &|| vec![by_message()],
+            &|| vec![by_message().evidence(open.iter().find_map(|node| unrouted(node, message)))],
         ])
     }
 

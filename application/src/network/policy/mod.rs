@@ -30,14 +30,28 @@ use steersman_domain::network_policy::{
 };
 use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Str};
 
+/// The reason of the condition [`POD_NETWORK`] on a host that gets its router once its running containers have ended.
+pub const UNROUTED_CONTAINERS: &str = "UnroutedContainers";
+
 /// Returns whether a node has a router.
 pub fn is_routed(node: &Node) -> bool {
     condition(&node.status.conditions, POD_NETWORK).is_some_and(Condition::is_true)
 }
 
-/// Returns whether a node has a router, or lacks only the means for one.
+/// Returns the condition of a node which says that it lacks a router, unless its administrator has chosen to do
+/// without one. Such a node starts no pod that a policy selects.
+pub fn missing_router(conditions: &[Condition]) -> Option<&Condition> {
+    condition(conditions, POD_NETWORK).filter(|it| matches!(&*it.reason, ROUTER_UNAVAILABLE | UNROUTED_CONTAINERS))
+}
+
+/// Returns whether a node should have a router, and has none.
+pub(crate) fn lacks_router(node: &Node) -> bool {
+    missing_router(&node.status.conditions).is_some()
+}
+
+/// Returns whether a node has a router, or should have one.
 pub(crate) fn should_be_routed(node: &Node) -> bool {
-    condition(&node.status.conditions, POD_NETWORK).is_some_and(|it| it.is_true() || it.reason == ROUTER_UNAVAILABLE)
+    is_routed(node) || lacks_router(node)
 }
 
 /// Returns whether a node enforces policies. A simulated one does, since its pods have no traffic.

@@ -1,6 +1,8 @@
-//! Keeps containers that a NetworkPolicy selects off the nodes that would not enforce it.
+//! Keeps containers that a NetworkPolicy selects off the nodes that would not enforce it, and other selected
+//! pods off the nodes that would not start them.
 
-use crate::network::policy::is_enforced_on;
+use crate::network::attachment::CONTAINER;
+use crate::network::policy::{is_enforced_on, lacks_router};
 use crate::scheduling::{Basis, Demand, Filter, NodeInfo, Reason};
 
 /// The `NetworkPolicyEnforced` filter.
@@ -17,7 +19,11 @@ impl Filter for NetworkPolicyEnforced {
     }
 
     fn passes(&self, pod: &Demand, node: &NodeInfo) -> bool {
-        !pod.is_isolated || node.node.as_deref().is_some_and(is_enforced_on)
+        if !pod.is_isolated {
+            return true;
+        }
+        let Some(node) = node.node.as_deref() else { return false };
+        if pod.handler == CONTAINER { is_enforced_on(node) } else { !lacks_router(node) }
     }
 
     fn explain(&self, _: &Demand, _: &NodeInfo) -> Reason {

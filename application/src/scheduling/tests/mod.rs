@@ -138,7 +138,15 @@ fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
     host.status.daemon_endpoints.kubelet_endpoint.port = 10250;
     nodes.put_node(Arc::new(host.clone()));
     assert!(!fits(&mut nodes, &context, "db", ""), "a machine that also simulates");
-    host.status.conditions.push(routed);
+    for (reason, takes_processes) in [("RouterUnavailable", false), ("NotRouted", true), ("UnroutedContainers", false)]
+    {
+        host.status.conditions =
+            vec![steersman_domain::Condition { status: "False".into(), reason: reason.into(), ..routed.clone() }];
+        nodes.put_node(Arc::new(host.clone()));
+        assert_eq!(fits(&mut nodes, &context, "db", "process"), takes_processes, "{reason}");
+        assert!(!fits(&mut nodes, &context, "db", ""), "{reason}");
+    }
+    host.status.conditions = vec![routed];
     assert!(nodes.put_node(Arc::new(host)));
     assert!(fits(&mut nodes, &context, "db", ""));
 }

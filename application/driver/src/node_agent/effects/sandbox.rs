@@ -5,12 +5,14 @@ use crate::node_agent::events::EventRecord;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Selection};
+use steersman_application::network::policy::{Policies, missing_router};
 use steersman_application::pod::config::{
     containers_use_cluster_dns, dns_settings, host_name, sandbox_options, uses_cluster_dns,
 };
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::container_network::{NO_HOST_LOOPBACK, is_container_address};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str};
 
@@ -92,10 +94,34 @@ async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
     Ok(runtime)
 }
 
+/// Holds back a pod that a NetworkPolicy selects, if this node should have a router and has none. The scheduler
+/// avoids such a node, but a pod may name its node, or have been bound before the node lost its router.
+async fn check_policies(context: &Context) -> Result<(), Block> {
+    let Context { shared, pod, .. } = context;
+    let conditions = shared.traffic.conditions();
+    let Some(network) = missing_router(&conditions) else { return Ok(()) };
+    let page = match shared.client.list(&Selection { scope: NETWORK_POLICY.scope(), ..Selection::default() }).await {
+        Ok(page) => page,
+        // Servers of earlier releases show nodes no policies, and enforce none.
+        Err(ApiError::Forbidden { .. }) => return Ok(()),
+        Err(error) => return Err(context.unreachable("ContainerCreating", &error)),
+    };
+    let selecting = Policies::from_iter(page.items.iter().map(|stored| &stored.object)).selecting(pod);
+    let Some(policy) = selecting.first() else { return Ok(()) };
+    let message = format!(
+        "the NetworkPolicy {policy} selects the pod, but node {} has no router, so {}",
+        shared.config.node_name, network.message
+    );
+    Err(context.block("NetworkPolicyNotEnforced", message, DEPENDENCY_RETRY_INTERVAL))
+}
+
 async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), Block> {
     let Context { shared, pod, .. } = context;
     check_system(context)?;
     let runtime = find_runtime(context).await?;
+    if runtime.handler() != "simulated" {
+        check_policies(context).await?;
+    }
     let hostname =
         host_name(pod).map_err(|message| context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL))?;
     let (options, uses_dns) = match runtime.images() {

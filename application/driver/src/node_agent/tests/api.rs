@@ -47,11 +47,9 @@ impl Objects {
     }
 
     fn perform(&mut self, write: Write) -> Result<Arc<Stored>, ApiError> {
-        let key_of =
-            |o: &Object| Key { kind: o.kind(), namespace: o.meta().namespace.clone(), name: o.meta().name.clone() };
         match write {
             Write::Create(mut object) => {
-                let key = key_of(&object);
+                let key = object.key();
                 if self.now.contains_key(&key) {
                     return Err(ApiError::AlreadyExists(key));
                 }
@@ -61,7 +59,7 @@ impl Objects {
                 Ok(self.put(key, object))
             }
             Write::Update(object, part) => {
-                let key = key_of(&object);
+                let key = object.key();
                 let old = self.now.get(&key).cloned().ok_or_else(|| ApiError::NotFound(key.clone()))?;
                 let wanted = object.meta().resource_version;
                 if wanted.0 != 0 && wanted != old.revision {
@@ -83,7 +81,7 @@ impl Objects {
             }
             Write::Delete(key, options) => self.delete(&key, &options),
             Write::Bind { pod: key, .. } | Write::Evict(key, _) => Err(ApiError::NotFound(key)),
-            Write::Replace(object, _) => Err(ApiError::NotFound(key_of(&object))),
+            Write::Replace(object, _) => Err(ApiError::NotFound(object.key())),
         }
     }
 

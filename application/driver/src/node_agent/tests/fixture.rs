@@ -172,6 +172,13 @@ impl TrafficDrain for JournalTraffic {
         true
     }
 
+    /// Reports no router once the journal has a line `no router: REASON`.
+    fn conditions(&self) -> Vec<Condition> {
+        let lines = self.0.lines();
+        let reason = lines.iter().find_map(|line| line.strip_prefix("no router: "));
+        Vec::from_iter(reason.map(|reason| Condition::new("PodNetwork", false, reason, "", Default::default())))
+    }
+
     /// Fails until the journal has the line `router works`.
     async fn attach(&self, _: &Arc<Pod>, _: Ipv4Addr) -> std::io::Result<()> {
         let works = self.0.lines().iter().any(|line| line == "router works");

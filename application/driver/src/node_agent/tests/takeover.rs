@@ -1,10 +1,12 @@
 //! Successive agents: adoption after a crash, graceful shutdown, reboot, orphaned sandboxes.
 
 use super::fixture::AgentFixture;
-use crate::node_agent::context::RETRY_INTERVAL;
+use crate::node_agent::context::{DEPENDENCY_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::{SimulatedConfig, SimulatedLife, Stop};
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use steersman_application::client::{DeleteOptions, Write};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::{Pod, PodPhase};
 
 const ONE: &str = r#"{"containers":[{"name":"a"}]}"#;
@@ -190,5 +192,30 @@ async fn no_container_starts_before_its_sandbox_is_connected_to_the_router() {
         let steps: Vec<String> = fixture.journal.lines().into_iter().filter(is_step).collect();
         let sandboxes = vec!["sandbox p"; if is_adopted { 1 } else { 2 }];
         assert_eq!(steps, [&sandboxes[..], &["attached", "start a 0"]].concat());
+    }
+}
+
+#[tokio::test]
+async fn a_pod_that_a_policy_selects_waits_for_a_router_unless_none_is_wanted() {
+    let is_held_back = |pod: &Pod| {
+        let waiting = pod.status.container_statuses.first().and_then(|status| status.state.waiting.as_ref());
+        waiting.is_some_and(|waiting| waiting.reason == "NetworkPolicyNotEnforced")
+    };
+    for (reason, waits) in [("RouterUnavailable", true), ("UnroutedContainers", true), ("NotRouted", false)] {
+        let fixture = new_fixture();
+        fixture.journal.record(format!("no router: {reason}"));
+        let metadata = serde_json::json!({"namespace": "default", "name": "closed"});
+        let policy =
+            serde_json::json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata});
+        let policy = NETWORK_POLICY.object(policy).unwrap();
+        fixture.create(policy.clone());
+        fixture.create_pod("p", ONE);
+        if waits {
+            fixture.until("p", is_held_back).await;
+            assert!(!fixture.journal.lines().contains(&"sandbox p".to_owned()), "{reason}");
+            fixture.api.apply(Write::Delete(policy.key(), DeleteOptions::default()));
+            fixture.advance(DEPENDENCY_RETRY_INTERVAL).await;
+        }
+        fixture.until("p", Pod::is_ready).await;
     }
 }

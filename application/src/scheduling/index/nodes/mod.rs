@@ -19,7 +19,7 @@ use super::siblings::Siblings;
 use super::topology::Topology;
 use super::volumes::Volumes;
 use crate::lookup::HashIndex;
-use crate::network::policy::is_enforced_on;
+use crate::network::policy::{is_enforced_on, lacks_router};
 use crate::scheduling::budget::Budget;
 use crate::scheduling::demand::Demand;
 use crate::scheduling::packing::Packers;
@@ -165,6 +165,7 @@ impl Nodes {
                 || old.status.runtime_handlers != node.status.runtime_handlers
                 || old.status.images != node.status.images
                 || is_enforced_on(&old) != is_enforced_on(&node)
+                || lacks_router(&old) != lacks_router(&node)
         });
         if is_relevant {
             self.topology.put_node(at, Some(&node.metadata.labels));
