@@ -14,7 +14,6 @@ unchanged() {
 }
 
 registry() { curl --fail --silent --show-error --user $ACCOUNT "$@"; }
-digest() { echo "sha256:$(sha256sum < "$1" | cut -d' ' -f1)"; }
 
 # push FILE KIND: uploads a blob, and prints its descriptor.
 push() {
@@ -25,13 +24,7 @@ push() {
 }
 
 push_busybox() {
-    mkdir -p image/bin
-    cp /bin/busybox image/bin
-    for applet in dd httpd sh sleep sync; do ln -s busybox image/bin/$applet; done
-    tar --create --directory=image --file=layer.tar bin
-    jq --null-input --arg id "$(digest layer.tar)" \
-        '{architecture: "amd64", os: "linux", config: {Env: ["PATH=/bin"]}, rootfs: {type: "layers", diff_ids: [$id]}}' \
-        > config.json
+    build_busybox
     jq --null-input --argjson config "$(push config.json config.v1+json)" --argjson layer "$(push layer.tar layer.v1.tar)" \
         '{schemaVersion: 2, config: $config, layers: [$layer]}' > manifest.json
     registry --upload-file manifest.json --header 'Content-Type: application/vnd.oci.image.manifest.v1+json' \
@@ -46,10 +39,7 @@ run() {
         steer apply -f -
 }
 
-# No udev loads these modules on demand.
-depmod 2> /dev/null
-printf '%s\n' overlay tun > /etc/modules-load.d/containers.conf
-systemctl restart systemd-modules-load
+prepare_modules
 
 step install
 dpkg --install /first.deb

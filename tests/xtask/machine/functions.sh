@@ -1,4 +1,4 @@
-# Functions of the scripts that `cargo xtask dist --check` runs in an emulated machine.
+# Functions of the scripts that `cargo xtask vm` and `cargo xtask dist --check` run in an emulated machine.
 set -Eeuo pipefail
 export HOME=/root SYSTEMD_COLORS=0 SYSTEMD_PAGER= DPKG_COLORS=never NO_COLOR=1
 
@@ -23,6 +23,27 @@ becomes() {
     done
     echo "not within five minutes: $*"
     return 1
+}
+
+# The kernel then loads its modules on demand. Only that of tun needs udev for this, which is not installed.
+prepare_modules() {
+    depmod 2> /dev/null
+    echo tun > /etc/modules-load.d/containers.conf
+    modprobe tun
+    chmod 666 /dev/net/tun
+}
+
+digest() { echo "sha256:$(sha256sum < "$1" | cut -d' ' -f1)"; }
+
+# Writes layer.tar and config.json of an image.
+build_busybox() {
+    mkdir -p image/bin
+    cp /bin/busybox image/bin
+    for applet in dd httpd sh sleep sync timeout wget; do ln -s busybox image/bin/$applet; done
+    tar --create --directory=image --file=layer.tar bin
+    jq --null-input --arg id "$(digest layer.tar)" \
+        '{architecture: "amd64", os: "linux", config: {Env: ["PATH=/bin"]}, rootfs: {type: "layers", diff_ids: [$id]}}' \
+        > config.json
 }
 
 pod() { pgrep --full --exact 'sleep 98123'; }

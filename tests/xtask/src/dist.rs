@@ -7,9 +7,9 @@ mod check;
 mod contents;
 mod elf;
 mod licences;
-mod machine;
 
-use crate::run::{capture, run, target_dir};
+use crate::packages::{apt_options, unpack_whole};
+use crate::run::{capture, target_dir};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -137,23 +137,19 @@ impl Program {
             return Ok(Command::new(&self.path));
         }
         let name = self.arch.name();
-        let qemu = crate::vm::unpack("qemu-user-static")?.join(format!("usr/bin/qemu-{name}-static"));
+        let qemu = unpack("qemu-user-static")?.join(format!("usr/bin/qemu-{name}-static"));
         let libc = format!("libc6-{}-cross", self.arch.debian());
         let gcc = format!("libgcc-s1-{}-cross", self.arch.debian());
-        let libraries = crate::vm::unpack(&libc)?.join(format!("usr/{name}-linux-gnu"));
-        let more = crate::vm::unpack(&gcc)?.join(format!("usr/{name}-linux-gnu/lib"));
+        let libraries = unpack(&libc)?.join(format!("usr/{name}-linux-gnu"));
+        let more = unpack(&gcc)?.join(format!("usr/{name}-linux-gnu/lib"));
         let mut command = Command::new(qemu);
         command.arg("-L").arg(libraries).arg("-E").arg(format!("LD_LIBRARY_PATH={}", more.display())).arg(&self.path);
         Ok(command)
     }
 }
 
-/// Replaces a folder with an empty one.
-fn recreate_dir(dir: &Path) -> Result<()> {
-    if dir.exists() {
-        run(Command::new("rm").arg("-rf").arg(dir))?;
-    }
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))
+fn unpack(package: &str) -> Result<PathBuf> {
+    unpack_whole(package, &apt_options(package)?)
 }
 
 #[cfg(test)]

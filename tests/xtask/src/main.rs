@@ -15,6 +15,7 @@ mod conformance;
 mod crates;
 mod dist;
 mod features;
+mod files;
 mod fuzz;
 mod gateway;
 mod go;
@@ -22,6 +23,7 @@ mod guides;
 mod kubectl;
 mod kubernetes;
 mod layers;
+mod machine;
 mod npm;
 mod outside;
 mod packages;
@@ -71,7 +73,9 @@ usage: cargo xtask TASK
                     as root, run the conformance tests of the Gateway API on two hosts
   kubernetes [--seed N] [--pods N] [--steer FILE]
                     as root, run the mirror and the library against a real Kubernetes, and compare with its scheduler
-  vm                run the tests of the process runtime in an emulated machine with control groups of version 2
+  vm [--short] [--steer FILE] [--runtime-tests FILE]
+                    run clusters with and without root, and the tests of the process runtime, on Debian's own kernel in an
+                    emulated machine, and load the router's rules on Linux 5.10. --short runs only the cluster without root
   outside           install `steer` from the last commit, and run a host program that depends on it, both without our lock file
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
@@ -108,7 +112,7 @@ fn main() -> ExitCode {
         ["applications", options @ ..] => applications::applications(options),
         ["gateway", options @ ..] => gateway::gateway(options),
         ["kubernetes", options @ ..] => kubernetes::kubernetes(options),
-        ["vm"] => vm::vm(),
+        ["vm", options @ ..] => vm::vm(options),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
         ["released", "--filter", name] => released::mixed(Some(name)),

@@ -1,5 +1,6 @@
 //! Debian packages, downloaded once and unpacked in `target/tools` without installing them.
 
+use crate::files::recreate_dir;
 use crate::run::{capture, is_root, run};
 use crate::tools::tools_dir;
 use anyhow::{Context, Result, ensure};
@@ -136,7 +137,7 @@ pub(crate) fn apt_options(package: &str) -> Result<Vec<OsString>> {
 }
 
 /// Downloads the package to `dir` and returns the file. apt verifies it with Debian's signed lists.
-pub(crate) fn download(package: &str, dir: &Path) -> Result<PathBuf> {
+fn download(package: &str, dir: &Path) -> Result<PathBuf> {
     Ok(download_all(&[package], dir)?.remove(0))
 }
 
@@ -172,24 +173,48 @@ pub(crate) fn unpack_later(suite: &str, packages: &[&str], dir: &Path) -> Result
         return Ok(());
     }
     println!("-- fetching Debian's {} once into {}", packages.join(", "), dir.display());
-    let mut query = Command::new("apt-get");
-    query.args(apt_options("dpkg")?).args(["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]);
-    let mirrors = capture(&mut query)?;
-    let mirror = mirrors.lines().next().context("apt has no mirror of Debian")?;
-    let mut options = private_state(&dir.join("apt"))?;
-    let sources = dir.join("apt/sources.list");
-    std::fs::write(&sources, format!("deb {mirror} {suite} main\n")).context("cannot write the sources of apt")?;
-    options
-        .extend([format!("-oDir::Etc::sourcelist={}", sources.display()).into(), "-oDir::Etc::sourceparts=-".into()]);
-    let download = ["download".to_owned()].into_iter().chain(packages.iter().map(|name| format!("{name}/{suite}")));
-    for task in [vec!["update".to_owned()], download.collect()] {
-        run(Command::new("apt-get").args(&options).arg("--quiet").args(task).current_dir(dir).stdin(Stdio::null()))?;
-    }
+    let mut get = Command::new("apt-get");
+    get.args(options_for_suite(suite, &dir.join("apt"))?).args(["--quiet", "download"]);
+    run(get.args(packages.iter().map(|name| format!("{name}/{suite}"))).current_dir(dir).stdin(Stdio::null()))?;
     for file in package_files(dir)? {
         run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(dir))?;
         std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
     }
     std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")
+}
+
+/// Returns the options of an apt that knows only one release of Debian, after fetching its lists into `state`.
+pub(crate) fn options_for_suite(suite: &str, state: &Path) -> Result<Vec<OsString>> {
+    let mut query = Command::new("apt-get");
+    query.args(apt_options("dpkg")?).args(["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]);
+    let mirrors = capture(&mut query)?;
+    let mirror = mirrors.lines().next().context("apt has no mirror of Debian")?;
+    let mut options = private_state(state)?;
+    let sources = state.join("sources.list");
+    std::fs::write(&sources, format!("deb {mirror} {suite} main\n")).context("cannot write the sources of apt")?;
+    options
+        .extend([format!("-oDir::Etc::sourcelist={}", sources.display()).into(), "-oDir::Etc::sourceparts=-".into()]);
+    run(Command::new("apt-get").args(&options).args(["--quiet", "update"]).stdin(Stdio::null()))?;
+    Ok(options)
+}
+
+/// Returns the directory with all files of a package, downloading it with these options of apt if needed.
+pub(crate) fn unpack_whole(package: &str, options: &[OsString]) -> Result<PathBuf> {
+    let dir = tools_dir()?.join(package);
+    if dir.join("whole").is_file() {
+        return Ok(dir);
+    }
+    println!("-- fetching Debian's {package} once into {}", dir.display());
+    recreate_dir(&dir)?;
+    let mut get = Command::new("apt-get");
+    run(get.args(options).args(["--quiet", "download", package]).current_dir(&dir).stdin(Stdio::null()))?;
+    for file in package_files(&dir)? {
+        run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(&dir))?;
+        std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
+    }
+    // Written last, so that an interrupted download is repeated.
+    std::fs::write(dir.join("whole"), "").context("cannot mark the package as whole")?;
+    Ok(dir)
 }
 
 fn package_files(dir: &Path) -> Result<Vec<PathBuf>> {

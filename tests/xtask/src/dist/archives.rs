@@ -1,8 +1,8 @@
 //! The Debian package and the tar archive. The same files give the same bytes.
 
-use super::contents::{Contents, asset, write};
+use super::contents::{Contents, asset};
 use super::elf::Requirements;
-use super::recreate_dir;
+use crate::files::{recreate_dir, write};
 use crate::run::{capture, root, run};
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};

@@ -3,9 +3,15 @@
 
 use super::contents::Contents;
 use super::elf::Requirements;
-use super::{VERSION, archives, machine};
+use super::{VERSION, archives};
+use crate::machine::{self, Boot, Kernel, Machine};
 use anyhow::{Context, Result};
 use std::path::Path;
+
+const BOOTS: [Boot<'static>; 2] = [
+    Boot { script: "first-boot", last_line: "the power fails now" },
+    Boot { script: "second-boot", last_line: "the installation is good" },
+];
 
 /// Runs the checks. The package for another architecture has only been started, by emulation.
 ///
@@ -18,7 +24,9 @@ pub(super) fn check(contents: &Contents, needs: &Requirements, package: &Path, d
     }
     // The same files as a newer version.
     let next = archives::deb(contents, needs, &format!("{VERSION}+next"), dir)?;
-    let checked = machine::run(&[(package, "first.deb"), (&next, "second.deb")]);
+    let files = [(package.to_owned(), "first.deb".to_owned()), (next.clone(), "second.deb".to_owned())];
+    let checked =
+        Kernel::current().and_then(|kernel| machine::run(&Machine { kernel, files: &files, cores: 2 }, &BOOTS));
     std::fs::remove_file(&next).with_context(|| format!("cannot remove {}", next.display()))?;
     checked
 }

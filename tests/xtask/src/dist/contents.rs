@@ -1,6 +1,7 @@
 //! The files of the packages.
 
-use super::{Arch, Program, licences, recreate_dir};
+use super::{Arch, Program, licences};
+use crate::files::{recreate_dir, write};
 use crate::run::{capture, root, run};
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
@@ -29,16 +30,6 @@ pub(super) struct Contents {
 pub(super) fn asset(name: &str) -> Result<String> {
     let path = root()?.join("tests/xtask/package").join(name);
     std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
-}
-
-/// Writes a file, and the folder above it.
-///
-/// # Errors
-/// When it cannot be written.
-pub(super) fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {
-    let dir = path.parent().context("the file has no parent directory")?;
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 impl Contents {

@@ -1,0 +1,76 @@
+//! Debian's kernels for virtual machines.
+
+use crate::packages::{apt_options, options_for_suite, unpack_whole};
+use crate::run::{capture, run};
+use crate::tools::tools_dir;
+use anyhow::{Context, Result};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The package that depends on the newest kernel of a release.
+const NEWEST: &str = "linux-image-cloud-amd64";
+/// The modules that containers and the router need, with their dependencies. The machine has no others.
+const MODULES: [&str; 20] = [
+    "inet_diag",
+    "libcrc32c",
+    "nf_conntrack",
+    "nf_conntrack_netlink",
+    "nf_defrag_ipv4",
+    "nf_defrag_ipv6",
+    "nf_nat",
+    "nf_tables",
+    "nf_tproxy_ipv4",
+    "nf_tproxy_ipv6",
+    "nfnetlink",
+    "nft_chain_nat",
+    "nft_ct",
+    "nft_nat",
+    "nft_numgen",
+    "nft_tproxy",
+    "overlay",
+    "tcp_diag",
+    "tun",
+    "veth",
+];
+
+/// An unpacked package with a kernel.
+#[derive(Debug)]
+pub(crate) struct Kernel(PathBuf);
+
+impl Kernel {
+    /// Returns the kernel of this host's release of Debian, downloading it if needed.
+    pub(crate) fn current() -> Result<Self> {
+        Kernel::newest(&apt_options(NEWEST)?)
+    }
+
+    /// Returns Linux 5.10, downloading it if needed.
+    pub(crate) fn of_debian_11() -> Result<Self> {
+        Kernel::newest(&options_for_suite("bullseye", &tools_dir()?.join("apt-bullseye"))?)
+    }
+
+    fn newest(options: &[OsString]) -> Result<Self> {
+        let depends = capture(Command::new("apt-cache").args(options).args(["depends", NEWEST]).env("LC_ALL", "C"))?;
+        let package = depends.lines().find_map(|line| line.trim().strip_prefix("Depends: "));
+        let package = package.with_context(|| format!("Debian has no {NEWEST}: run `apt-get update`"))?;
+        unpack_whole(package, options).map(Kernel)
+    }
+
+    /// Returns the file that boots.
+    pub(super) fn image(&self) -> Result<PathBuf> {
+        let boot = self.0.join("boot");
+        let files = std::fs::read_dir(&boot).with_context(|| format!("{} holds no kernel", boot.display()))?;
+        let image = files.flatten().find(|entry| entry.file_name().to_string_lossy().starts_with("vmlinuz"));
+        Ok(image.with_context(|| format!("{} holds no kernel", boot.display()))?.path())
+    }
+
+    /// Copies [`MODULES`] to the files of a machine.
+    pub(super) fn copy_modules(&self, root: &Path) -> Result<()> {
+        for module in MODULES {
+            let mut find = Command::new("find");
+            find.args(["lib/modules", "-name", &format!("{module}.ko*"), "-exec", "cp", "--parents", "{}"]);
+            run(find.arg(root.join("usr")).arg(";").current_dir(&self.0))?;
+        }
+        Ok(())
+    }
+}
