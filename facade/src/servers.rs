@@ -1,5 +1,6 @@
 //! The servers of a cluster. Followers forward the heartbeats of nodes to the leader, which decides
-//! which nodes are lost, and receive all heartbeats from it.
+//! which nodes are lost, and receive all heartbeats from it. Followers that cannot call the API of
+//! the leader write their heartbeats to the shared store.
 
 mod conditions;
 
@@ -26,7 +27,11 @@ const LEASE: &str = "steersman";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Forwards heartbeats to the current leader.
-struct HeartbeatForwarder(Arc<Peers>);
+struct HeartbeatForwarder {
+    group: Arc<dyn Consensus>,
+    /// `None`: the other servers would not accept the certificate of this one.
+    peers: Option<Arc<Peers>>,
+}
 
 #[async_trait::async_trait]
 impl LeaseObserver for HeartbeatForwarder {
@@ -37,9 +42,16 @@ impl LeaseObserver for HeartbeatForwarder {
             {error}"
             ))
         };
-        let Some(leader) = self.0.leader().map_err(unavailable)? else { return Ok(()) };
+        let Some(peers) = &self.peers else { return Ok(()) };
+        let Some(leader) = peers.leader().map_err(unavailable)? else { return Ok(()) };
         let options = WriteOptions { field_manager: "node-agent".into(), ..WriteOptions::default() };
         leader.update(lease.object.clone(), Part::Main, &options).await.map(drop).map_err(unavailable)
+    }
+
+    fn accepts_renewals(&self) -> bool {
+        let Leadership { leader, is_self, .. } = self.group.leadership();
+        let has_no_listener = leader.is_some_and(|leader| leader.address.is_empty());
+        is_self || self.peers.is_some() && !has_no_listener
     }
 }
 
@@ -52,20 +64,20 @@ pub(crate) struct PeerLinks {
 }
 
 impl PeerLinks {
-    /// Creates the connections to the other servers of the store, if there can be any.
+    /// Creates the connections to the other servers of the store, if there can be any. They share their authority only
+    /// through data directories.
     pub(crate) fn new(
         objects: Arc<dyn Store>,
         group: Option<Arc<dyn Consensus>>,
         authority: Option<&Authority>,
+        has_data_dir: bool,
     ) -> Result<Self, PkiError> {
-        let peers = match (group, authority) {
-            (Some(group), Some(authority)) => Some(Arc::new(Peers::new(group, authority)?)),
-            _ => None,
+        let Some(group) = group else {
+            return Ok(PeerLinks { heartbeats: Arc::new(HeartbeatStore::new(objects)), peers: None });
         };
-        let heartbeats = match &peers {
-            Some(peers) => HeartbeatStore::with_observer(objects, Arc::new(HeartbeatForwarder(peers.clone()))),
-            None => HeartbeatStore::new(objects),
-        };
+        let peers = authority.map(|authority| Peers::new(group.clone(), authority)).transpose()?.map(Arc::new);
+        let forwarder = HeartbeatForwarder { group, peers: if has_data_dir { peers.clone() } else { None } };
+        let heartbeats = HeartbeatStore::with_observer(objects, Arc::new(forwarder));
         Ok(PeerLinks { heartbeats: Arc::new(heartbeats), peers })
     }
 

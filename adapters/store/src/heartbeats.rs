@@ -9,7 +9,8 @@
 //! Reads of past revisions return leases as last written, not as renewed.
 //!
 //! If several servers share the underlying store, the leader detects silent nodes. A renewal then
-//! counts once the leader has received it, and the leader distributes it to the other servers.
+//! counts once the leader has received it, and the leader distributes it to the other servers. A
+//! server that has no connection to the leader writes its renewals to the underlying store instead.
 
 use crate::signal::{Signal, Subscriber};
 use async_trait::async_trait;
@@ -36,6 +37,12 @@ pub trait LeaseObserver: Send + Sync + 'static {
     /// Reports a renewal and returns once it is received. The node relies on this to regard its
     /// lease as renewed.
     async fn on_renewal(&self, lease: &Arc<Stored>) -> Result<(), StoreError>;
+
+    /// Returns whether renewals can be reported at all. If not, they are written to the underlying
+    /// store like any other update.
+    fn accepts_renewals(&self) -> bool {
+        true
+    }
 }
 
 /// A store that keeps lease renewals in memory.
@@ -130,7 +137,7 @@ impl HeartbeatStore {
     /// without effect.
     async fn renew(&self, txn: &Txn) -> Result<Option<Committed>, StoreError> {
         let [Op::Put(key, Object::Lease(update))] = txn.ops.as_slice() else { return Ok(None) };
-        if !is_heartbeat(key) {
+        if !is_heartbeat(key) || self.observer.as_ref().is_some_and(|observer| !observer.accepts_renewals()) {
             return Ok(None);
         }
         let Some(stored) = self.inner.get(key, None).await? else { return Ok(None) };
