@@ -42,6 +42,15 @@ impl HttpApi {
         HttpApi { user: Some(user), ..self }
     }
 
+    /// Ends the responses that would stay open: watches, followed logs, and the streams of `exec` and port
+    /// forwarding. Call it when a shutdown begins, since a server such as axum's waits for every response.
+    ///
+    /// It cannot be undone, and also applies to the cluster's own listener. Later streams end at once, and `/readyz`
+    /// fails. Other requests are still served, and pods keep running.
+    pub fn end_streams(&self) {
+        self.service.stop();
+    }
+
     /// Enables links to a dashboard. Only the first call has an effect.
     pub fn link_to(&self, dashboard: Arc<dyn LinkIssuer>) {
         let _first = self.service.dashboard().set(dashboard);

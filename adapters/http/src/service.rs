@@ -157,12 +157,11 @@ impl ApiService {
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.0.ready.load(Ordering::Acquire)
+        self.0.ready.load(Ordering::Acquire) && !*self.0.stop.borrow()
     }
 
     /// Ends all watches and followed logs and fails `/readyz`, so that connections can be closed.
     pub fn stop(&self) {
-        self.set_ready(false);
         self.0.stop.send_replace(true);
     }
 

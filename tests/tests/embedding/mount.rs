@@ -59,3 +59,17 @@ async fn the_host_program_authenticates_requests() {
     assert!(status["message"].as_str().is_some_and(|text| text.contains("User \"ann\"")), "{status}");
     assert_eq!(call(&as_user(User::master("ann")), "GET", "/api/v1/nodes", Value::Null).await.0, 200);
 }
+
+#[tokio::test]
+async fn a_host_ends_open_watches_and_still_serves_other_requests() {
+    let cluster = Cluster::builder().start().await.expect("starts");
+    let api = cluster.http().as_user(User::master("host"));
+    let router = Router::new().fallback_service(api.clone());
+    let request = http::Request::get("/api/v1/pods?watch=1").body(axum::body::Body::empty()).expect("a request");
+    let watch = router.clone().call(request).await.expect("infallible");
+    assert_eq!(watch.status(), 200);
+    api.end_streams();
+    tokio::time::timeout(crate::TIMEOUT, watch.into_body().collect()).await.expect("it ends").expect("whole");
+    assert_eq!(call(&router, "GET", "/api/v1/pods", Value::Null).await.0, 200);
+    assert_eq!(call(&router, "GET", "/readyz", Value::Null).await.0, 503);
+}
