@@ -56,10 +56,12 @@ pub struct ClusterBuilder {
     pub(super) simulated_nodes: u16,
     pub(super) provisioned: Option<(u16, Provisioner)>,
     pub(super) declared: Vec<SimulatedNode>,
+    /// True if the host program has not chosen the declared nodes.
+    pub(crate) has_default_nodes: bool,
     pub(super) default_runtime: Option<Str>,
     pub(super) imageless_runtime: Option<Str>,
     pub(super) node_name: Option<Str>,
-    pub(super) member: Option<Str>,
+    pub(crate) member: Option<Str>,
     pub(super) shim: Vec<OsString>,
     pub(super) program_name: Option<Str>,
     pub(super) node_certificate_lifetime: Duration,
@@ -111,6 +113,7 @@ impl ClusterBuilder {
             simulated_nodes: 0,
             provisioned: None,
             declared: Vec::new(),
+            has_default_nodes: false,
             default_runtime: None,
             imageless_runtime: None,
             node_name: None,
@@ -296,8 +299,8 @@ impl ClusterBuilder {
 
     /// Sets the runtime of pods without `runtimeClassName`.
     ///
-    /// By default `container`, as Kubernetes manifests expect. Without a data directory:
-    /// `simulated` if there are simulated nodes, else `task`.
+    /// By default `container`, as Kubernetes manifests expect, or `task` if all images of the pod name
+    /// registered functions. Without a data directory: `simulated` if there are simulated nodes, else `task`.
     #[must_use]
     pub fn default_runtime(mut self, handler: &str) -> Self {
         self.default_runtime = Some(handler.into());

@@ -18,6 +18,7 @@ mod lease;
 mod listener;
 #[cfg(feature = "raft")]
 mod migration;
+mod node_holders;
 mod nodes;
 mod old_state;
 pub(crate) mod repositories;

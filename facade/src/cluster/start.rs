@@ -8,6 +8,7 @@ use super::backup::StoreAdmin;
 use super::core::{Core, CorePorts};
 use super::endpoint::open;
 use super::kubeconfig::Kubeconfig;
+use super::node_holders::hold_nodes;
 use super::nodes::{node_names, start_nodes};
 #[cfg(any(feature = "postgres", feature = "raft"))]
 use super::shared_config;
@@ -29,7 +30,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, Membership, Store};
-use steersman_driver::api::{ApiConfig, ServiceCidr};
+use steersman_driver::api::{ApiBuilder, ApiConfig, ServiceCidr};
 use steersman_driver::leadership::term_of;
 use steersman_driver::node_agent::Stop;
 use steersman_driver::spawner::Task;
@@ -67,6 +68,7 @@ impl ClusterBuilder {
         let config = ApiConfig { default_runtime, service_cidr, patience: timeouts };
         let mut core = Core::new(ports, config, self.scheduling.clone(), |api| {
             let api = api.not_ready_toleration(self.healing.not_ready_toleration());
+            let api = self.with_function_images(api);
             self.api_server.configure(api.imageless_runtime(self.imageless_runtime.as_deref()))
         });
         core.settings.healer = self.healing.healer.clone();
@@ -81,6 +83,24 @@ impl ClusterBuilder {
         core.exempts_host = self.api_server.exempts_host;
         core.mirror_history = self.api_server.mirror.as_ref().map(|(_, bytes)| *bytes);
         Arc::new(core)
+    }
+
+    /// A data directory makes `container` the default runtime. Pods that name functions stay functions.
+    fn with_function_images(&self, api: ApiBuilder) -> ApiBuilder {
+        if self.data_dir.is_none() || self.default_runtime.is_some() {
+            return api;
+        }
+        let functions = self.functions.clone();
+        api.function_images(move |image| functions.names().iter().any(|name| name == image))
+    }
+
+    /// Returns whether the objects are in a database, which other servers can use without joining this one.
+    pub(super) fn shares_database(&self) -> bool {
+        #[cfg(feature = "postgres")]
+        if matches!(self.storage, Storage::Postgres(_)) {
+            return true;
+        }
+        false
     }
 }
 
@@ -101,7 +121,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
     let OpenStore { store, meter, lease: storage, group, membership, backend, .. } = objects;
-    let servers = PeerLinks::new(store, group.clone(), authority.as_deref())?;
+    let servers = PeerLinks::new(store, group.clone(), authority.as_deref(), data_dir.is_some())?;
     schedule_renewals(&mut certificates, &servers, authority.as_ref(), &backend)?;
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, data_dir.as_ref(), &*servers.heartbeats, &clock).await?;
@@ -152,6 +172,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     // Before any pod of this process gets a token.
     Box::pin(cluster.service.agree_on_signatures()).await;
     let volumes = prepare_volume_restore(&mut cluster, &core).await;
+    Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
     cluster.loops.extend(volumes.map(|restore| spawn(restore.run())));
     cluster.loops.push(spawn(certificates.run()));
@@ -287,7 +308,7 @@ async fn core(
     let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
     let service_cidr = match (data_dir, authority) {
         #[cfg(any(feature = "postgres", feature = "raft"))]
-        (Some(data_dir), Some(authority)) if is_shared(options) => {
+        (Some(data_dir), Some(authority)) if options.shares_database() || is_replicated(options) => {
             let cidr = ServiceCidr::new(data_dir.addresses.services(), 20)?;
             // The database may have further servers that are stopped.
             let is_single = is_replicated(options) && consensus.members().await.len() == 1;
@@ -305,16 +326,6 @@ async fn core(
         publish_certificate(authority, &core);
     }
     Ok(core)
-}
-
-/// Returns whether other servers can use the same store.
-#[cfg(any(feature = "postgres", feature = "raft"))]
-fn is_shared(options: &ClusterBuilder) -> bool {
-    #[cfg(feature = "postgres")]
-    if matches!(options.storage, Storage::Postgres(_)) {
-        return true;
-    }
-    is_replicated(options)
 }
 
 /// Returns the name of this server in the cluster. It includes the port, since several servers can

@@ -74,7 +74,7 @@ pub(crate) fn node_name() -> String {
 
 /// Converts a host name to a valid node name. A changed name gets a hash as suffix, so that hosts
 /// with similar names have different nodes.
-fn valid_name(hostname: &str) -> String {
+pub(crate) fn valid_name(hostname: &str) -> String {
     let lower = hostname.to_lowercase();
     if steersman_domain::names::subdomain(&lower).is_ok() {
         return lower;

@@ -197,3 +197,24 @@ async fn a_single_server_leads_and_persists_its_log() {
         cluster.stop().await;
     }
 }
+
+#[tokio::test]
+async fn with_a_data_directory_only_the_images_of_functions_are_functions() {
+    for (default, images, runtime) in [
+        (None, &["work"][..], "task"),
+        (None, &["nginx"], "container"),
+        (None, &["work", "nginx"], "container"),
+        (Some("container"), &["work"], "container"),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let builder = Cluster::builder().data_dir(directory.path()).storage(steersman::Storage::Memory).nodes(0);
+        let builder = default.into_iter().fold(builder, steersman::ClusterBuilder::default_runtime);
+        let cluster = builder.start().await.expect("starts");
+        cluster.functions().register("work", async |_: steersman::functions::Context, (): ()| {}).expect("free");
+        let containers: Vec<_> = images.iter().map(|name| serde_json::json!({"name": name, "image": name})).collect();
+        let pod = serde_json::json!({"metadata": {"name": "a"}, "spec": {"containers": containers}});
+        let pod: steersman::domain::Pod = serde_json::from_value(pod).expect("a pod");
+        assert_eq!(cluster.create(pod).await.expect("created").spec.runtime_class_name, runtime, "{images:?}");
+        cluster.stop().await;
+    }
+}

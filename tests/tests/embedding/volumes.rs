@@ -21,7 +21,6 @@ apiVersion: v1
 kind: Pod
 metadata: {name: diary}
 spec:
-  runtimeClassName: task
   containers: [{name: main, image: diary}]
   volumes:
   - {name: pages, persistentVolumeClaim: {claimName: diary}}

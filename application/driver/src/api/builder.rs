@@ -33,6 +33,13 @@ impl ApiBuilder {
         self
     }
 
+    /// Gives the runtime `task` to pods without a runtime whose images all name functions.
+    #[doc(hidden)]
+    pub fn function_images(mut self, is_function: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        self.0.is_function = Some(Box::new(is_function));
+        self
+    }
+
     /// With `false`, accepts pods whose service account does not exist, and gives them no default
     /// account, as `--disable-admission-plugins=ServiceAccount` of kube-apiserver does.
     pub fn service_account_admission(self, is_on: bool) -> Self {

@@ -99,6 +99,8 @@ pub struct Api {
     used: Arc<UsageHistory>,
     /// Runtime of pods with neither runtime nor image, if it is not the default one.
     pub(crate) imageless_runtime: OnceLock<Str>,
+    /// Tells the images that name functions, if their pods get the runtime `task` in place of the default one.
+    pub(crate) is_function: Option<admission::runtime::IsFunction>,
     /// Default tolerations, normal and in compatibility mode; shared by all pods.
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
@@ -152,6 +154,7 @@ impl Api {
             reported: Arc::default(),
             used: Arc::default(),
             imageless_runtime: OnceLock::new(),
+            is_function: None,
             not_ready_toleration: OnceLock::new(),
             switches: admission::switches::AdmissionSwitches::default(),
             pod_security: PodSecurity::default(),

@@ -1,7 +1,9 @@
 //! The default runtime of pods, and warnings about it.
 //!
-//! A program on the host must never run in place of an image by accident. Therefore only pods
-//! without an image can get another runtime than the default (see `ApiBuilder::imageless_runtime`).
+//! A program on the host must never run in place of an image by accident. Therefore only two kinds
+//! of pods can get another runtime than the default: those without an image (see
+//! `ApiBuilder::imageless_runtime`), and those whose images are all names that the host program has
+//! given to its functions (see `ApiBuilder::function_images`).
 
 use crate::api::Api;
 use steersman_domain::validate::{advice, tolerated};
@@ -9,12 +11,23 @@ use steersman_domain::{Container, Object, PodSpec, Shared, Str, VolumeMount};
 
 /// The runtime of images.
 const CONTAINER: &str = "container";
+/// The runtime of functions.
+const TASK: &str = "task";
 /// The runtimes whose pods run on the host.
-const HOST_RUNTIMES: [&str; 2] = ["process", "task"];
+const HOST_RUNTIMES: [&str; 2] = ["process", TASK];
+
+/// Returns whether an image is the name of a function.
+pub(crate) type IsFunction = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
 impl Api {
     /// Returns the runtime class of a new pod without `runtimeClassName`.
     pub(crate) fn runtime_of(&self, spec: &PodSpec) -> Str {
+        if let Some(is_function) = &self.is_function
+            && !spec.containers.is_empty()
+            && containers(spec).all(|container| is_function(&container.image))
+        {
+            return Str::new_static(TASK);
+        }
         match self.imageless_runtime.get() {
             Some(handler) if !containers(spec).any(|container| container.has_image()) => handler.clone(),
             _ => self.config.default_runtime.clone(),

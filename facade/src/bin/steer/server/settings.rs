@@ -283,7 +283,11 @@ impl ServeOptions {
             .max_requests(self.max_requests.into())
             .continue_token_lifetime(self.continue_token_lifetime)
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
-        let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
+        // Every image is a container, even one with the name of a built-in function.
+        let builder = match self.default_runtime {
+            None => builder.default_runtime("container").imageless_runtime("process"),
+            Some(_) => builder,
+        };
         let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
         let builder = audit_log.into_iter().fold(builder, ClusterBuilder::audit_log);
         let builder = self.acme.iter().cloned().fold(builder, ClusterBuilder::acme);
