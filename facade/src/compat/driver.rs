@@ -4,7 +4,7 @@
 //! Callers wait on a channel or a lock and never enter an executor, so they can be on any thread.
 
 use super::{AsyncOrchestrator, StartError};
-use crate::simulation::{Simulation, SimulationBuilder};
+use crate::simulation::{SimulatedCluster, Simulation, SimulationBuilder};
 use crate::{Cluster, ClusterBuilder};
 use std::future::Future;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -12,9 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 use steersman_domain::Node;
+use steersman_driver::node_agent::Stop;
 use steersman_driver::spawner::Task;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 
 /// Time that the nodes of a new cluster have to become ready. It normally takes milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,8 +48,9 @@ impl ClusterDriver {
 /// function which blocks here does not block what it waits for.
 pub(super) struct Live {
     runtime: Handle,
-    stop: Option<oneshot::Sender<()>>,
-    /// Closed when everything has ended.
+    /// `StopPods` after a request to stop, and `KillPods` after a drop. Its receiver lives until everything has ended.
+    stop: watch::Sender<Stop>,
+    /// Closed when everything has ended, for callers that block.
     ended: Mutex<Receiver<()>>,
 }
 
@@ -70,27 +72,27 @@ impl Live {
                 let handle = crate::Handle::connect(kubeconfig.as_deref(), context.as_deref()).await;
                 let handle = handle.map_err(|error| StartError::Cluster(error.into()));
                 let _ = started.send(handle.map(|it| (AsyncOrchestrator::on_existing(&it), Handle::current())));
-                let _ = stopped.await;
+                let _ = stopped.wait_for(|stop| *stop != Stop::Run).await;
             }),
             Err(error) => drop(started.send(Err(StartError::Threads(error)))),
         })
     }
 
     fn spawn(
-        run: impl FnOnce(&Sender<StartResult>, oneshot::Receiver<()>) + Send + 'static,
+        run: impl FnOnce(&Sender<StartResult>, &mut watch::Receiver<Stop>) + Send + 'static,
     ) -> Result<(AsyncOrchestrator, Self), StartError> {
         let (started_tx, started_rx) = channel::<StartResult>();
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut stopped) = watch::channel(Stop::Run);
         let (end, ended) = channel();
         let body = move || {
-            run(&started_tx, stopped);
+            run(&started_tx, &mut stopped);
             drop::<Sender<()>>(end);
         };
         let thread = thread::Builder::new().name("orchestrator".into()).stack_size(STACK_SIZE);
         thread.spawn(body).map_err(StartError::Threads)?;
         let lost = || Err(StartError::Threads(std::io::Error::other("the thread of the cluster has ended")));
         let (orchestrator, runtime) = started_rx.recv().unwrap_or_else(|_| lost())?;
-        Ok((orchestrator, Live { runtime, stop: Some(stop), ended: Mutex::new(ended) }))
+        Ok((orchestrator, Live { runtime, stop, ended: Mutex::new(ended) }))
     }
 
     fn call<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
@@ -102,10 +104,21 @@ impl Live {
         self.runtime.spawn(task);
         receiver.recv().ok()
     }
+
+    pub(super) fn stop(&self) {
+        self.stop.send_replace(Stop::StopPods);
+        // The channel closes without a message.
+        let _ = self.ended.lock().unwrap_or_else(PoisonError::into_inner).recv();
+    }
+
+    pub(super) async fn stop_async(&self) {
+        self.stop.send_replace(Stop::StopPods);
+        self.stop.closed().await;
+    }
 }
 
 /// Runs a cluster from start to stop.
-fn run_cluster(cluster: ClusterBuilder, started_tx: &Sender<StartResult>, stopped: oneshot::Receiver<()>) {
+fn run_cluster(cluster: ClusterBuilder, started_tx: &Sender<StartResult>, stopped: &mut watch::Receiver<Stop>) {
     let executors = Builder::new_current_thread().enable_all().build().and_then(|runtime| {
         let functions = Builder::new_multi_thread().thread_name("functions").enable_all().build()?;
         Ok((runtime, functions))
@@ -127,8 +140,13 @@ fn run_cluster(cluster: ClusterBuilder, started_tx: &Sender<StartResult>, stoppe
         };
         let _ = started_tx.send(Ok((AsyncOrchestrator::from(&cluster), Handle::current())));
         // A dropped sender also means stop.
-        let _ = stopped.await;
-        cluster.stop_or_kill(tokio::time::sleep(STOP_GRACE_PERIOD)).await;
+        let _ = stopped.wait_for(|stop| *stop != Stop::Run).await;
+        let force = async {
+            let _ = stopped.wait_for(|stop| *stop == Stop::KillPods).await;
+            tokio::time::sleep(STOP_GRACE_PERIOD).await;
+            tracing::warn!("killing the pods of a dropped orchestrator: call `stop` to give them their grace period");
+        };
+        cluster.stop_or_kill(force).await;
     });
     functions.shutdown_timeout(STOP_GRACE_PERIOD);
 }
@@ -146,7 +164,7 @@ async fn start(cluster: ClusterBuilder) -> Result<Cluster, StartError> {
 
 impl Drop for Live {
     fn drop(&mut self) {
-        drop(self.stop.take());
+        self.stop.send_replace(Stop::KillPods);
         let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
         // The channel closes without a message. A slower shutdown completes in the background.
         let _ = ended.recv_timeout(STOP_TIMEOUT);
@@ -155,7 +173,9 @@ impl Drop for Live {
 
 /// A cluster in virtual time.
 pub(super) struct Simulated {
-    simulation: Mutex<Simulation>,
+    /// `None` once it is stopped.
+    simulation: Mutex<Option<Simulation>>,
+    cluster: SimulatedCluster,
     /// The thread that runs the cluster during a call.
     running_on: Arc<Mutex<Option<ThreadId>>>,
 }
@@ -163,8 +183,15 @@ pub(super) struct Simulated {
 impl Simulated {
     pub(super) fn start(simulation: SimulationBuilder) -> Result<(AsyncOrchestrator, Self), StartError> {
         let simulation = simulation.start()?;
-        let orchestrator = AsyncOrchestrator::from(simulation.cluster());
-        Ok((orchestrator, Simulated { simulation: Mutex::new(simulation), running_on: Arc::default() }))
+        let cluster = simulation.cluster().clone();
+        let orchestrator = AsyncOrchestrator::from(&cluster);
+        Ok((orchestrator, Simulated { simulation: Mutex::new(Some(simulation)), cluster, running_on: Arc::default() }))
+    }
+
+    pub(super) fn stop(&self) {
+        if self.call(self.cluster.stop_agents()).is_some() {
+            self.simulation.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
     }
 
     fn call<T: Send>(&self, task: impl Future<Output = T> + Send) -> Option<T> {
@@ -177,7 +204,7 @@ impl Simulated {
             return None;
         }
         let mut simulation = self.simulation.lock().unwrap_or_else(PoisonError::into_inner);
-        let output = simulation.run(async move |_| {
+        let output = simulation.as_mut()?.run(async move |_| {
             *running_on() = Some(thread::current().id());
             let output = task.await;
             *running_on() = None;

@@ -113,7 +113,8 @@ pub fn default_nodes() -> [SimulatedNode; 3] {
 /// has the same methods as futures.
 ///
 /// Each orchestrator has its own cluster with the three [`default_nodes`], on its own threads.
-/// Dropping it stops everything.
+/// [`KubernetesOrchestrator::stop`] shuts it down in order. Dropping it also stops everything, but kills
+/// the pods that have not ended after one second.
 pub struct KubernetesOrchestrator {
     orchestrator: AsyncOrchestrator,
     driver: ClusterDriver,
@@ -158,7 +159,9 @@ impl KubernetesOrchestrator {
     /// Starts a cluster with the given configuration. With a data directory it persists its pods
     /// and its log, and runs commands. With a listen address it serves `kubectl`.
     ///
-    /// Its nodes are the [`default_nodes`], unless the configuration declares others.
+    /// The server is named `node_id`, and its nodes are the [`default_nodes`], unless the configuration
+    /// has a server name or declares other nodes. If a running host on the same database has those
+    /// nodes, their names here begin with that of the server: `host-b-node-1`.
     ///
     /// # Errors
     /// When the cluster cannot start.
@@ -202,6 +205,26 @@ impl KubernetesOrchestrator {
     pub fn simulated(node_id: &str, cluster: ClusterBuilder, seed: u64) -> Result<Self, StartError> {
         let (orchestrator, simulated) = Simulated::start(with_compat_defaults(node_id, cluster).simulated_time(seed))?;
         Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Simulated(simulated) })
+    }
+
+    /// Shuts down as [`Cluster::stop`] does, and blocks until that is done: each pod has its grace period.
+    /// Afterwards the blocking methods return empty results. Further calls do nothing.
+    ///
+    /// Do not call it from a function of this cluster, which would wait for its own end.
+    pub fn stop(&self) {
+        match &self.driver {
+            ClusterDriver::Live(live) => live.stop(),
+            ClusterDriver::Simulated(simulated) => simulated.stop(),
+        }
+    }
+
+    /// Shuts down as [`KubernetesOrchestrator::stop`] does, without blocking the thread. If the future is
+    /// dropped, the shutdown goes on.
+    pub async fn stop_async(&self) {
+        match &self.driver {
+            ClusterDriver::Live(live) => live.stop_async().await,
+            ClusterDriver::Simulated(simulated) => simulated.stop(),
+        }
     }
 
     /// Returns the same interface as futures. It can outlive the orchestrator: it still reads and
@@ -370,13 +393,13 @@ impl KubernetesOrchestrator {
 }
 
 /// Applies the defaults of the original service to settings that are not set.
-fn with_compat_defaults(node_id: &str, cluster: ClusterBuilder) -> ClusterBuilder {
-    let cluster = cluster.server_name(node_id);
+fn with_compat_defaults(node_id: &str, mut cluster: ClusterBuilder) -> ClusterBuilder {
+    cluster.member.get_or_insert_with(|| node_id.into());
     if cluster.declares_nodes() {
-        cluster
-    } else {
-        default_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
+        return cluster;
     }
+    cluster.has_default_nodes = true;
+    default_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
 }
 
 /// Former name of [`default_nodes`].

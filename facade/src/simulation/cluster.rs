@@ -350,6 +350,11 @@ impl SimulatedCluster {
         self.0.nodes.kill_agent(node)
     }
 
+    /// Stops all agents, after their pods have ended within their grace periods.
+    pub(crate) async fn stop_agents(&self) {
+        self.0.nodes.stop_agents().await;
+    }
+
     /// Starts the agent of a machine if it is not running. It adopts the existing pods.
     pub fn start_agent(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.start_agent(node)

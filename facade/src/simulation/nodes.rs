@@ -406,6 +406,17 @@ impl Nodes {
         self.with(node, |machine| self.mark_ended(machine, "was killed"))
     }
 
+    pub(super) async fn stop_agents(&self) {
+        let agents: Vec<_> =
+            self.lock().values().filter_map(|machine| machine.agent.as_ref()).map(|(stop, _)| stop.clone()).collect();
+        for agent in &agents {
+            agent.send_replace(Stop::StopPods);
+        }
+        for agent in &agents {
+            agent.closed().await;
+        }
+    }
+
     pub(super) fn set_link(&self, node: &str, up: bool) -> Result<(), FaultError> {
         self.with(node, |machine| machine.link.set_up(up))
     }

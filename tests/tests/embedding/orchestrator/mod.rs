@@ -255,3 +255,66 @@ fn dropping_it_stops_everything() {
     let alone = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("starts");
     assert_eq!(alone.block_on(past.get_cluster_stats()).total_pods, 1, "the last state is still readable");
 }
+
+/// Runs a function that needs `time` after the request to stop. The receiver gets a message if it has had that time.
+fn run_slow_function(k8s: &KubernetesOrchestrator, time: Duration) -> mpsc::Receiver<()> {
+    let (sender, flushed) = mpsc::channel();
+    let clock = k8s.handle().clock();
+    let flush = move |ctx: Context, (): ()| {
+        let sender = sender.clone();
+        let clock = clock.clone();
+        async move {
+            ctx.stopping().await;
+            clock.sleep(time).await;
+            let _ = sender.send(());
+        }
+    };
+    k8s.functions().register("flush", flush).expect("free");
+    assert!(k8s.schedule_pod(pod("a", "a", "flush")));
+    let phase = || k8s.get_pod_status("a").expect("there").phase;
+    until(crate::TIMEOUT, "it runs", || phase() == PodPhase::Running, || format!("{:?}", phase()));
+    flushed
+}
+
+/// Longer than a drop waits.
+const FLUSH_TIME: Duration = Duration::from_millis(1500);
+
+#[test]
+fn stop_waits_for_pods() {
+    for k8s in [KubernetesOrchestrator::default(), simulated()] {
+        let flushed = run_slow_function(&k8s, FLUSH_TIME);
+        k8s.stop();
+        assert_eq!(flushed.try_recv(), Ok(()));
+        assert!(!k8s.schedule_pod(pod("b", "b", "nginx")), "it has stopped");
+        k8s.stop();
+    }
+}
+
+#[test]
+fn stop_kills_pods_after_their_grace_period() {
+    let k8s = simulated();
+    let flushed = run_slow_function(&k8s, Duration::from_secs(3600));
+    let clock = k8s.handle().clock();
+    let before = clock.monotonic();
+    k8s.stop();
+    assert!(flushed.try_recv().is_err());
+    let waited = (clock.monotonic() - before).as_secs();
+    assert!((30..35).contains(&waited), "{waited}");
+}
+
+#[tokio::test]
+async fn stop_async_waits_for_pods() {
+    let k8s = Arc::new(KubernetesOrchestrator::default());
+    let flushed = run_slow_function(&k8s, FLUSH_TIME);
+    let shared = k8s.clone();
+    tokio::spawn(async move { shared.stop_async().await }).await.expect("no panic");
+    assert_eq!(flushed.try_recv(), Ok(()));
+}
+
+#[test]
+fn the_server_name_of_the_settings_wins() {
+    let settings = serde_json::from_str(r#"{"server-name": "b"}"#).expect("valid");
+    let k8s = KubernetesOrchestrator::start("node-1", Cluster::builder().settings(settings)).expect("starts");
+    assert_eq!(k8s.get_raft_state().node_id, "b");
+    assert!(k8s.get_node_status("node-1").is_some());
+}
