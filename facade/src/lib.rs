@@ -181,6 +181,9 @@ pub mod guides {
     #[doc = include_str!("../guides/embed.md")]
     pub mod embed {}
     #[doc = include_str!("guide_links.md")]
+    #[doc = include_str!("../guides/host-service.md")]
+    pub mod host_service {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/kubernetes-orchestrator.md")]
     pub mod kubernetes_orchestrator {}
     #[doc = include_str!("guide_links.md")]

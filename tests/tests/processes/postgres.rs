@@ -2,10 +2,12 @@
 //! database outage.
 
 mod failover;
+mod hosts;
 mod notifications;
 mod outage;
 mod redis;
 mod repositories;
+mod service;
 mod tables;
 
 use super::{TIMEOUT, serve, serving, version};

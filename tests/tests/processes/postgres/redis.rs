@@ -15,13 +15,13 @@ use steersman_tests::postgres::Postgres;
 use steersman_tests::unpacked::set_library_path;
 
 /// A Redis without persistence on a Unix socket. Dropping it ends the server.
-struct Redis {
+pub(super) struct Redis {
     dir: tempfile::TempDir,
     server: Option<Running>,
 }
 
 impl Redis {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let mut redis = Redis { dir: tempfile::tempdir().expect("a folder"), server: None };
         redis.restart();
         redis
@@ -42,7 +42,7 @@ impl Redis {
         self.server.insert(Running::start(command)).wait_for_output(TIMEOUT, "to accept connections");
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         format!("redis+unix://{}/socket", self.dir.path().display())
     }
 }
