@@ -11,6 +11,7 @@ pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;
 pub(crate) mod error;
+mod former_nodes;
 mod gateway;
 pub(crate) mod host_ports;
 mod kubeconfig;

@@ -2,6 +2,7 @@
 
 use super::addresses::local_address;
 use super::core::Core;
+use super::former_nodes::OwnNodes;
 use super::simulated::simulated_size;
 use super::{Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::Certificates;
@@ -134,6 +135,14 @@ async fn claim_new_names(cluster: &Cluster, core: &Core) -> Result<(), StartErro
     Ok(())
 }
 
+/// Retires the nodes of earlier starts. A host program that declares its nodes manages them itself.
+async fn retire_former_nodes(cluster: &Cluster, core: &Core, options: &ClusterBuilder) -> Result<(), StartError> {
+    let Some(data_dir) = cluster.data_dir.as_ref().filter(|_| options.declared.is_empty()) else { return Ok(()) };
+    let (_, provisioned) = node_names(options, Some(data_dir));
+    let own = OwnNodes { core, data_dir: data_dir.dir.path(), shim: &options.shim };
+    Box::pin(own.retire_former(&cluster.names, &provisioned)).await
+}
+
 /// Starts all nodes.
 pub(super) async fn start_nodes(
     cluster: &mut Cluster,
@@ -144,6 +153,7 @@ pub(super) async fn start_nodes(
     let names = cluster.names.clone();
     cluster.service.set_local_nodes(names.clone());
     claim_new_names(cluster, core).await?;
+    retire_former_nodes(cluster, core, options).await?;
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
         let path = start_data_path(authority, core, cluster, options, data_dir, certificates).await?;

@@ -119,16 +119,7 @@ impl Leftovers {
         }
         let mut pods = Vec::new();
         for node in nodes {
-            // Nothing is started here, so any address range will do.
-            let mut config = ProcessConfig::new(node.clone(), Ipv4Addr::new(127, 72, 0, 0), shim.clone());
-            // The runtimes remove the node's cgroups when they are dropped.
-            if let Some((block, name)) = node.ancestors().nth(2).and_then(stored_block).zip(node.file_name()) {
-                config.cgroup_parent = node_cgroup(block, &name.to_string_lossy());
-            }
-            // Containers are only stopped here, which works as for processes.
-            for data_dir in [node.join(CONTAINERS_DIR), node].into_iter().filter(|dir| dir.join("pods").is_dir()) {
-                pods.extend(running_pods(ProcessConfig { data_dir, ..config.clone() }).await?);
-            }
+            pods.extend(pods_of(&node, &shim).await?);
         }
         Ok(Leftovers { pods, agents, data_dir: locked })
     }
@@ -151,38 +142,67 @@ impl Leftovers {
     /// # Errors
     /// The error of the first pod that could not be ended. All others have ended.
     pub async fn end(self, grace: Duration) -> Result<(), LeftoversError> {
-        let mut ending = JoinSet::new();
-        for RunningPod { runtime, uid, name, containers } in &self.pods {
-            for container in containers.clone() {
-                let runtime = runtime.clone();
-                let uid = uid.clone();
-                let pod = name.clone();
-                ending.spawn(async move {
-                    let stopped = runtime.stop_container(&uid, &container, grace).await;
-                    stopped.map(drop).map_err(|source| LeftoversError::Pod { pod, source })
-                });
-            }
-        }
         let agents = async {
             if let Some((agents, _)) = &self.agents {
                 agents.stop().await;
             }
         };
-        let ((), ended) = tokio::join!(agents, ending.join_all());
-        // Their shims would stay for some seconds, and with them the network.
-        for pod in self.pods.iter().filter(|_| ended.iter().all(Result::is_ok)) {
-            let reset = pod.runtime.reset_sandbox(&pod.uid).await;
-            reset.map_err(|source| LeftoversError::Pod { pod: pod.name.clone(), source })?;
-        }
+        let ((), ended) = tokio::join!(agents, end_pods(&self.pods, grace));
         let agents = subdirs(&self.data_dir.path().join("agents"))?;
         for dir in agents.iter().map(PathBuf::as_path).chain([self.data_dir.path()]) {
             stop_processes(dir).await;
         }
-        ended.into_iter().collect()
+        ended
     }
 }
 
-/// Returns the pods of a node, also those without a running container.
+/// Ends the pods that still run in the directory of a node without an agent.
+pub(crate) async fn end_pods_of(node: &Path, shim: &[OsString]) -> Result<(), LeftoversError> {
+    /// The default grace period of pods.
+    const GRACE: Duration = Duration::from_secs(30);
+    end_pods(&pods_of(node, shim).await?, GRACE).await
+}
+
+/// Ends pods concurrently, and returns the error of the first that could not be ended.
+async fn end_pods(pods: &[RunningPod], grace: Duration) -> Result<(), LeftoversError> {
+    let mut ending = JoinSet::new();
+    for RunningPod { runtime, uid, name, containers } in pods {
+        for container in containers.clone() {
+            let runtime = runtime.clone();
+            let uid = uid.clone();
+            let pod = name.clone();
+            ending.spawn(async move {
+                let stopped = runtime.stop_container(&uid, &container, grace).await;
+                stopped.map(drop).map_err(|source| LeftoversError::Pod { pod, source })
+            });
+        }
+    }
+    ending.join_all().await.into_iter().collect::<Result<(), _>>()?;
+    // Their shims would stay for some seconds, and with them the network.
+    for pod in pods {
+        let reset = pod.runtime.reset_sandbox(&pod.uid).await;
+        reset.map_err(|source| LeftoversError::Pod { pod: pod.name.clone(), source })?;
+    }
+    Ok(())
+}
+
+/// Returns the processes and containers in the directory of a node.
+async fn pods_of(node: &Path, shim: &[OsString]) -> Result<Vec<RunningPod>, LeftoversError> {
+    let mut pods = Vec::new();
+    // Nothing is started here, so any address range will do.
+    let mut config = ProcessConfig::new(node.to_owned(), Ipv4Addr::new(127, 72, 0, 0), shim.to_vec());
+    // The runtimes remove the node's cgroups when they are dropped.
+    if let Some((block, name)) = node.ancestors().nth(2).and_then(stored_block).zip(node.file_name()) {
+        config.cgroup_parent = node_cgroup(block, &name.to_string_lossy());
+    }
+    // Containers are only stopped here, which works as for processes.
+    for data_dir in [node.join(CONTAINERS_DIR), node.to_owned()].into_iter().filter(|dir| dir.join("pods").is_dir()) {
+        pods.extend(running_pods(ProcessConfig { data_dir, ..config.clone() }).await?);
+    }
+    Ok(pods)
+}
+
+/// Returns the pods of a runtime, also those without a running container.
 async fn running_pods(config: ProcessConfig) -> Result<Vec<RunningPod>, LeftoversError> {
     let runtime = steersman_runtime::open(config, None).await?;
     let sandboxes = runtime.sandboxes().await.unwrap_or_default();
