@@ -1,4 +1,4 @@
-# The application of docs/getting-started.md: two containers of nginx at http://hello.localhost.
+# The application of docs/getting-started.md: two containers of nginx at http://hello.localhost, without root on port 11080.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

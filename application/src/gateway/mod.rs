@@ -43,6 +43,12 @@ pub const ADDRESSES: &str = "steersman.io/addresses";
 pub const NO_GATEWAY: &str = "node-restriction.kubernetes.io/no-gateway";
 /// The Service in [`ENTRY_NAMESPACE`] that serves all Ingresses.
 pub const INGRESS_SERVICE: &str = "steersman-ingress";
+/// A further port of 127.0.0.1 for port 80, on hosts without the privilege for that. Browsers refuse 10080, to which
+/// port 80 moves there. It is not 8080, which Services, forwarded ports and other programs often need.
+pub const BROWSER_PORT: u16 = 11_080;
+/// The start of the condition `PortsBound` of such a Service, once a host has bound its ports. Their numbers follow,
+/// separated by commas, up to a semicolon.
+pub const LISTENING: &str = "127.0.0.1 listens on ";
 /// The annotation of the Secrets that were issued by ACME, and are renewed.
 pub const ISSUED_BY: &str = "steersman.io/acme-directory";
 /// The metrics of a route for autoscalers: its rate of requests, and those in flight.

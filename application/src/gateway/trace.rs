@@ -3,10 +3,12 @@
 use super::entry::{Entry, Listener, Protocol, ServiceRef, Source};
 use super::rule::{Filter, PathMatch, Rule};
 use super::table::{Query, Table};
-use super::{ENTRY_NAMESPACE, path, source_of};
+use super::{BROWSER_PORT, ENTRY_NAMESPACE, LISTENING, path, source_of};
 use crate::network::connection::ready_endpoints;
 use crate::snapshot::Snapshot;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use steersman_domain::container_network::LOW_PORT_OFFSET;
 use steersman_domain::meta::condition;
 use steersman_domain::{Secret, Service};
 
@@ -71,6 +73,12 @@ pub fn trace(snapshot: &Snapshot, subject: &Subject) -> Trace {
     tracer.trace
 }
 
+/// Returns the ports of a Service that a host has reported as bound on 127.0.0.1.
+fn listening(service: &Service) -> Option<Vec<u16>> {
+    let report = condition(&service.status.conditions, "PortsBound")?.message.strip_prefix(LISTENING)?;
+    report.split(';').next()?.split(", ").map(|port| port.parse().ok()).collect()
+}
+
 impl Tracer<'_> {
     fn step(&mut self, works: bool, reason: &str, message: String) {
         let step = Step { works, reason: reason.into(), message };
@@ -91,23 +99,27 @@ impl Tracer<'_> {
                 self.step(false, "ListenerNotProgrammed", message);
             }
             for listener in listeners {
-                let port = self.port(&listener);
+                self.explain_port(&listener);
                 let hosts = entry.rules.iter().flat_map(|rule| rule.host.iter().chain(&attachment.hosts));
-                hosts.for_each(|host| self.add_url(&listener, host, port));
+                hosts.for_each(|host| self.add_url(entry, &listener, host));
             }
         }
         self.problems(entry);
         entry.rules.iter().for_each(|rule| self.rule(entry, rule));
     }
 
-    fn add_url(&mut self, listener: &Listener, host: &str, port: u16) {
-        let certificate = self.table.certificate(host).filter(|_| listener.id == Listener::INGRESS);
+    fn add_url(&mut self, entry: &Entry, listener: &Listener, host: &str) {
+        // Names below `localhost` have a certificate without asking for one, but browsers distrust it.
+        let is_forced = entry.filters.iter().any(|filter| matches!(filter, Filter::RequireTls(true)));
+        let is_secure = self.table.certificate(host).is_some_and(|certificate| certificate.is_declared || is_forced);
+        let is_ingress = listener.id == Listener::INGRESS;
         let (scheme, default) = match listener.protocol {
-            Protocol::Http if certificate.is_none() => ("http", 80),
-            Protocol::Https if certificate.is_some() || listener.id != Listener::INGRESS => ("https", 443),
+            Protocol::Http if !is_ingress || !is_secure => ("http", 80),
+            Protocol::Https if !is_ingress || is_secure => ("https", 443),
             _ => return,
         };
         let host = if host.is_empty() { "localhost" } else { host };
+        let Some(port) = self.port_on_hosts(&listener.at, host) else { return };
         let url = if port == default { format!("{scheme}://{host}") } else { format!("{scheme}://{host}:{port}") };
         if !self.trace.urls.contains(&url) {
             self.trace.urls.push(url);
@@ -118,7 +130,8 @@ impl Tracer<'_> {
         let (raw, query) = target.split_once('?').unwrap_or((target, ""));
         let path = path::canonical(raw);
         let request = Query { host, path: &path, method: "GET", query, header: &|_| None };
-        let low = port.checked_sub(steersman_domain::container_network::LOW_PORT_OFFSET).filter(|low| *low < 1024);
+        let low =
+            if port == BROWSER_PORT { Some(80) } else { port.checked_sub(LOW_PORT_OFFSET).filter(|low| *low < 1024) };
         let ports = self.table.listeners().keys().filter(|at| at.port == port || Some(at.port) == low);
         let served = ports.filter(|at| self.service(at).is_some()).filter_map(|at| self.table.listener(at, host));
         let candidates = served.filter(|listener| (listener.protocol != Protocol::Http) == is_secure);
@@ -134,7 +147,15 @@ impl Tracer<'_> {
                 format!("no Ingress or Gateway serves {scheme} for {host} on port {port}"),
             );
         };
-        self.port(&listener);
+        self.explain_port(&listener);
+        let is_closed = self.service(&listener.at).and_then(listening).is_some_and(|ports| !ports.contains(&port));
+        if is_closed
+            && self.is_local(host)
+            && let Some(open) = self.port_on_hosts(&listener.at, host)
+        {
+            let scheme = if is_secure { "https" } else { "http" };
+            self.step(false, "OtherPort", format!("nothing listens on port {port}: use {scheme}://{host}:{open}"));
+        }
         let Some((found, _)) = found else {
             let message = format!("no rule of listener {} matches host {host} and path {raw}: 404", listener.id);
             return self.step(false, "NoRule", message);
@@ -158,12 +179,28 @@ impl Tracer<'_> {
         self.snapshot.get::<Service>(&at.namespace, &at.name).map(|service| &**service)
     }
 
-    /// Explains the port of a listener, and returns its number on the hosts.
-    fn port(&mut self, listener: &Listener) -> u16 {
+    /// Returns whether clients of a host name are on the host of the gateway.
+    fn is_local(&self, host: &str) -> bool {
+        let is_loopback = |address: &String| address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        host == "localhost" || host.ends_with(".localhost") || self.trace.addresses.iter().all(is_loopback)
+    }
+
+    /// Returns the number that clients of a host name use for the port of a listener, or `None` if it is not bound.
+    fn port_on_hosts(&self, at: &ServiceRef, host: &str) -> Option<u16> {
+        let Some(service) = self.service(at) else { return Some(at.port) };
+        let moved = if at.port < 1024 { at.port + LOW_PORT_OFFSET } else { at.port };
+        let Some(listening) = listening(service) else {
+            let report = condition(&service.status.conditions, "PortsBound");
+            return Some(if report.is_some_and(|it| it.reason == "PortRemapped") { moved } else { at.port });
+        };
+        let for_browsers = if at.port == 80 && self.is_local(host) { BROWSER_PORT } else { moved };
+        [at.port, for_browsers, moved].into_iter().find(|port| listening.contains(port))
+    }
+
+    fn explain_port(&mut self, listener: &Listener) {
         let at = &listener.at;
         let Some(service) = self.service(at).cloned() else {
-            self.step(false, "NoService", format!("service {at} does not exist yet"));
-            return at.port;
+            return self.step(false, "NoService", format!("service {at} does not exist yet"));
         };
         self.trace.addresses = service.ingress_addresses().iter().map(ToString::to_string).collect();
         let conditions = &service.status.conditions;
@@ -182,8 +219,10 @@ impl Tracer<'_> {
                 self.step(true, "Listener", format!("port {} of {addresses}", at.port));
             }
         }
-        let offset = steersman_domain::container_network::LOW_PORT_OFFSET;
-        if is_remapped && at.port < 1024 { at.port + offset } else { at.port }
+        if let Some(ports) = listening(&service) {
+            let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
+            self.step(true, "Listening", format!("{LISTENING}{}", ports.join(", ")));
+        }
     }
 
     fn problems(&mut self, entry: &Entry) {

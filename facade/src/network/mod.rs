@@ -12,6 +12,7 @@ mod naming;
 mod path;
 mod peers;
 mod pods;
+mod ports_bound;
 mod process;
 mod proxy_lock;
 mod routing;
@@ -21,24 +22,25 @@ mod threads;
 
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
+use self::ports_bound::PortsBound;
 pub(crate) use handover::stop_processes;
 pub(crate) use host::{HostNetwork, pages};
 pub use path::PathError;
 pub use process::{NETWORK_ARGUMENT, serve_network};
 pub use settings::NetworkSettings;
 pub(crate) use settings::{PathConfig, PathPorts};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};
+use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions, only};
 use steersman_application::controllers::nodes::pod_ranges::assigned_range;
 use steersman_application::network::policy::is_routed;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{
-    Condition, EndpointSlice, Event, EventSource, Key, Kind, MicroTime, Node, Object, ObjectMeta, ObjectReference,
-    Service, Stored, Str, names,
+    EndpointSlice, Event, EventSource, Key, Kind, MicroTime, Node, Object, ObjectMeta, ObjectReference, Service,
+    Stored, Str, names,
 };
 use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
 use steersman_network::router::Router;
@@ -58,6 +60,9 @@ struct Network {
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     reports: mpsc::Receiver<PortReport>,
+    /// Services whose condition could not be written, as when a controller has just changed them. Their next change
+    /// repeats the report.
+    unreported: BTreeSet<ServiceKey>,
     health_ports: health_ports::HealthPorts,
     /// Dropped once all Services are applied.
     listed: Option<tokio::sync::oneshot::Sender<()>>,
@@ -128,6 +133,9 @@ impl Network {
             self.apply(&tables, &key);
         }
         self.listed = None;
+        for key in self.unreported.clone() {
+            self.report_ports(&tables, &key).await;
+        }
         loop {
             let changes = tokio::select! {
                 biased;
@@ -135,7 +143,7 @@ impl Network {
                 changes = slices.next() => changes?,
                 changes = nodes.next() => changes?,
                 Some(report) = self.reports.recv() => {
-                    self.report_ports(&tables, &report).await;
+                    self.port_changed(&tables, &report).await;
                     continue;
                 }
             };
@@ -157,8 +165,12 @@ impl Network {
             touched.dedup();
             // Deleted ones first, since a new Service may have the address of one.
             touched.sort_by_key(|key| tables.services.contains_key(key));
-            for key in touched {
-                self.apply(&tables, &key);
+            for key in &touched {
+                self.apply(&tables, key);
+            }
+            touched.retain(|key| self.unreported.contains(key));
+            for key in &touched {
+                self.report_ports(&tables, key).await;
             }
         }
     }
@@ -242,43 +254,33 @@ impl Network {
         }
     }
 
-    /// Writes an Event and a condition to a Service with a port that cannot be bound. Clears the
-    /// condition once all ports are bound.
-    async fn report_ports(&self, tables: &Tables, report: &PortReport) {
+    async fn port_changed(&mut self, tables: &Tables, report: &PortReport) {
         if let PortState::Blocked { problem } | PortState::Remapped { problem, .. } = &report.state
             && report.service.name.starts_with('/')
         {
             tracing::warn!("hostPort {}: {}: {}", report.service, problem.cause, problem.remedy);
         }
-        let Some(service) = tables.services.get(&report.service) else { return };
-        let ports = self.proxy.ports(&report.service);
-        let problem = ports.iter().find_map(|r| match &r.state {
-            PortState::Listening { .. } => None,
-            PortState::Remapped { problem, .. } => Some(("PortRemapped", problem)),
-            PortState::Blocked { problem } => Some(("PortBlocked", problem)),
-        });
-        let now = self.clock.now();
-        let condition = match problem {
-            None => Condition::new("PortsBound", true, "Listening", "all ports are bound", now.truncated()),
-            Some((reason, p)) => {
-                Condition::new("PortsBound", false, reason, format!("{}: {}", p.cause, p.remedy), now.truncated())
-            }
-        };
-        let has_condition = service.status.conditions.iter().any(|c| c.kind == "PortsBound");
-        if problem.is_none() && !has_condition {
-            return;
-        }
+        self.report_ports(tables, &report.service).await;
+    }
+
+    /// Writes the condition `PortsBound` of a Service, and an Event for a port that cannot be bound.
+    async fn report_ports(&mut self, tables: &Tables, key: &ServiceKey) {
+        let is_retry = self.unreported.remove(key);
+        let Some(service) = tables.services.get(key) else { return };
+        let ports = self.proxy.ports(key);
+        let Some(bound) = PortsBound::of(service, &ports, is_retry, self.clock.now().truncated()) else { return };
         let mut changed = Service::clone(service);
-        if !set_condition(&mut changed.status.conditions, condition) {
+        if !set_condition(&mut changed.status.conditions, bound.condition) {
             return;
-        }
-        let mut writes = vec![Write::Update(Object::Service(Arc::new(changed)), Part::Status)];
-        if let Some((reason, p)) = problem {
-            writes.push(self.event(service, reason, format!("port {}: {}: {}", p.port, p.cause, p.remedy)));
         }
         let options = WriteOptions { field_manager: "service-proxy".into(), ..WriteOptions::default() };
-        for error in self.client.write(writes, &options).await.into_iter().filter_map(Result::err) {
+        if let Err(error) = self.client.update(Object::Service(Arc::new(changed)), Part::Status, &options).await {
             tracing::debug!(%error, "cannot record a port report");
+            self.unreported.insert(key.clone());
+        } else if let Some((reason, message)) = bound.warning
+            && let Err(error) = only(self.client.write(vec![self.event(service, reason, message)], &options).await)
+        {
+            tracing::debug!(%error, "cannot record the Event of a port");
         }
     }
 

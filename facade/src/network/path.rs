@@ -127,6 +127,7 @@ impl DataPath {
             names: DnsNames::new(server, StandInAddresses::new(AddressRange { first, count })),
             local: LocalNodeNames(names, router),
             settings: config.settings.clone(),
+            unreported: Default::default(),
             health_ports: Default::default(),
             listed: Some(listed),
             client: ports.client,

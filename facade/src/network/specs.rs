@@ -4,7 +4,7 @@ use super::LocalNodeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use steersman_application::gateway::SERVICE_LABEL;
+use steersman_application::gateway::{BROWSER_PORT, SERVICE_LABEL};
 use steersman_domain::container_network::{NODE_LOOPBACK, is_container_address};
 use steersman_domain::{EndpointPort, EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
 use steersman_network::proxy::{
@@ -12,6 +12,7 @@ use steersman_network::proxy::{
     SessionAffinity,
 };
 use steersman_network::router::RoutedPort;
+use tokio::net::TcpSocket;
 
 /// Default timeout of session affinity in seconds, as in Kubernetes.
 const AFFINITY_TIMEOUT: u32 = 10_800;
@@ -67,6 +68,10 @@ pub(super) fn exposure(
     if hosts.contains(&NODE_LOOPBACK) || is_web && !hosts.is_empty() && !hosts.contains(&Ipv4Addr::LOCALHOST) {
         hosts.push(Ipv4Addr::LOCALHOST);
     }
+    let mut aliases = Vec::new();
+    if is_web && !hosts.is_empty() && lacks_privilege_for_http() {
+        aliases.push((80, SocketAddrV4::new(Ipv4Addr::LOCALHOST, BROWSER_PORT)));
+    }
     // Such a pod cannot start while the proxy has its port, so it need not be ready.
     let on_host = slices.iter().filter(|slice| {
         let addresses = slice.endpoints.iter().filter(|endpoint| local.has(endpoint)).flat_map(|it| &it.addresses);
@@ -84,6 +89,7 @@ pub(super) fn exposure(
     Exposure {
         is_handled,
         hosts,
+        aliases,
         routed,
         left_to_pods,
         last_resort,
@@ -91,6 +97,15 @@ pub(super) fn exposure(
         outside: differs.then(|| port_specs(service, slices, local, service.is_local_externally())),
         ..Exposure::default()
     }
+}
+
+/// Returns whether this process may not bind port 80. The socket of the test never listens, so it disturbs no other.
+fn lacks_privilege_for_http() -> bool {
+    let bound = TcpSocket::new_v4().and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, 80).into())
+    });
+    bound.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
 /// Returns the ports for the router. Its kernel can serve those of routed containers, without needs that only the proxy meets.

@@ -5,6 +5,7 @@ mod placement;
 mod three_way;
 
 use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
+use crate::commands::why::print_addresses;
 use crate::follow::progress::workloads;
 use crate::follow::{FollowOptions, Source, follow};
 use crate::{files, out};
@@ -37,7 +38,7 @@ pub struct Apply {
     target: TargetFlags,
     #[command(flatten)]
     how: ApplyOptions,
-    /// Wait until all workloads are ready (jobs: complete), and show their progress
+    /// Wait until all workloads are ready (jobs: complete), show their progress, and print the URLs of Ingresses
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     /// Give up waiting after this time, such as `30s` or `2m`
@@ -99,15 +100,21 @@ pub async fn run(apply: Apply) -> anyhow::Result<()> {
     if !apply.wait {
         return Ok(());
     }
-    let only = Some(workloads(&documents, &apply.target.namespace(&api.namespace)));
-    let ready = follow(Source::Remote(api.clone()), FollowOptions { only, until_ready: true, explain_with: Some(api) });
+    let namespace = apply.target.namespace(&api.namespace);
+    let only = Some(workloads(&documents, &namespace));
+    let ready =
+        follow(Source::Remote(api.clone()), FollowOptions { only, until_ready: true, explain_with: Some(api.clone()) });
     match apply.timeout {
-        None => ready.await,
+        None => ready.await?,
         Some(limit) => match tokio::time::timeout(limit, ready).await {
-            Ok(ready) => ready,
+            Ok(ready) => ready?,
             Err(_) => bail!("not all workloads are ready after {limit:?}: `steer why` shows what they wait for"),
         },
     }
+    if let Err(error) = print_addresses(&api, &documents, &namespace).await {
+        out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
+    }
+    Ok(())
 }
 
 /// Applies documents in order, CustomResourceDefinitions first, and prints each result. Continues

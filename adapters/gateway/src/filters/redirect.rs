@@ -6,7 +6,7 @@ use crate::download::ResponseBody;
 use crate::failure::Failure;
 use http::header::LOCATION;
 use http::{Response, StatusCode};
-use steersman_application::gateway::Redirect;
+use steersman_application::gateway::{BROWSER_PORT, Redirect};
 use steersman_domain::container_network::LOW_PORT_OFFSET;
 
 pub(super) fn to(status: u16, location: String) -> Result<Response<ResponseBody>, Failure> {
@@ -15,14 +15,26 @@ pub(super) fn to(status: u16, location: String) -> Result<Response<ResponseBody>
     Ok(response)
 }
 
+/// Returns the number of a port for a client that has reached the listener's `own` port at `dialled`. Without root, the
+/// client has come to a higher port, and the other low ports are moved as well.
+fn moved_port(port: u16, own: u16, dialled: Option<u16>) -> u16 {
+    let Some(dialled) = dialled.filter(|_| own < 1024 && port < 1024) else { return port };
+    let is_moved = dialled == own + LOW_PORT_OFFSET || (own == 80 && dialled == BROWSER_PORT);
+    if !is_moved {
+        port
+    } else if port == own {
+        dialled
+    } else {
+        port + LOW_PORT_OFFSET
+    }
+}
+
 pub(super) fn changed(redirect: &Redirect, context: &Context<'_>) -> Result<Response<ResponseBody>, Failure> {
     let scheme = redirect.scheme.as_deref().unwrap_or(context.client.scheme());
     let default = if scheme == "https" { 443 } else { 80 };
     let own = context.client.at.port;
     let port = redirect.port.unwrap_or(if redirect.scheme.is_some() { default } else { own });
-    // Without root, the client has come to a higher port, and the other low ports are moved as well.
-    let is_moved = own.checked_add(LOW_PORT_OFFSET) == context.authority.port_u16() && own < 1024;
-    let port = if is_moved && port < 1024 && redirect.host.is_none() { port + LOW_PORT_OFFSET } else { port };
+    let port = if redirect.host.is_none() { moved_port(port, own, context.authority.port_u16()) } else { port };
     let port = if port == default { String::new() } else { format!(":{port}") };
     let host = redirect.host.as_deref().unwrap_or(context.host);
     to(redirect.status, format!("{scheme}://{host}{port}{}", context.target(redirect.path.as_ref())))

@@ -9,6 +9,7 @@ use super::{http, relay, splice};
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -47,7 +48,7 @@ pub(super) async fn serve_dialed(mut client: TcpStream, from: Ipv4Addr, port: &P
     let _active = port.counters.open();
     if port.is_handled() {
         if let Some(handler) = port.shared.handler.get().and_then(Weak::upgrade) {
-            handler.serve(client, from, &port.binding.service, port.binding.port).await;
+            handler.serve(client, from, &port.binding.service, port.service_port.load(Ordering::Relaxed)).await;
         }
         return;
     }

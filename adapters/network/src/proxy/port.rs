@@ -9,7 +9,7 @@ use super::spec::PodUid;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use steersman_domain::container_network::is_container_address;
 use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS};
 use tokio::time::Instant;
@@ -24,6 +24,8 @@ pub(super) struct Port {
     pub(super) clients: Mutex<AddressSet>,
     http: AtomicBool,
     pub(super) handled: AtomicBool,
+    /// The port of the Service. A node port or an alias is bound at another.
+    pub(super) service_port: AtomicU16,
     state: Mutex<Option<PortState>>,
 }
 
@@ -32,7 +34,8 @@ impl Port {
         let table = Mutex::new(Table::new(shared.config.affinity_clients_per_port));
         let clients = Mutex::new(AddressSet::all());
         let [http, handled] = Default::default();
-        Self { binding, counters, shared, table, clients, http, handled, state: Mutex::new(None) }
+        let service_port = AtomicU16::new(binding.port);
+        Self { binding, counters, shared, table, clients, http, handled, service_port, state: Mutex::new(None) }
     }
 
     pub(super) fn is_http(&self) -> bool {

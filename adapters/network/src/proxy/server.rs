@@ -84,6 +84,14 @@ impl State {
                 self.targets.insert(address, (running.port.clone(), clients.clone()));
                 service.targets.push(address);
             }
+            // Pods meet the same policies at an alias. One that is not bound belongs to another program.
+            for (_, alias) in exposure.aliases.iter().filter(|(of, _)| *of == port.port) {
+                let listener = service.ports.get(&(port.protocol, alias.port(), Some(*alias.ip())));
+                if listener.is_some_and(|it| !matches!(it.port.state(), Some(PortState::Blocked { .. }))) {
+                    self.targets.insert((port.protocol, *alias), (running.port.clone(), exposure.clients.clone()));
+                    service.targets.push((port.protocol, *alias));
+                }
+            }
         }
     }
 }
@@ -104,8 +112,13 @@ fn required_ports<'a>(spec: &'a ServiceSpec, exposure: &'a Exposure) -> impl Ite
         let node_port = port.node_port.map(|number| (number, Ipv4Addr::UNSPECIFIED));
         // A node port of the same number answers on the host's addresses already.
         let hosts = exposure.hosts.iter().filter(|_| port.node_port != Some(port.port)).map(|host| (port.port, *host));
-        let others =
-            node_port.into_iter().chain(hosts).map(move |(number, ip)| ((port.protocol, number, Some(ip)), outside));
+        let aliases = exposure.aliases.iter().filter(|(of, _)| *of == port.port && port.protocol == Protocol::Tcp);
+        let aliases = aliases.map(|(_, address)| (address.port(), *address.ip()));
+        let others = node_port
+            .into_iter()
+            .chain(hosts)
+            .chain(aliases)
+            .map(move |(number, ip)| ((port.protocol, number, Some(ip)), outside));
         std::iter::once(((port.protocol, port.port, None), port)).chain(others)
     })
 }
@@ -273,6 +286,7 @@ impl Proxy {
             *running.port.clients.lock() = clients;
             if id.0 == Protocol::Tcp {
                 running.port.handled.store(exposure.is_handled, Ordering::Relaxed);
+                running.port.service_port.store(required.port, Ordering::Relaxed);
                 running.port.table.lock().last_resort.clone_from(&exposure.last_resort);
             }
             pods_removed |= configure(&running.port, required, spec, &mut state.pods);

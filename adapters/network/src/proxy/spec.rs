@@ -163,6 +163,8 @@ pub struct Exposure {
     /// Addresses of this host on which the proxy listens. Listening on all would take the ports from every
     /// virtual IP.
     pub hosts: Vec<Ipv4Addr>,
+    /// Further listeners, each for the TCP port with this number. They admit the clients of `hosts`.
+    pub aliases: Vec<(u16, SocketAddrV4)>,
     /// Further addresses that the router serves.
     pub routed: Vec<Ipv4Addr>,
     /// The clients that `hosts` and `routed` admit.
@@ -180,6 +182,7 @@ impl Default for Exposure {
             left_to_pods: Vec::new(),
             last_resort: Vec::new(),
             hosts: Vec::new(),
+            aliases: Vec::new(),
             routed: Vec::new(),
             clients,
             outside: None,

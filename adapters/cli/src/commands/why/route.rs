@@ -4,13 +4,15 @@ use crate::client::{Api, ApiRequest, has_status};
 use crate::files::Document;
 use crate::out;
 use anyhow::ensure;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use steersman_application::gateway::{Step, Trace};
 
 const PATH: &str = "/apis/steersman.io/v1/trace";
-/// The wait of `steer up` for the addresses of its Ingresses, in polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const MAX_POLLS: usize = 50;
+/// The wait for the addresses of Ingresses, which those of other controllers never get.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wait for their ports, which nodes of earlier releases never report.
+const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn trace(api: &Api, parameter: &'static str, value: &str) -> anyhow::Result<Trace> {
     Ok(serde_json::from_value(api.json(ApiRequest::get(PATH).query(parameter, value)).await?)?)
@@ -48,31 +50,44 @@ pub(super) async fn explain_object(api: &Api, kind: &str, namespace: &str, name:
     Ok(if steps.is_empty() { String::new() } else { format!("Requests:\n{}", lines(steps.iter())) })
 }
 
-/// Prints the URLs of the Ingresses in some manifests, and what keeps clients from them.
+fn has_step(trace: &Trace, reason: &str) -> bool {
+    trace.steps.iter().any(|step| step.reason == reason)
+}
+
+/// Prints the URLs of the Ingresses in some manifests, and what keeps clients from them. `namespace` is the default.
 ///
 /// # Errors
 /// When the server cannot be asked.
-pub async fn print_addresses(api: &Api, documents: &[Document]) -> anyhow::Result<()> {
-    let mut polls = 0..MAX_POLLS;
+pub async fn print_addresses(api: &Api, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
+    let began = Instant::now();
     for object in documents.iter().map(|document| &document.object).filter(|object| object["kind"] == "Ingress") {
-        let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&api.namespace);
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or(namespace);
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let ask = async || trace(api, "object", &format!("Ingress/{namespace}/{name}")).await;
-        let mut traced = ask().await?;
-        while traced.addresses.is_empty() && polls.next().is_some() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            traced = ask().await?;
-            if !traced.addresses.is_empty() {
-                // The hosts report a port that they cannot bind a moment later.
-                tokio::time::sleep(POLL_INTERVAL * 2).await;
-                traced = ask().await?;
+        let traced = loop {
+            let traced = match trace(api, "object", &format!("Ingress/{namespace}/{name}")).await {
+                // The server is Kubernetes, or of an earlier release, or this user may not ask.
+                Err(error) if has_status(&error, 404) || has_status(&error, 403) => return Ok(()),
+                traced => traced?,
+            };
+            let is_doubtful = traced.addresses.is_empty() || has_step(&traced, "PortBlocked");
+            let timeout = if is_doubtful { ADDRESS_TIMEOUT } else { PORTS_TIMEOUT };
+            // Until a host has reported its ports, the URLs may have the wrong ones.
+            if has_step(&traced, "Listening") || began.elapsed() > timeout {
+                break traced;
             }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
+        // Another controller may serve that class.
+        if traced.source.is_none() && object["spec"]["ingressClassName"].is_string() {
+            continue;
         }
-        let at =
-            if traced.addresses.is_empty() { String::new() } else { format!(" (at {})", traced.addresses.join(", ")) };
-        let summary = match traced.urls.is_empty() {
-            true => format!("not served: see `steer why ingress/{name}`"),
-            false => traced.urls.join(" ") + &at,
+        let summary = if traced.urls.is_empty() {
+            format!("not served: see `steer why ingress/{name}`")
+        } else if traced.addresses.is_empty() {
+            format!("no host serves it yet: see `steer why ingress/{name}`")
+        } else {
+            let doubt = if has_step(&traced, "Listening") { "" } else { "; no host has confirmed the port" };
+            format!("{} (at {}{doubt})", traced.urls.join(" "), traced.addresses.join(", "))
         };
         // Its pods are still starting.
         let failures = traced.steps.iter().filter(|step| !step.works && !step.reason.contains("Endpoints"));

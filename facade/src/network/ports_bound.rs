@@ -1,0 +1,60 @@
+//! The condition `PortsBound` of a Service, from the states of its listeners on this host.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use steersman_application::gateway::{BROWSER_PORT, LISTENING, SERVICE_LABEL};
+use steersman_domain::meta::condition;
+use steersman_domain::{Condition, Service, Time};
+use steersman_network::proxy::{PortReport, PortState};
+
+const PORTS_BOUND: &str = "PortsBound";
+
+/// What this host has to report.
+#[derive(Debug)]
+pub(super) struct PortsBound {
+    pub(super) condition: Condition,
+    /// The reason and the message of an Event, if there is a problem.
+    pub(super) warning: Option<(&'static str, String)>,
+}
+
+/// Returns the text that names the ports on 127.0.0.1, from which clients of the gateway learn its URLs.
+fn listening(ports: &[PortReport]) -> Option<String> {
+    let bound = ports.iter().filter_map(|report| match &report.state {
+        PortState::Listening { address } | PortState::Remapped { address, .. } => Some(address),
+        PortState::Blocked { .. } => None,
+    });
+    let numbers: BTreeSet<u16> = bound.filter(|at| *at.ip() == Ipv4Addr::LOCALHOST).map(|at| at.port()).collect();
+    let numbers: Vec<String> = numbers.iter().map(u16::to_string).collect();
+    if numbers.is_empty() { None } else { Some(format!("{LISTENING}{}", numbers.join(", "))) }
+}
+
+impl PortsBound {
+    /// Returns the report, if one is needed. `is_retry` is true if another writer has come before the first attempt.
+    pub(super) fn of(service: &Service, ports: &[PortReport], is_retry: bool, now: Time) -> Option<Self> {
+        let is_gateway = service.metadata.labels.contains_key(SERVICE_LABEL);
+        let listening = if is_gateway { listening(ports) } else { None };
+        // The gateway works without the port for browsers.
+        let is_optional = is_gateway && service.spec.ports.iter().all(|port| port.port != i32::from(BROWSER_PORT));
+        let needed = ports.iter().filter(|report| !(is_optional && report.port == BROWSER_PORT));
+        let problems = needed.filter_map(|report| match &report.state {
+            PortState::Listening { .. } => None,
+            PortState::Remapped { problem, .. } => Some(("PortRemapped", problem)),
+            PortState::Blocked { problem } => Some(("PortBlocked", problem)),
+        });
+        // A blocked port comes first, since a remapped one works.
+        if let Some((reason, problem)) = problems.min_by_key(|(reason, _)| *reason == "PortRemapped") {
+            let text = format!("{}: {}", problem.cause, problem.remedy);
+            let warning = Some((reason, format!("port {}: {text}", problem.port)));
+            let message = listening.map(|listening| format!("{listening}; {text}")).unwrap_or(text);
+            return Some(PortsBound { condition: Condition::new(PORTS_BOUND, false, reason, message, now), warning });
+        }
+        let is_needed = match condition(&service.status.conditions, PORTS_BOUND) {
+            // That writer may be another host, with a problem of its own.
+            Some(old) => old.is_true() || !is_retry,
+            None => listening.is_some(),
+        };
+        let message = listening.unwrap_or_else(|| "all ports are bound".to_owned());
+        let condition = Condition::new(PORTS_BOUND, true, "Listening", message, now);
+        is_needed.then_some(PortsBound { condition, warning: None })
+    }
+}
