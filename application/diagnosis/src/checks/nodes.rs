@@ -3,9 +3,10 @@
 use super::list;
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
+use std::net::IpAddr;
 use steersman_application::network::policy::missing_router;
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, Key, Kind, Node, Pod, Resource as _};
+use steersman_domain::{Condition, EndpointSlice, Key, Kind, Node, Pod, Resource as _};
 
 pub(super) const ROUTER_REMEDY: &str = "Correct what the node's condition PodNetwork names and restart it, or do without policies by `--pod-network shim`.";
 
@@ -30,12 +31,44 @@ fn remedy(trouble: &Condition) -> Option<&'static str> {
     })
 }
 
+fn internal_ip(node: &Node) -> Option<IpAddr> {
+    node.status.addresses.iter().find(|address| address.kind == "InternalIP")?.address.parse().ok()
+}
+
 impl View<'_> {
+    /// Explains a silent node on another host if the servers have only loopback addresses. The node may be healthy.
+    pub(super) fn cut_off(&self, node: &Node) -> Option<Finding> {
+        let ready = condition(&node.status.conditions, "Ready").filter(|it| it.status == "Unknown")?;
+        let address = internal_ip(node).filter(|ip| !ip.is_loopback())?;
+        let api = self.get::<EndpointSlice>("default", "kubernetes")?;
+        let servers = api.endpoints.iter().flat_map(|endpoint| &endpoint.addresses);
+        let servers: Vec<IpAddr> = servers.filter_map(|address| address.parse().ok()).collect();
+        // A ready node at that address shows that the host reaches a server.
+        let is_reached = self.all::<Node>("").iter().any(|it| it.is_ready() && internal_ip(it) == Some(address));
+        if is_reached || !servers.iter().all(IpAddr::is_loopback) {
+            return None;
+        }
+        let port = api.ports.first()?.port?;
+        let cause = format!(
+            "it has been unreachable for {}: the server's address is {}:{port}, which its host {address} cannot reach",
+            self.age(ready.last_transition_time),
+            servers.first()?
+        );
+        let remedy = format!(
+            "Start the server on the address that the node has joined: `steer down`, then `steer up --listen \
+                0.0.0.0:{port} --advertise-address IP`."
+        );
+        Some(Finding::error(&node.key(), "NodeNotReady", cause).remedy(remedy).since(ready.last_transition_time))
+    }
+
     pub(super) fn node(&self, node: &Node) -> Vec<Finding> {
         let key = node.key();
         let conditions = &node.status.conditions;
         let ready = condition(conditions, "Ready");
         let since = ready.and_then(|it| it.last_transition_time).or(node.metadata.creation_timestamp);
+        if let Some(finding) = self.cut_off(node) {
+            return vec![finding];
+        }
         if !node.is_ready() {
             let message = ready.map_or("its agent has never reported", |it| &it.message);
             let (state, remedy) = match ready {

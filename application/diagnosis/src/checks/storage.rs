@@ -62,6 +62,9 @@ impl View<'_> {
         if nodes.iter().any(|node| node.is_ready()) || !self.knows(&Collection::of(&Key::cluster(Kind::Node, ""))) {
             return None;
         }
+        if let Some(finding) = nodes.iter().find_map(|node| self.cut_off(node)) {
+            return Some(finding);
+        }
         let (place, since) = match nodes.first() {
             Some(node) => {
                 let since = condition(&node.status.conditions, "Ready").and_then(|it| it.last_transition_time);
