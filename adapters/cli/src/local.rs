@@ -2,10 +2,13 @@
 
 use crate::client::default_state_dir;
 use crate::settings;
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 /// Data directory of the service that the packages install.
 const SERVICE_DATA_DIR: &str = "/var/lib/steersman";
+/// The same for the service of an agent.
+const AGENT_SERVICE_DATA_DIR: &str = "/var/lib/steersman-agent";
 
 /// Returns the data directory of the cluster on this machine: the given one, that of the settings,
 /// the user's own, or that of the service.
@@ -32,6 +35,44 @@ fn choose(user_dir: anyhow::Result<PathBuf>, service: &Path) -> anyhow::Result<P
         Err(error) if !is_used(service) => Err(error),
         _ => Ok(service.to_owned()),
     }
+}
+
+/// Returns the default data directory of an agent. It is not that of a server, since both may run on one machine.
+///
+/// # Errors
+/// When there is no default directory.
+pub fn default_agent_dir() -> anyhow::Result<PathBuf> {
+    Ok(default_state_dir()?.join("agent"))
+}
+
+/// Returns the data directory of the server or the agent on this machine, for commands that work on either.
+///
+/// # Errors
+/// As [`data_dir`].
+pub fn node_dir(explicit: Option<PathBuf>) -> anyhow::Result<PathBuf> {
+    if explicit.is_some() || std::env::var_os("STEERSMAN_DATA_DIR").is_some_and(|dir| !dir.is_empty()) {
+        return data_dir(explicit);
+    }
+    let configured = settings::command_values("data-dir", true)?.into_iter().flat_map(std::path::absolute);
+    let agents: Vec<PathBuf> = configured.chain(default_agent_dir()).chain([AGENT_SERVICE_DATA_DIR.into()]).collect();
+    Ok(server_or_agent(data_dir(None)?, &agents))
+}
+
+/// Prefers what runs to what has run, and the server to an agent.
+fn server_or_agent(server: PathBuf, agents: &[PathBuf]) -> PathBuf {
+    let running = std::iter::once(&server).chain(agents).find(|dir| is_running(dir));
+    // Only servers write one.
+    let stopped = if server.join("kubeconfig").exists() { None } else { agents.iter().find(|dir| has_agent(dir)) };
+    running.or(stopped).cloned().unwrap_or(server)
+}
+
+fn is_running(data_dir: &Path) -> bool {
+    File::open(data_dir.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Returns whether an agent has joined a cluster with this data directory.
+pub fn has_agent(data_dir: &Path) -> bool {
+    data_dir.join("membership.json").exists()
 }
 
 /// Returns the command to run next on a cluster that has just started.
@@ -81,6 +122,28 @@ mod tests {
         assert_eq!(choose(Err(anyhow::anyhow!("no HOME")), &service).expect("a directory"), service);
         start(&user_dir);
         assert_eq!(chosen(), user_dir);
+    }
+
+    #[test]
+    fn an_agent_is_chosen_if_it_runs_alone_or_there_is_no_server() {
+        let server = tempfile::tempdir().expect("a folder");
+        let agent = server.path().join("agent");
+        let is_agent = || server_or_agent(server.path().to_owned(), std::slice::from_ref(&agent)) == agent;
+        let run = |dir: &Path| {
+            let lock = File::create(dir.join("lock")).expect("made");
+            lock.lock().expect("free");
+            lock
+        };
+        assert!(!is_agent(), "neither exists");
+        std::fs::create_dir(&agent).expect("made");
+        std::fs::write(agent.join("membership.json"), "").expect("written");
+        assert!(is_agent(), "there is no server");
+        std::fs::write(server.path().join("kubeconfig"), "").expect("written");
+        assert!(!is_agent(), "both have stopped");
+        let _agent = run(&agent);
+        assert!(is_agent(), "it runs alone");
+        let _server = run(server.path());
+        assert!(!is_agent(), "both run");
     }
 
     #[test]

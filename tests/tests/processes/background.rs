@@ -6,9 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
+use steersman_tests::agent::token;
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::process::{self, Signal};
-use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::until;
 
 /// A user with a home of its own. Whatever still runs there at the end is killed.
@@ -127,6 +128,64 @@ fn down_unmounts_memory_volumes_and_refuses_other_mounts() {
     let output = shell.output().expect("unshare starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && errors.contains("data/backups: unmount it first"), "{errors}");
+}
+
+#[test]
+fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
+    let user = User::new();
+    let (success, output) = user.steer(&["restart"]);
+    assert!(!success && output.contains("no record of a start"), "{output}");
+    let listen = free_address();
+    let ready = format!("ready: https://{listen} ");
+    let has_room_for = |pods: &str| {
+        let node = || user.steer(&["get", "node", "kept", "-o", "json"]).1;
+        until(TIMEOUT, "the capacity of the node", || node().contains(&format!(r#""pods": "{pods}""#)), node);
+    };
+    user.ok(&["up", "--detach", "--listen", &listen, "--dashboard=off", "--node-name=kept", "--max-pods=7"]);
+    let pid = || std::fs::read_to_string(user.home().join(".local/state/steersman/steer.pid")).expect("written");
+    let first = pid();
+
+    let settings = user.home().join(".config/steersman/steersman.toml");
+    std::fs::create_dir_all(settings.parent().expect("a folder")).expect("made");
+    std::fs::write(&settings, "max-pod = 1").expect("written");
+    let (success, output) = user.steer(&["restart"]);
+    assert!(!success && output.contains("nothing was restarted") && output.contains("max-pod"), "{output}");
+    has_room_for("7");
+    std::fs::remove_file(&settings).expect("removed");
+
+    let output = user.ok(&["restart"]);
+    assert!(output.contains(&ready) && !output.contains("note:") && pid() != first, "{output}");
+    has_room_for("7");
+    assert!(user.ok(&["config", "show"]).contains(&format!("listen = \"{listen}\"  # the last start")));
+
+    user.ok(&["down"]);
+    let output = user.ok(&["up", "--detach"]);
+    let remembered = format!("remembered from the last start: --dashboard=off --listen={listen} --node-name=kept");
+    assert!(output.contains(&ready) && output.matches(&remembered).count() == 1, "{output}");
+    assert!(output.contains("the last start also had --max-pods=7"), "{output}");
+    has_room_for("110");
+
+    user.ok(&["down"]);
+    let output = user.ok(&[&User::UP[..], &["--forget"]].concat());
+    assert!(output.contains("dashboard: ") && !output.contains("remembered"), "{output}");
+    user.ok(&["down"]);
+}
+
+#[test]
+fn commands_find_an_agent_that_is_alone_on_its_host() {
+    let up = SteerUp::start_with(Options::with(&["--nodes", "0"]));
+    let user = User::new();
+    let token = token(&up);
+    user.ok(&["agent", "--detach", "--server", up.url(), "--token", &token, "--node-name=alone"]);
+    let state = user.home().join(".local/state/steersman");
+    assert!(!std::fs::read_to_string(state.join("agent/last-start.json")).expect("written").contains(&token));
+    user.ok(&["image", "list"]);
+    assert!(state.join("agent/images").exists() && !state.join("images").exists());
+    assert!(user.ok(&["restart"]).contains("joined as alone"));
+    let stopped = format!("the agent in {} has stopped", state.join("agent").display());
+    assert!(user.ok(&["down"]).contains(&stopped));
+    assert!(user.ok(&["agent", "--detach"]).contains("joined as alone"), "it remembers its server");
+    assert!(user.ok(&["down"]).contains(&stopped));
 }
 
 #[test]

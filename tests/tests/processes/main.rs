@@ -6,6 +6,7 @@ mod backups;
 mod dns;
 mod durability;
 mod faults;
+mod former_nodes;
 mod host_check;
 mod hosts;
 mod identity;

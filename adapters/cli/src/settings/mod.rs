@@ -25,10 +25,18 @@ pub fn setting(key: &str) -> anyhow::Result<Option<String>> {
 /// # Errors
 /// As [`setting`].
 pub fn setting_values(key: &str) -> anyhow::Result<Vec<String>> {
+    command_values(key, false)
+}
+
+/// Returns all values of a setting of servers, or of agents.
+///
+/// # Errors
+/// As [`setting`].
+pub fn command_values(key: &str, for_agent: bool) -> anyhow::Result<Vec<String>> {
     if let Some(text) = std::env::var(variable(key)).ok().filter(|text| !text.is_empty()) {
         return Ok(vec![text]);
     }
     let entries = file::find(std::env::var_os(variable(CONFIG_FLAG)))?.map(|file| file.entries).unwrap_or_default();
-    let named = entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
+    let named = entries.into_iter().find(|entry| entry.for_agent == for_agent && entry.key == key);
     Ok(named.map(|entry| entry.values).unwrap_or_default())
 }

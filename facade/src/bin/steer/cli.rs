@@ -11,7 +11,7 @@ use crate::maintenance::{backup, image, state};
 use crate::manual;
 use crate::mirror;
 use crate::server;
-use crate::server::{agent, down, host_check, test_cluster, up};
+use crate::server::{agent, down, host_check, restart, test_cluster, up};
 use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
@@ -37,6 +37,8 @@ pub(crate) enum Command {
     Up(Box<up::Up>),
     /// Stop the cluster or an agent in the background. Also ends the pods that a stopped one has left running
     Down(down::Down),
+    /// Restart the cluster or an agent in the background, with the flags of its last start
+    Restart(restart::Restart),
     /// Print the kubeconfig of the cluster on this machine, or merge it into your own
     Kubeconfig(kubeconfig::Kubeconfig),
     /// Run the API server and the controllers, without a node
@@ -168,6 +170,8 @@ mod tests {
             "up --leave-pods --strict",
             "down --data-dir d --grace 0s",
             "up --detach --wait -f a.yaml",
+            "server --detach --forget",
+            "restart --data-dir d --grace 0s",
             "kubeconfig",
             "kubeconfig --merge --name prod --data-dir d",
             "man d",

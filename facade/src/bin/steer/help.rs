@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 /// Each command, as the example of its use.
 const COMMANDS: [(&str, &[&str]); 7] = [
-    ("Run a cluster", &["check", "up -f app.yaml", "down", "kubeconfig --merge", "dashboard"]),
+    ("Run a cluster", &["check", "up -f app.yaml", "down", "restart", "kubeconfig --merge", "dashboard"]),
     (
         "Deploy",
         &[
@@ -135,6 +135,9 @@ mod tests {
         let servers = ["up", "server", "agent"].into_iter().filter_map(|name| program.find_subcommand(name));
         let plain = servers.flat_map(Command::get_arguments).filter(|arg| arg.get_help_heading().is_none());
         let plain: BTreeSet<&str> = plain.filter(|arg| !arg.is_hide_set()).filter_map(|arg| arg.get_long()).collect();
-        assert_eq!(plain, ["config", "data-dir", "detach", "filename", "leave-pods", "strict", "wait"].into());
+        assert_eq!(
+            plain,
+            ["config", "data-dir", "detach", "filename", "forget", "leave-pods", "strict", "wait"].into()
+        );
     }
 }

@@ -21,7 +21,7 @@ use clap::CommandFactory as _;
 use cli::{Cli, Command};
 use compat::{demo, kclone, kube9};
 use maintenance::{backup, image, state};
-use server::{agent, down, test_cluster, up};
+use server::{agent, down, restart, test_cluster, up};
 use std::ffi::OsString;
 use std::future::Future;
 use std::pin::Pin;
@@ -68,10 +68,16 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
         // As for every other invalid command line.
         return Ok(ExitCode::from(2));
     }
-    run(config::command_line::<Cli>(&line, help::arrange)?.command)
+    let (cli, start) = config::command_line::<Cli>(&line, help::arrange)?;
+    run(cli.command, start)
 }
 
-fn run(command: Command) -> anyhow::Result<ExitCode> {
+/// Checks a command line and its settings without running it.
+fn check_line(line: &[OsString]) -> anyhow::Result<()> {
+    config::command_line::<Cli>(line, help::arrange).map(drop)
+}
+
+fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCode> {
     if matches!(command, Command::Up(_) | Command::Server(_) | Command::Agent(_)) {
         steersman_runtime::process::protect_from_oom_killer();
     }
@@ -79,11 +85,12 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Example(example) => return example::run(*example),
         Command::Kclone(kclone) => return kclone::run(*kclone, Cli::command()),
         Command::Check(check) => check.run(),
-        Command::Up(up) => up::run_up(up.options()?),
+        Command::Up(up) => up::run_up(up.options()?, start),
         Command::Kube9(kube9) => kube9::run(*kube9),
-        Command::Server(server) => server::run_server(&server.options()?),
-        Command::Agent(agent) => agent::run_agent(agent.options()?),
+        Command::Server(server) => server::run_server(*server, start),
+        Command::Agent(agent) => agent::run_agent(agent.options()?, start),
         Command::Down(down) => run_client(down::run(down)),
+        Command::Restart(args) => run_client(restart::run(args, check_line)),
         Command::Token(token::Token::Create(create)) => run_client(token::create_token(create.options()?)),
         Command::Simulate(args) => simulate::run(*args),
         Command::TestCluster(args) => return test_cluster::run(&args),

@@ -12,32 +12,29 @@ pub(crate) mod image_flags;
 pub(crate) mod network;
 pub(crate) mod notify;
 pub(crate) mod parent;
+pub(crate) mod restart;
 pub(crate) mod settings;
 pub(crate) mod stop;
 pub(crate) mod test_cluster;
 pub(crate) mod token_file;
 pub(crate) mod up;
 
+use crate::config::Start;
 use crate::dashboard;
 use clap::Args;
-use settings::{Serve, ServeOptions};
+use settings::Serve;
+use std::process::Stdio;
 use stop::PodShutdown;
+use up::background;
 
 /// The arguments of `server`.
 #[derive(Debug, Args)]
 pub(crate) struct Server {
+    /// Run in the background: return when the API is ready. `steer down` stops it
+    #[arg(long)]
+    detach: bool,
     #[command(flatten)]
     serve: Serve,
-}
-
-impl Server {
-    /// Applies the defaults.
-    ///
-    /// # Errors
-    /// As [`Serve::options`].
-    pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
-        self.serve.options()
-    }
 }
 
 /// Runs a server until the first stop signal, then stops it gracefully. A second signal stops it
@@ -45,11 +42,18 @@ impl Server {
 ///
 /// # Errors
 /// When the address or the data directory is in use.
-pub(crate) fn run_server(options: &ServeOptions) -> anyhow::Result<()> {
+pub(crate) fn run_server(server: Server, start: Option<Start>) -> anyhow::Result<()> {
+    let options = server.serve.options()?;
+    if server.detach && !background::detach_if_background() {
+        return background::detach("server", &options.data_dir, Stdio::null());
+    }
     let builder = options.builder()?.nodes(0);
     stop::block_on(async move |mut stop| {
         let listener = dashboard::bind(options.dashboard, options.listen).await?;
         let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
+        if let Some(start) = &start {
+            start.save(&options.data_dir);
+        }
         let _dashboard = dashboard::open(listener, &cluster, false, None)?;
         let _watchdog = notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
         let result = stop::wait_for_stop(&cluster, &mut stop).await;

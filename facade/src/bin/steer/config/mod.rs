@@ -4,12 +4,15 @@
 //! setting with the same name and the same checks.
 
 mod show;
+mod start;
 mod values;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Parser};
 pub(crate) use show::{Config, run};
+use start::Remembered;
+pub(crate) use start::{BACKGROUND_ENV, Start};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use steersman_cli::settings::file::{self, Entry, File};
@@ -19,7 +22,7 @@ pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// Flags that are not settings: each is about one call of the command.
-const NON_SETTING_FLAGS: [&str; 2] = ["help", "detach"];
+const NON_SETTING_FLAGS: [&str; 3] = ["help", "detach", "forget"];
 
 const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
     steersman.toml: `steer config show` lists them with their values.";
@@ -283,15 +286,30 @@ fn config_argument(args: &[OsString]) -> Option<OsString> {
     std::env::var_os(variable(CONFIG_FLAG))
 }
 
-/// Parses the command line, with settings from the environment and the settings file.
+/// Returns what the data directory of a command line remembers. The parser reports invalid arguments later.
+fn remembered(command: &Command, name: &str, args: &[OsString], file: Option<&File>) -> Remembered {
+    let parser = subcommand(command, name).clone().mut_args(|arg| arg.required(false));
+    match parser.clone().try_get_matches_from(&args[1..]) {
+        Ok(matches) if !matches.get_flag("forget") && !start::is_service() => Remembered::find(&parser, &matches, file),
+        Ok(_) | Err(_) => Remembered::default(),
+    }
+}
+
+/// Parses the command line, with settings from the environment, the settings file and the last start. Also returns the
+/// record of this start, for commands that keep one.
 ///
 /// # Errors
 /// Invalid settings; several are printed first. Invalid arguments and `--help` exit the process.
-pub(crate) fn command_line<Cli: Parser>(args: &[OsString], arrange: fn(Command) -> Command) -> anyhow::Result<Cli> {
+pub(crate) fn command_line<Cli: Parser>(
+    args: &[OsString],
+    arrange: fn(Command) -> Command,
+) -> anyhow::Result<(Cli, Option<Start>)> {
     let mut command = arrange(with_variables(Cli::command()));
     let name =
         args.get(1).and_then(|word| word.to_str()).and_then(|word| COMMANDS.into_iter().find(|name| *name == word));
     let mut file = None;
+    let mut last = Remembered::default();
+    let mut start = None;
     let mut args = std::borrow::Cow::Borrowed(args);
     if let Some(name) = name {
         args = renamed::rewrite_flags(&args, name == file::AGENT).map_err(anyhow::Error::msg)?.into();
@@ -304,12 +322,21 @@ pub(crate) fn command_line<Cli: Parser>(args: &[OsString], arrange: fn(Command) 
         if let Some(file) = &file {
             command = with_file(command, name, file);
         }
+        last = remembered(&command, name, &args, file.as_ref());
+        args.to_mut().splice(2..2, start::words(&last.kept).into_iter().map(OsString::from));
     }
     let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| error.exit());
     if let Some((name, matches)) = matches.subcommand().filter(|(name, _)| COMMANDS.contains(name)) {
-        steersman_cli::errors::combine_errors(
-            conflicts(name, matches, file.as_ref()).into_iter().map(anyhow::Error::msg).collect(),
-        )?;
+        let conflicts = conflicts(name, matches, file.as_ref());
+        // The process in the background reads the same, and its output is shown.
+        let is_repeated = matches.get_flag("detach") && std::env::var_os(BACKGROUND_ENV).is_none();
+        if !is_repeated || !conflicts.is_empty() {
+            last.notes().into_iter().for_each(steersman_cli::out::eprintln);
+        }
+        steersman_cli::errors::combine_errors(conflicts.into_iter().map(anyhow::Error::msg).collect())?;
+        if !start::is_service() {
+            start = Some(Start::new(subcommand(&command, name), matches));
+        }
     }
-    Ok(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()))
+    Ok((Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()), start))
 }

@@ -1,6 +1,7 @@
 //! `steer config`: shows the settings with their sources, and checks them.
 
 use super::file::{self, File};
+use super::start::{Flags, Remembered};
 use super::{
     COMMANDS, CONFIG_FLAG, conflicts, file_errors, origin, settings, subcommand, unknown_variables, variable,
     variable_errors, with_file, with_variables,
@@ -51,7 +52,9 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
     }
     steersman_cli::errors::combine_errors(errors)?;
     if let Some(of) = of {
-        return out::print(&render_settings(&command, &of, file.as_ref())?);
+        let (parser, matches) = parse_settings(&command, &of, file.as_ref())?;
+        let kept = Remembered::find(&parser, &matches, file.as_ref()).kept;
+        return out::print(&render_settings(&command, &of, file.as_ref(), &kept)?);
     }
     let mut errors = Vec::new();
     for name in COMMANDS {
@@ -92,10 +95,14 @@ fn format_toml(arg: &Arg, texts: &[String]) -> String {
 }
 
 /// Formats the settings of a command as an equivalent settings file.
-fn render_settings(command: &Command, name: &str, file: Option<&File>) -> anyhow::Result<String> {
+fn render_settings(command: &Command, name: &str, file: Option<&File>, kept: &Flags) -> anyhow::Result<String> {
     let (parser, matches) = parse_settings(command, name, file)?;
     let mut text = if name == file::AGENT { format!("[{}]\n", file::AGENT) } else { String::new() };
     for (key, arg) in settings(&parser) {
+        if let Some(values) = kept.get(key) {
+            text += &format!("{key} = {}  # the last start\n", format_toml(arg, values));
+            continue;
+        }
         let id = arg.get_id().as_str();
         let origin = origin(name, key, matches.value_source(id), file);
         let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy().into_owned());
@@ -152,13 +159,13 @@ mod tests {
     fn shown_settings_are_a_valid_settings_file() {
         let command = Cli::command();
         for name in COMMANDS {
-            let text = render_settings(&command, name, None).expect("shown");
+            let text = render_settings(&command, name, None, &Flags::new()).expect("shown");
             let dir = tempfile::tempdir().expect("a folder");
             let path = dir.path().join("steersman.toml");
             std::fs::write(&path, &text).expect("written");
             let file = File::read(&path).expect("it is TOML");
             assert!(file_errors(&command, &file).is_empty(), "{text}");
-            let again = render_settings(&command, name, Some(&file)).expect("shown");
+            let again = render_settings(&command, name, Some(&file), &Flags::new()).expect("shown");
             let values = |text: &str| -> Vec<String> {
                 text.lines().filter_map(|line| Some(line.split_once("  # ")?.0.to_owned())).collect()
             };

@@ -33,7 +33,7 @@ pub(crate) enum ImageCommand {
 /// Location and settings of the store.
 #[derive(Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// Data directory of the server or agent. Default: as in the settings
+    /// Data directory of the server or agent. Default: as for `steer down`
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -85,10 +85,14 @@ pub(crate) struct Save {
 
 impl StoreArgs {
     fn open(self) -> anyhow::Result<LocalImages> {
-        let data_dir = local::data_dir(self.data_dir)?;
+        let data_dir = local::node_dir(self.data_dir)?;
         let program = std::env::current_exe().context("cannot find the path of this program")?;
-        LocalImages::open(&data_dir, self.images.or_configured()?.settings()?, vec![program.into(), "__shim".into()])
-            .with_context(|| format!("cannot open the images of {}", data_dir.display()))
+        LocalImages::open(
+            &data_dir,
+            self.images.or_configured(&data_dir)?.settings()?,
+            vec![program.into(), "__shim".into()],
+        )
+        .with_context(|| format!("cannot open the images of {}", data_dir.display()))
     }
 }
 

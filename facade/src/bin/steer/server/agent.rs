@@ -1,5 +1,6 @@
 //! `steer agent`: a node that joins a cluster.
 
+use crate::config::Start;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::network::NetworkFlags;
@@ -24,7 +25,7 @@ pub(crate) struct Agent {
     /// /etc/steersman/steersman.toml, if one exists
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Server to join, as https://HOST:PORT; separate several servers with commas
+    /// Server to join, as https://HOST:PORT; separate several servers with commas. Needed only the first time
     #[arg(long, value_name = "URL", value_parser = parse_server_urls)]
     server: String,
     /// Join token from `steer token create`; needed only the first time
@@ -44,6 +45,9 @@ pub(crate) struct Agent {
     /// Data directory. Default: $XDG_STATE_HOME/steersman/agent
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Start without the addresses and names that the data directory remembers from its last start
+    #[arg(long)]
+    forget: bool,
     /// Source of pod usage metrics
     #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]
     metrics_source: String,
@@ -147,8 +151,7 @@ impl Agent {
     pub(crate) fn options(self) -> anyhow::Result<AgentOptions> {
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
-            // Separate from a server's directory, since both may run on the same machine.
-            None => steersman_cli::client::default_state_dir()?.join("agent"),
+            None => steersman_cli::local::default_agent_dir()?,
         };
         // Parsed here and not by clap, which would print the rejected token.
         let token = self
@@ -188,7 +191,7 @@ impl Agent {
 ///
 /// # Errors
 /// When the server cannot be reached, the token is wrong, used or expired, or the node is revoked.
-pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
+pub(crate) fn run_agent(options: AgentOptions, start: Option<Start>) -> anyhow::Result<()> {
     if options.detach && !background::detach_if_background() {
         return background::detach("agent", &options.data_dir, Stdio::null());
     }
@@ -219,6 +222,9 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
             () = stop.signalled() => return Ok(()),
             joined = JoinedNode::join_with(node, settings) => joined?,
         };
+        if let Some(start) = &start {
+            start.save(&options.data_dir);
+        }
         background::allow_stop(&options.data_dir);
         if let Err(error) = out::println(format!("joined as {}", joined.name())) {
             out::eprintln(format!("cannot write to standard output ({error:#}): the node keeps running"));

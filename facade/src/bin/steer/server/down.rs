@@ -15,7 +15,7 @@ use steersman_cli::out;
 #[derive(Debug, Args)]
 pub(crate) struct Down {
     /// Data directory of the server or agent. Default: that of `steer up`, from steersman.toml or
-    /// $XDG_STATE_HOME/steersman, or of the service, /var/lib/steersman
+    /// $XDG_STATE_HOME/steersman, or of the service, /var/lib/steersman; that of the agent if only an agent runs
     #[arg(long, value_name = "DIR", env = "STEERSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// Time that programs have to stop, such as `30s`; `0s` kills them immediately
@@ -32,8 +32,17 @@ pub(crate) struct Down {
 /// When a service, or a server that was not started with `--detach`, uses the directory, or a pod
 /// cannot be ended.
 pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
-    let data_dir = local::data_dir(down.data_dir)?;
+    let data_dir = local::node_dir(down.data_dir.clone())?;
     if down.delete_data {
+        // What is deleted must not depend on which of the two happens to run.
+        let of_server = local::data_dir(down.data_dir)?;
+        if of_server != data_dir && of_server.join("kubeconfig").exists() {
+            bail!(
+                "this host has a server in {} and an agent in {}: choose one with --data-dir",
+                of_server.display(),
+                data_dir.display()
+            );
+        }
         data_removal::check(&data_dir)?;
     }
     let was_running = background::stop(&data_dir, down.grace).await?;

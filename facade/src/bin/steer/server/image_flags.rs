@@ -1,10 +1,12 @@
 //! The settings of images and registries, which nodes and `steer image` share.
 
+use crate::config::Start;
 use anyhow::Context as _;
 use clap::Args;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use steersman::{ImageSettings, RegistryMirror};
+use steersman_cli::{local, settings};
 
 /// The flags.
 #[derive(Debug, Args)]
@@ -45,24 +47,30 @@ impl ImageFlags {
         Ok(settings)
     }
 
-    /// Fills the flags that are not set from the settings of `steer up`.
+    /// Fills the flags that are not set from the settings of the server or agent of a data directory.
     ///
     /// # Errors
     /// When those settings are invalid.
-    pub(crate) fn or_configured(mut self) -> anyhow::Result<Self> {
+    pub(crate) fn or_configured(mut self, data_dir: &Path) -> anyhow::Result<Self> {
+        let is_agent = local::has_agent(data_dir);
+        let values = |key: &str| {
+            let own = settings::command_values(key, is_agent)?;
+            // The registries of a server on the same host serve as a default. Its images are elsewhere.
+            if own.is_empty() && key != "image-dir" { settings::setting_values(key) } else { Ok(own) }
+        };
         let list = |key: &str| {
-            let values = steersman_cli::settings::setting_values(key)?;
+            let values = values(key)?;
             anyhow::Ok(values.iter().flat_map(|value| value.split(',')).map(str::to_owned).collect::<Vec<_>>())
         };
-        self.image_dir = self.image_dir.or(steersman_cli::settings::setting("image-dir")?.map(PathBuf::from));
+        let started_with = Start::read(data_dir).ok().flatten().and_then(|start| start.path("image-dir"));
+        self.image_dir = self.image_dir.or(started_with).or(values("image-dir")?.first().map(PathBuf::from));
         if self.registry_mirror.is_empty() {
             let parsed = list("registry-mirror")?.iter().map(|text| text.parse()).collect::<Result<_, String>>();
             self.registry_mirror = parsed.map_err(anyhow::Error::msg).context("registry-mirror")?;
         }
         self.insecure_registry.extend(list("insecure-registry")?);
-        self.registry_ca.extend(steersman_cli::settings::setting_values("registry-ca")?.into_iter().map(PathBuf::from));
-        let threshold =
-            steersman_cli::settings::setting("image-gc-high-threshold")?.map(|text| text.parse()).transpose();
+        self.registry_ca.extend(values("registry-ca")?.into_iter().map(PathBuf::from));
+        let threshold = values("image-gc-high-threshold")?.first().map(|text| text.parse()).transpose();
         self.image_gc_high_threshold = self.image_gc_high_threshold.or(threshold.context("image-gc-high-threshold")?);
         Ok(self)
     }

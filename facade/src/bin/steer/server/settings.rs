@@ -25,6 +25,9 @@ pub(crate) struct Serve {
     /// Data directory. Default: $XDG_STATE_HOME/steersman
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Start without the addresses and names that the data directory remembers from its last start
+    #[arg(long)]
+    forget: bool,
     /// Store for objects: `raft` (in the data directory, replicated to servers that join),
     /// `sqlite:PATH`, `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
     #[arg(long, value_name = "STORE", hide_env_values = true)]

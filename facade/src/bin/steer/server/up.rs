@@ -3,6 +3,7 @@
 pub(crate) mod background;
 pub(crate) mod check;
 
+use crate::config::Start;
 use crate::dashboard;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
@@ -77,7 +78,7 @@ pub(crate) struct Up {
     /// Port on the host's address for traffic from other nodes to pods; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
-    /// Name of the first node, and prefix of the other names. Default: the host name
+    /// Name of the first node, and prefix of the other names; a new name renames the node. Default: the host name
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     #[command(flatten)]
@@ -183,7 +184,7 @@ impl Up {
 /// When a manifest is malformed, which is reported before anything starts. When an address or the
 /// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
 /// workload cannot become ready. In these cases, pods from an earlier start keep running.
-pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
+pub(crate) fn run_up(options: UpOptions, start: Option<Start>) -> anyhow::Result<()> {
     if options.detach && !background::detach_if_background() {
         return background::start(options);
     }
@@ -224,6 +225,9 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
         let began = Time::from_secs(out::now());
         let started = stop::start(builder, &mut stop).await;
         let Some(cluster) = started.map_err(|error| background::suggest_apply(error, &options))? else { return Ok(()) };
+        if let Some(start) = &start {
+            start.save(&options.serve.data_dir);
+        }
         let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal(), None)?;
         if let Some(kubeconfig) = cluster.kubeconfig_path() {
             let next = local::next_command(kubeconfig, !documents.is_empty());
@@ -281,7 +285,7 @@ async fn apply_and_follow(
             }
             out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
         }
-        if let Err(error) = ignore_closed_output(why::print_addresses(&api, documents).await) {
+        if let Err(error) = ignore_closed_output(why::print_addresses(&api, documents, &api.namespace).await) {
             out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
         }
         only = Some(progress::workloads(documents, &api.namespace));

@@ -1,6 +1,7 @@
 //! `--detach`: starts a cluster or an agent in the background, and `steer down` finds it there.
 
 use super::UpOptions;
+use crate::config::BACKGROUND_ENV;
 use crate::server::stop;
 use anyhow::{Context as _, anyhow, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -15,8 +16,6 @@ use steersman_cli::out;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
-/// Set for the process in the background. Not a setting, so it has another prefix.
-const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The log in the data directory, and the one of the start before.
 const LOG_FILES: [&str; 2] = ["steer.log", "steer.log.1"];
 /// PID file of the process that `steer down` may stop, in the data directory.
@@ -133,7 +132,7 @@ pub(crate) fn launch(
 
 /// Returns the flag with which `steer down` finds this directory, if it needs one.
 fn data_dir_flag(dir: &Path) -> String {
-    match local::data_dir(None) {
+    match local::node_dir(None) {
         Ok(found) if found == dir => String::new(),
         _ => format!(" --data-dir {}", local::shell_quote(&dir.display().to_string())),
     }
