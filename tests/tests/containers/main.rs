@@ -6,6 +6,9 @@
 mod applications;
 mod archives;
 mod backups;
+#[path = "../dashboard/browser.rs"]
+#[expect(dead_code, reason = "the tests of the dashboard use the rest")]
+mod browser;
 mod catalog;
 mod collectors;
 mod draining;

@@ -9,7 +9,7 @@ use steersman_tests::process::write_script;
 use steersman_tests::steer::{Options, SteerUp, binary};
 
 /// Returns a directory with a program `steer` that drops root, after a shell command in its mount namespace.
-fn wrapper(setup: &str) -> tempfile::TempDir {
+pub(crate) fn wrapper(setup: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().display();
     let steer = binary().display();
@@ -27,7 +27,7 @@ mount -t tmpfs -o mode=755 none /usr/local/bin && install -m 4755 {programs} /us
 touch /usr/local/bin/steer && mount --bind {steer} /usr/local/bin/steer
 {setup}
 chown 4242:4242 "$HOME"
-cd /
+cd "${{CHECKOUT:-/}}"
 exec setpriv --reuid 4242 --regid 4242 --clear-groups /usr/local/bin/steer "$@"
 "#
     );
@@ -48,7 +48,7 @@ fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
     (up, kubectl, dir)
 }
 
-const RANGES: &str = "echo ada:700000:65536 | tee /etc/subuid > /etc/subgid";
+pub(crate) const RANGES: &str = "echo ada:700000:65536 | tee /etc/subuid > /etc/subgid";
 
 fn condition(k: &Kubectl, kind: &str) -> String {
     let path = format!(r#"jsonpath={{.items[0].status.conditions[?(@.type=="{kind}")]}}"#);

@@ -12,13 +12,13 @@ use steersman_tests::manifests::Web;
 use steersman_tests::netns::Hosts;
 use steersman_tests::wait::until;
 
-/// Checks that both hosts serve a container of the second, at the port that needs no privilege.
+/// Checks that both hosts serve a container of the second, at the ports that need no privilege.
 pub(crate) fn check_without_root(hosts: &Hosts, k: &Kubectl) {
     let mut web = server("web", 0);
     web["spec"]["nodeName"] = "b".into();
     start(k, &[web, service("web", json!([{"name": "http", "port": 80}])), ingress("web", "/", "web", &[])]);
     for side in [0, 1] {
-        hosts.on(side, || curl_until(&["127.0.0.1:10080"], "\r\nweb"));
+        hosts.on(side, || ["127.0.0.1:10080", "127.0.0.1:11080"].map(|address| curl_until(&[address], "\r\nweb")));
     }
 }
 
