@@ -280,6 +280,8 @@ impl Inner {
         for name in inherited {
             command.env_remove(name);
         }
+        // A node that reports itself ready there would speak for the server.
+        command.env_remove("NOTIFY_SOCKET");
         if let Some(invitation) = &request.invitation {
             command.arg("--server").arg(invitation.server.as_str());
             if let Some(token) = &invitation.token {
