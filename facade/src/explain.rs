@@ -1,6 +1,7 @@
 //! Explanations of scheduler and controller decisions for the API.
 
 use crate::Scheduling;
+use crate::cluster::own_thread::on_own_thread;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,12 @@ use steersman_domain::{Key, Kind, Object, Pod, Resource as _, Stored, Str, Time}
 use steersman_driver::api::explain::{ExplainedEvent, ExplainedNode, Explainer, Explanation, PredictedPlacement};
 use steersman_driver::controllers::{ReasonLog, Reasons};
 use steersman_driver::scheduler::{DetailedRecord, Records, SchedulerCore};
+use steersman_driver::spawner::Task;
+use steersman_driver::supervision::Supervisor;
+use tokio::sync::Semaphore;
+
+/// Maximum number of dry runs of a custom scheduler at a time. One that hangs keeps its thread.
+pub(crate) const MAX_DRY_RUNS: usize = 4;
 
 /// Explains pods from the scheduler's records, and all other objects from those of the controllers.
 pub(crate) struct RecordExplainer {
@@ -21,6 +28,8 @@ pub(crate) struct RecordExplainer {
     /// The scheduler and the default runtime, for the dry run of pods that do not exist.
     pub(crate) scheduling: Scheduling,
     pub(crate) default_runtime: Str,
+    pub(crate) dry_runs: Arc<Semaphore>,
+    pub(crate) supervisor: Supervisor,
 }
 
 /// A fixed time and fixed randomness for a dry run.
@@ -79,7 +88,7 @@ impl Explainer for RecordExplainer {
     }
 
     fn predict(&self, pods: &[Arc<Pod>], objects: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
-        let Scheduling { scheduler, profiles } = self.scheduling.clone();
+        let Scheduling { scheduler, profiles, .. } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.default_runtime);
         let records = Records::default();
         let clock = Arc::new(DryRunClock(now));
@@ -98,6 +107,22 @@ impl Explainer for RecordExplainer {
             PredictedPlacement { pod: key.name, node, explanation }
         };
         Some(pods.iter().map(decide).collect())
+    }
+
+    fn isolate(&self, dry_run: Task) -> Task {
+        if !self.scheduling.is_custom {
+            return dry_run;
+        }
+        let dry_runs = self.dry_runs.clone();
+        let supervisor = self.supervisor.clone();
+        Box::pin(async move {
+            let permit = dry_runs.acquire_owned().await;
+            let with_permit = async move {
+                dry_run.await;
+                drop(permit);
+            };
+            on_own_thread("dry-run", Box::pin(with_permit), supervisor).await;
+        })
     }
 }
 

@@ -56,6 +56,7 @@ impl LeaseObserver for HeartbeatForwarder {
 }
 
 /// The heartbeats and connections that the servers of a cluster share.
+#[derive(Clone)]
 pub(crate) struct PeerLinks {
     /// The store, with heartbeats kept in memory beside it.
     pub(crate) heartbeats: Arc<HeartbeatStore>,

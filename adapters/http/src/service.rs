@@ -32,6 +32,7 @@ use steersman_domain::Str;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_driver::api::Api;
+use steersman_driver::supervision::Supervisor;
 use tokio::sync::watch;
 
 /// Issues sign-in links to a dashboard.
@@ -94,6 +95,7 @@ pub(crate) struct Shared {
     server: ApiServer,
     pub(crate) config: ServiceConfig,
     ready: AtomicBool,
+    supervisor: OnceLock<Supervisor>,
     stop: watch::Sender<bool>,
     tokens: Arc<Tokens>,
     queues: FairQueues,
@@ -134,6 +136,7 @@ impl ApiService {
             server,
             config,
             ready: AtomicBool::new(true),
+            supervisor: OnceLock::new(),
             stop,
             tokens,
             queues: FairQueues::default(),
@@ -158,6 +161,17 @@ impl ApiService {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.0.ready.load(Ordering::Acquire) && !*self.0.stop.borrow()
+    }
+
+    /// Has `/livez` and `/readyz` fail while a loop of this supervisor does not run. Only the first call counts.
+    #[doc(hidden)]
+    pub fn set_supervisor(&self, supervisor: Supervisor) {
+        self.0.supervisor.get_or_init(|| supervisor);
+    }
+
+    /// Returns the reasons why the server is not live.
+    pub(crate) fn problems(&self) -> Vec<Arc<str>> {
+        self.0.supervisor.get().map(Supervisor::problems).unwrap_or_default()
     }
 
     /// Ends all watches and followed logs and fails `/readyz`, so that connections can be closed.

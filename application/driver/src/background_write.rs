@@ -27,9 +27,14 @@ impl<'a, T> BackgroundWrite<'a, T> {
         Poll::Ready(())
     }
 
+    /// Waits until the current write has completed.
+    pub(super) async fn finish(&mut self) {
+        poll_fn(|context| self.poll(context)).await;
+    }
+
     /// Starts a write after the previous one has completed.
     pub(super) async fn start(&mut self, write: impl Future<Output = T> + Send + 'a) {
-        poll_fn(|context| self.poll(context)).await;
+        self.finish().await;
         self.in_flight = Some(Box::pin(write));
         poll_fn(|context| {
             let _progress = self.poll(context);

@@ -11,7 +11,7 @@ use steersman_domain::ports::{
 };
 use steersman_domain::{Key, MetricReport, Revision, Stored};
 
-/// Delay before a retry if the store does not respond.
+/// Delay before a retry if the store does not respond, or the consensus does not wait.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An API client fenced by a term: its writes are rejected once the term has ended.
@@ -86,16 +86,27 @@ impl Gate {
         loop {
             let next = match current.is_self {
                 true => self.lead(&current, &make_tasks).await,
-                false => self.consensus.changed(&current).await,
+                false => self.changed(&current).await,
             };
             tracing::info!(term = next.term, leads = next.is_self, "the leader has changed");
             current = next;
         }
     }
 
+    /// Waits for another leadership. A consensus that returns the known one at once, as a mock does, is polled.
+    async fn changed(&self, known: &Leadership) -> Leadership {
+        loop {
+            let next = self.consensus.changed(known).await;
+            if next != *known {
+                return next;
+            }
+            self.clock.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
     /// Runs the tasks until the leadership changes.
     async fn lead(&self, current: &Leadership, make_tasks: &Leading) -> Leadership {
-        let mut changed = self.consensus.changed(current);
+        let mut changed = std::pin::pin!(self.changed(current));
         tokio::select! {
             biased;
             next = &mut changed => return next,

@@ -22,6 +22,8 @@ pub mod node_agent;
 pub mod provisioning;
 pub mod scheduler;
 pub mod services;
+#[doc(hidden)]
+pub mod supervision;
 pub mod usage_history;
 pub mod virtual_time;
 

@@ -3,6 +3,8 @@
 //! that a slow shutdown does not block others. Loops sleep until the node or the provisioned nodes
 //! change.
 
+use crate::supervision::{Panic, catch_async};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
@@ -65,6 +67,8 @@ enum TemporaryError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Provisioner(#[from] ProvisionError),
+    #[error(transparent)]
+    Panic(#[from] Panic),
 }
 
 fn options() -> WriteOptions {
@@ -141,7 +145,8 @@ impl Provisioning {
     async fn maintain(&self, name: &Str, wanted: bool) {
         let mut wait = RETRY.first;
         loop {
-            match self.reconcile_loop(name, wanted).await {
+            let run = pin!(self.reconcile_loop(name, wanted));
+            match catch_async(run).await.unwrap_or_else(|panic| Err(panic.into())) {
                 Ok(()) => return,
                 // Another client wrote concurrently: read again, without a log message.
                 Err(TemporaryError::Api(
@@ -150,7 +155,11 @@ impl Provisioning {
                     wait = RETRY.first;
                 }
                 Err(trouble) => {
-                    tracing::warn!(node = %name, %trouble, "maintaining a node failed, retrying");
+                    if let TemporaryError::Panic(panic) = &trouble {
+                        tracing::error!(node = %name, %panic, "the provisioner panicked, retrying");
+                    } else {
+                        tracing::warn!(node = %name, %trouble, "maintaining a node failed, retrying");
+                    }
                     self.clock.sleep(wait).await;
                     wait = RETRY.after(wait);
                 }

@@ -18,6 +18,8 @@ pub struct NodeFinder {
     nodes: Nodes,
     /// The snapshot that the view reflects.
     seen: Snapshot,
+    /// True during a search, and so also after a panic of the scheduler, which leaves `nodes` half changed.
+    is_searching: bool,
 }
 
 impl std::fmt::Debug for NodeFinder {
@@ -30,12 +32,17 @@ impl NodeFinder {
     /// Creates a finder with the scheduler, profiles and default runtime of the cluster.
     pub fn new(scheduler: Arc<dyn Scheduler>, profiles: Vec<Profile>, default_runtime: &str) -> Self {
         let context = SchedulingContext::new(profiles, default_runtime);
-        NodeFinder { scheduler, context, nodes: Nodes::default(), seen: Snapshot::default() }
+        NodeFinder { scheduler, context, nodes: Nodes::default(), seen: Snapshot::default(), is_searching: false }
     }
 
     /// Returns the node that the pod would get, except `excluded` ones, without preemption. The
     /// error is the scheduler's message.
     pub fn find(&mut self, snapshot: &Snapshot, pod: &Arc<Pod>, excluded: &BTreeSet<Str>) -> Result<Str, String> {
+        if std::mem::replace(&mut self.is_searching, true) {
+            // Removes the objects from the context too.
+            self.nodes = Nodes::default();
+            self.catch_up(&Snapshot::default());
+        }
         self.catch_up(snapshot);
         let key = pod.key();
         let mut unbound = Pod::clone(pod);
@@ -54,6 +61,7 @@ impl NodeFinder {
             self.nodes.put_node(node);
         }
         self.nodes.put_pod(pod);
+        self.is_searching = false;
         if no_other_node {
             return Err("there is no other node".into());
         }

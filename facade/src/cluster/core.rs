@@ -2,8 +2,9 @@
 //! API and the loops that run on the leader.
 
 use super::gateway::GatewayCertificates;
-use crate::Scheduling;
-use crate::explain::RecordExplainer;
+use super::own_thread::on_own_thread;
+use crate::explain::{MAX_DRY_RUNS, RecordExplainer};
+use crate::{Autoscaling, Healing, Scheduling};
 use std::sync::Arc;
 use steersman_apiserver::ApiServer;
 use steersman_application::client::Client;
@@ -20,13 +21,37 @@ use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
+use steersman_driver::supervision::Supervisor;
 use steersman_gateway::acme;
 use steersman_http::User;
 use steersman_http::auth::pki::Authority;
+use tokio::sync::Semaphore;
 
 /// The users whose writes are those of the controllers and of the scheduler.
 pub(crate) const CONTROLLER_USER: &str = "system:kube-controller-manager";
 pub(crate) const SCHEDULER_USER: &str = "system:kube-scheduler";
+
+/// The name of the scheduler's loop.
+const SCHEDULER: &str = "scheduler";
+
+/// Returns the loops that call decisions of the host program: the scheduler, and controllers by their names.
+pub(super) fn custom_loops(scheduling: &Scheduling, autoscaling: &Autoscaling, healing: &Healing) -> Vec<&'static str> {
+    let mut loops = Vec::new();
+    if scheduling.is_custom {
+        loops.push(SCHEDULER);
+    }
+    // It asks the scheduler where a pod can move.
+    if scheduling.is_custom || healing.is_custom {
+        loops.push("healing-controller");
+    }
+    if healing.is_custom {
+        loops.push("node-controller");
+    }
+    if autoscaling.is_custom {
+        loops.push("horizontal-pod-autoscaler");
+    }
+    loops
+}
 
 /// The ports that the core needs.
 pub(crate) struct CorePorts {
@@ -65,6 +90,9 @@ pub(crate) struct Core {
     pub(crate) mirror_history: Option<u64>,
     /// Metrics of this process.
     pub(crate) meters: Meters,
+    pub(crate) supervisor: Supervisor,
+    /// The loops that get a thread each in a live cluster; see [`custom_loops`].
+    pub(super) custom_loops: Vec<&'static str>,
     scheduling: Scheduling,
     records: Records,
     reasons: ReasonLog,
@@ -86,12 +114,15 @@ impl Core {
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
         let records = Records::default();
         let reasons = ReasonLog::default();
+        let supervisor = Supervisor::new(clock.clone());
         let explainer = Arc::new(RecordExplainer {
             records: records.clone(),
             reasons: reasons.clone(),
             legend: scheduling.legend(),
             scheduling: scheduling.clone(),
             default_runtime: config.default_runtime.clone(),
+            dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
+            supervisor: supervisor.clone(),
         });
         let api = Arc::new(configure(Api::builder(ports, config.clone()).explainer(explainer)).build());
         let placing = (scheduling.scheduler.clone(), scheduling.profiles.clone(), config.default_runtime.clone());
@@ -120,6 +151,8 @@ impl Core {
             exempts_host: false,
             mirror_history: None,
             meters,
+            supervisor,
+            custom_loops: Vec::new(),
             scheduling,
             records,
             reasons,
@@ -153,32 +186,61 @@ impl Core {
 
     /// Returns the tasks that the leader runs for one term: the controllers, the scheduler and the
     /// compaction of the store.
-    pub(crate) fn leader_tasks(self: Arc<Self>) -> Leading {
+    fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
-            if let Some(bytes) = self.mirror_history {
-                let task =
-                    housekeeping::compact_within(self.store.clone(), self.clock.clone(), self.retention, term, bytes);
-                return vec![("housekeeping", Box::pin(task) as Task)];
+            let housekeeping = ("housekeeping", self.supervised("housekeeping", move |core| core.housekeeping(term)));
+            if self.mirror_history.is_some() {
+                return vec![housekeeping];
             }
+            let controllers = self.supervised("controllers", move |core| core.controllers_of(None, term));
+            let mut tasks = vec![("controllers", controllers), housekeeping];
             if self.is_api_server_only {
-                return vec![("controllers", self.controllers(Some(term))), ("housekeeping", self.housekeeping(term))];
+                return tasks;
             }
-            let mut tasks = vec![
-                ("controllers", self.controllers(Some(term))),
-                ("scheduler", self.scheduler(Some(term), self.entropy.clone())),
-                ("housekeeping", self.housekeeping(term)),
-            ];
+            for name in self.custom_loops.iter().copied().filter(|name| *name != SCHEDULER) {
+                tasks.push((name, self.supervised(name, move |core| core.controllers_of(Some(name), term))));
+            }
+            let scheduler = self.supervised(SCHEDULER, move |core| core.scheduler(Some(term), core.entropy.clone()));
+            tasks.push((SCHEDULER, scheduler));
             if let Some(settings) = self.acme.clone() {
-                let client = self.control_client(CONTROLLER_USER, Some(term));
-                tasks.push(("acme", Box::pin(acme::run(settings, client, self.clock.clone()))));
+                let acme = self.supervised("acme", move |core| {
+                    let client = core.control_client(CONTROLLER_USER, Some(term));
+                    Box::pin(acme::run(settings.clone(), client, core.clock.clone()))
+                });
+                tasks.push(("acme", acme));
             }
             tasks
         })
     }
 
+    /// Returns a loop that starts again after a panic. A loop that calls decisions of the host
+    /// program runs on a thread of its own.
+    pub(crate) fn supervised(
+        self: &Arc<Self>,
+        name: &'static str,
+        start: impl Fn(&Arc<Core>) -> Task + Send + Sync + 'static,
+    ) -> Task {
+        let core = self.clone();
+        let start = move || {
+            let task = start(&core);
+            if core.custom_loops.contains(&name) { on_own_thread(name, task, core.supervisor.clone()) } else { task }
+        };
+        self.supervisor.restarting(name, start)
+    }
+
     /// Runs these tasks whenever this server is the leader.
     pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
         Box::pin(self.gate(spawner).run(self.clone().leader_tasks()))
+    }
+
+    /// Starts one of the controllers in `custom_loops`, or with `None` all others.
+    fn controllers_of(&self, custom: Option<&str>, term: u64) -> Task {
+        let mut reconcilers = self.reconcilers();
+        reconcilers.retain(|reconciler| match custom {
+            Some(name) => reconciler.name() == name,
+            None => !self.custom_loops.contains(&reconciler.name()),
+        });
+        self.run_controllers(reconcilers, self.control_client(CONTROLLER_USER, Some(term)))
     }
 
     pub(crate) fn gate(&self, spawner: Arc<dyn Spawner>) -> Gate {
@@ -209,7 +271,7 @@ impl Core {
     }
 
     pub(crate) fn run_scheduler(&self, client: Arc<dyn Client>, entropy: Arc<dyn Entropy>) -> Task {
-        let Scheduling { scheduler, profiles } = self.scheduling.clone();
+        let Scheduling { scheduler, profiles, .. } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.config.default_runtime);
         let core = SchedulerCore::new(scheduler, context, self.records.clone(), self.clock.clone(), entropy);
         let core = core.with_meter(self.scheduler_meter.clone());
@@ -219,6 +281,11 @@ impl Core {
 
     /// Starts the compaction of the store's history for one term.
     pub(crate) fn housekeeping(&self, term: u64) -> Task {
-        Box::pin(housekeeping::compact(self.store.clone(), self.clock.clone(), self.retention, term))
+        let store = self.store.clone();
+        let clock = self.clock.clone();
+        match self.mirror_history {
+            Some(bytes) => Box::pin(housekeeping::compact_within(store, clock, self.retention, term, bytes)),
+            None => Box::pin(housekeeping::compact(store, clock, self.retention, term)),
+        }
     }
 }

@@ -22,6 +22,7 @@ mod migration;
 mod node_holders;
 mod nodes;
 mod old_state;
+pub(crate) mod own_thread;
 pub(crate) mod repositories;
 mod restore;
 #[cfg(any(feature = "postgres", feature = "raft"))]

@@ -5,7 +5,7 @@ use super::Storage;
 use super::access::{EndpointPublisher, publish_certificate, with_access_control};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
-use super::core::{Core, CorePorts};
+use super::core::{Core, CorePorts, custom_loops};
 use super::endpoint::open;
 use super::kubeconfig::Kubeconfig;
 use super::node_holders::hold_nodes;
@@ -33,10 +33,9 @@ use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, M
 use steersman_driver::api::{ApiBuilder, ApiConfig, ServiceCidr};
 use steersman_driver::leadership::term_of;
 use steersman_driver::node_agent::Stop;
-use steersman_driver::spawner::Task;
 use steersman_driver::usage_history;
 use steersman_http::auth::pki::Authority;
-use steersman_http::{LogRelay, ServiceConfig};
+use steersman_http::{ApiService, LogRelay, ServiceConfig};
 use steersman_runtime::ProcessMetrics;
 use steersman_store::SingleMemberGroup;
 use tokio::sync::watch;
@@ -77,6 +76,7 @@ impl ClusterBuilder {
         core.settings.autoscaler = self.autoscaling.scaler.clone();
         core.settings.autoscaler_sync = self.autoscaling.sync;
         core.settings.rebalancing = self.rebalancing;
+        core.custom_loops = custom_loops(&self.scheduling, &self.autoscaling, &self.healing);
         core.retention = self.retention;
         core.acme.clone_from(&self.acme);
         core.is_api_server_only = self.api_server.is_alone;
@@ -174,9 +174,9 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let volumes = prepare_volume_restore(&mut cluster, &core).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
-    cluster.loops.extend(volumes.map(|restore| spawn(restore.run())));
-    cluster.loops.push(spawn(certificates.run()));
-    cluster.loops.extend(access.map(|access| spawn(access.run(&core, cluster.service.clone()))));
+    cluster.loops.extend(volumes.map(|restore| spawn(core.supervisor.once("restore", Box::pin(restore.run())))));
+    cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
+    cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
     start_backups(cluster, &core, &options, &server)
 }
 
@@ -196,13 +196,19 @@ async fn bind_api(address: Option<SocketAddr>, is_routed: bool) -> Result<Option
     }
 }
 
-/// Reports the state of the servers in the log and in `/readyz`.
-fn watch_servers(cluster: &mut Cluster, core: &Core) {
+/// Starts to publish the addresses of the servers.
+fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiService) -> JoinHandle<()> {
+    tokio::spawn(core.supervised("endpoints", move |core| access.clone().run(core, service.clone())))
+}
+
+/// Reports the state of the servers in the log, in `/livez` and in `/readyz`.
+fn watch_servers(cluster: &mut Cluster, core: &Arc<Core>) {
+    cluster.service.set_supervisor(core.supervisor.clone());
     let service = cluster.service.clone();
     let membership = cluster.membership.clone();
     let conditions =
         ConditionReporter { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
-    cluster.loops.push(spawn(conditions.watch()));
+    cluster.loops.push(tokio::spawn(core.supervised("readiness", move |_| Box::pin(conditions.clone().watch()))));
 }
 
 /// Returns the restore of a backup's volumes if any are left, after it has blocked their pods.
@@ -229,7 +235,7 @@ fn start_backups(
     };
     let task = BackupTask::new(backups, BackupFolder::new(dir), server, cluster.admin.clone(), core.clock.clone());
     core.meters.add(task.meter());
-    cluster.loops.push(spawn(task.run()));
+    cluster.loops.push(spawn(core.supervisor.once("backups", Box::pin(task.run()))));
     Ok(cluster)
 }
 
@@ -384,16 +390,26 @@ fn spawn_loops(
     kubeconfig: Option<Arc<Kubeconfig>>,
 ) -> Vec<JoinHandle<()>> {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
+    let functions = functions.clone();
+    let has_peers = servers.peers.is_some();
+    let mut tasks = vec![
+        core.supervised("leader", move |core| core.run_when_leader(spawner.clone())),
+        core.supervised("routes", move |_| functions.route()),
+        core.supervised("heartbeats", move |core| servers.clone().sync_heartbeats(core)),
+        core.supervised("usage", |core| {
+            Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()))
+        }),
+    ];
     // Without other servers the file never changes.
-    let kubeconfig = kubeconfig.filter(|_| servers.peers.is_some()).map(|kubeconfig| kubeconfig.run(core));
-    let listening = servers.sync_heartbeats(core);
-    let usage: Task = Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()));
-    let tasks = [core.run_when_leader(spawner), functions.route(), listening, usage].into_iter().chain(kubeconfig);
-    let mut loops: Vec<_> = tasks.map(tokio::spawn).collect();
+    if has_peers && let Some(kubeconfig) = kubeconfig {
+        tasks.push(core.supervised("kubeconfig", move |core| kubeconfig.clone().run(core)));
+    }
+    let mut loops: Vec<_> = tasks.into_iter().map(tokio::spawn).collect();
     // Only servers of a Raft cluster have votes.
     #[cfg(feature = "raft")]
     if let Some(group) = membership {
-        loops.push(spawn(promote_learners(group.clone(), core.consensus.clone(), core.clock.clone())));
+        let promotions = promote_learners(group.clone(), core.consensus.clone(), core.clock.clone());
+        loops.push(spawn(core.supervisor.once("promotions", Box::pin(promotions))));
         loops.push(spawn(async move {
             group.dismissed().await;
             if group.failure().is_none() {

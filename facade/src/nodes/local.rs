@@ -379,7 +379,13 @@ impl NodePorts {
                     pause = BACKOFF.first;
                 }
                 tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
-                clock.sleep(pause).await;
+                // After a stop request, the next agent has to stop the pods at once.
+                let mut requests = stop.clone();
+                tokio::select! {
+                    biased;
+                    _ = requests.wait_for(|request| *request != Stop::Run) => {}
+                    () = clock.sleep(pause) => {}
+                }
                 pause = BACKOFF.after(pause);
                 agent = new_agent();
                 source = log_source(&agent);

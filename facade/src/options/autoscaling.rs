@@ -20,6 +20,8 @@ use steersman_domain::ports::AutoScaler;
 #[derive(Clone)]
 pub struct Autoscaling {
     pub(crate) scaler: Arc<dyn AutoScaler>,
+    /// True if the scaler comes from the host program.
+    pub(crate) is_custom: bool,
     pub(crate) sync: Duration,
     pub(crate) window: Duration,
 }
@@ -32,7 +34,12 @@ impl std::fmt::Debug for Autoscaling {
 
 impl Default for Autoscaling {
     fn default() -> Self {
-        Autoscaling { scaler: Arc::new(HorizontalAutoScaler), sync: SYNC, window: Duration::from_secs(10) }
+        Autoscaling {
+            scaler: Arc::new(HorizontalAutoScaler),
+            is_custom: false,
+            sync: SYNC,
+            window: Duration::from_secs(10),
+        }
     }
 }
 
@@ -44,6 +51,7 @@ impl Autoscaling {
     #[must_use]
     pub fn scaler(mut self, scaler: Arc<dyn AutoScaler>) -> Self {
         self.scaler = scaler;
+        self.is_custom = true;
         self
     }
 

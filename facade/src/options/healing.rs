@@ -23,6 +23,8 @@ use steersman_driver::api::EvictionTimeouts;
 #[derive(Clone)]
 pub struct Healing {
     pub(crate) healer: Arc<dyn SelfHealer>,
+    /// True if the healer comes from the host program.
+    pub(crate) is_custom: bool,
     pub(crate) recovery: RecoveryRules,
     pub(crate) grace: Duration,
     /// For nodes that are not ready, and for unreachable ones.
@@ -44,6 +46,7 @@ impl Default for Healing {
         let timeouts = EvictionTimeouts::default();
         Healing {
             healer: Arc::new(DefaultHealer),
+            is_custom: false,
             recovery: RecoveryRules::default(),
             grace: NODE_GRACE,
             tolerations: [timeouts.pods; 2],
@@ -60,6 +63,7 @@ impl Healing {
     #[must_use]
     pub fn healer(mut self, healer: Arc<dyn SelfHealer>) -> Self {
         self.healer = healer;
+        self.is_custom = true;
         self
     }
 

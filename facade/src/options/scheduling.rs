@@ -23,6 +23,8 @@ use steersman_domain::{Str, ports};
 pub struct Scheduling {
     pub(crate) scheduler: Arc<dyn Scheduler>,
     pub(crate) profiles: Vec<Profile>,
+    /// True if the scheduler or a profile comes from the host program.
+    pub(crate) is_custom: bool,
 }
 
 impl std::fmt::Debug for Scheduling {
@@ -34,7 +36,7 @@ impl std::fmt::Debug for Scheduling {
 impl Default for Scheduling {
     /// Returns the built-in scheduler with the [`default_profiles`].
     fn default() -> Self {
-        Scheduling { scheduler: Arc::new(DefaultScheduler), profiles: default_profiles() }
+        Scheduling { scheduler: Arc::new(DefaultScheduler), profiles: default_profiles(), is_custom: false }
     }
 }
 
@@ -43,6 +45,7 @@ impl Scheduling {
     #[must_use]
     pub fn scheduler(mut self, scheduler: Arc<dyn Scheduler>) -> Self {
         self.scheduler = scheduler;
+        self.is_custom = true;
         self
     }
 
@@ -59,6 +62,7 @@ impl Scheduling {
     /// When the name of the profile is not valid for `schedulerName`.
     pub fn profile(mut self, profile: Profile) -> Result<Self, ProfileError> {
         profile.check_name()?;
+        self.is_custom = true;
         match self.profiles.iter_mut().find(|p| p.name == profile.name) {
             Some(same) => *same = profile,
             None => self.profiles.push(profile),

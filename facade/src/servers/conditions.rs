@@ -17,6 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The health check of the servers.
+#[derive(Clone)]
 pub(crate) struct ConditionReporter {
     pub(crate) consensus: Arc<dyn Consensus>,
     /// `None`: the store is not replicated.
@@ -96,18 +97,25 @@ impl ConditionReporter {
             }
             if before.as_ref() != Some(&health) {
                 let former = before.unwrap_or_default();
+                self.service.set_ready(health.is_ready());
                 // A single server reports nothing about itself.
                 if self.consensus.members().await.len() > 1 {
                     health.events_since(&former).iter().for_each(|event| tracing::info!(target: EVENTS, "{event}"));
                 }
-                self.service.set_ready(health.is_ready());
                 before = Some(health);
             }
             tokio::select! {
                 biased;
                 () = self.clock.sleep(CHECK_INTERVAL) => {}
-                _ = self.consensus.changed(&leadership) => {}
+                () = self.changed(&leadership) => {}
             }
+        }
+    }
+
+    /// Completes when the leadership has changed, and never if the consensus returns the known one, as a mock does.
+    async fn changed(&self, known: &Leadership) {
+        if self.consensus.changed(known).await == *known {
+            std::future::pending::<()>().await;
         }
     }
 

@@ -1,6 +1,7 @@
 //! The crate as an embedded library: in memory, several in one process, mounted in a router, and
 //! with an operator.
 
+mod adapter_faults;
 mod clusters;
 mod existing;
 mod handle;

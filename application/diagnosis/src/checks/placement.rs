@@ -100,14 +100,22 @@ impl View<'_> {
                 pod.scheduler_name(),
                 self.age(pod.metadata.creation_timestamp)
             );
-            let finding = || {
-                self.of_pod(pod, "NoScheduler", cause, "schedulerName")
-                    .remedy("Start that scheduler, or correct schedulerName.")
+            let remedy = if pod.scheduler_name() == "default-scheduler" {
+                "Check that a server leads, and read its /livez and its log."
+            } else {
+                "Start that scheduler, or correct schedulerName."
             };
+            let finding = || self.of_pod(pod, "NoScheduler", cause, "schedulerName").remedy(remedy);
             return first_of(&[&|| if is_late { self.claims_of(pod) } else { Vec::new() }, &|| {
                 list(is_late.then(finding.clone()))
             }]);
         };
+        if refusal.reason == "SchedulerError" {
+            let cause = format!("a pod could not be scheduled: {}", refusal.message);
+            let finding = self.of_pod(pod, "SchedulerError", cause, "schedulerName");
+            let finding = finding.remedy("Read the log of the scheduler, and correct it or what refuses its choice.");
+            return vec![finding.since(refusal.last_transition_time)];
+        }
         // kube-scheduler goes on to report its attempts to make room.
         let message = [" no new claims", " preemption:"]
             .iter()

@@ -38,6 +38,10 @@ impl View<'_> {
             let failed = ["AbleToScale", "ScalingActive"].into_iter().filter_map(|kind| condition(conditions, kind));
             let failure = failed.into_iter().find(|it| it.status == "False" && it.reason != "ScalingDisabled")?;
             let finding = Finding::error(&key, &failure.reason, format!("it cannot scale: {}", failure.message));
+            if failure.reason == "InvalidDecision" {
+                let finding = finding.remedy("Correct the AutoScaler of the program that runs the cluster.");
+                return Some(finding.since(failure.last_transition_time));
+            }
             let finding =
                 finding.remedy("Check its target, and that the source of the metric, such as metrics-server, runs.");
             // New pods have no metrics yet.

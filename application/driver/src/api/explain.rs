@@ -1,6 +1,7 @@
 //! Explanations of the current state of objects: the knowledge of the scheduler and the
 //! controllers, as data.
 
+use crate::spawner::Task;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,12 @@ pub trait Explainer: Send + Sync + 'static {
     /// objects; `None`: unsupported.
     fn predict(&self, _pods: &[Arc<Pod>], _objects: &[Arc<Stored>], _now: Time) -> Option<Vec<PredictedPlacement>> {
         None
+    }
+
+    /// Returns a task that runs `dry_run`, which calls [`Explainer::predict`], on a thread that it may block.
+    #[doc(hidden)]
+    fn isolate(&self, dry_run: Task) -> Task {
+        dry_run
     }
 }
 

@@ -4,12 +4,20 @@
 
 use super::explain::{Explanation, PredictedPlacement};
 use super::{Api, PageQuery};
+use crate::supervision::within;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::ObjectMeta;
 use steersman_domain::ports::{Change, Scope};
-use steersman_domain::{Key, Kind, Object, OwnerReference, Pod, PodTemplateSpec, Resource, Revision, Stored, Str};
+use steersman_domain::{
+    Key, Kind, Object, OwnerReference, Pod, PodTemplateSpec, Resource, Revision, Stored, Str, Time,
+};
+use tokio::sync::oneshot;
+
+/// Maximum wait for a dry run. It is below the timeouts of clients.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Kinds that the scheduler reads.
 const SCHEDULER_KINDS: [Kind; 8] = [
@@ -95,7 +103,24 @@ impl Api {
         };
         let pods: Vec<Arc<Pod>> = (0..count.min(MAX_PREDICTED_PODS)).map(replica).collect();
         let objects = self.scheduler_objects(None).await?;
-        Ok(self.explainer().and_then(|explainer| explainer.predict(&pods, &objects, self.now())).unwrap_or_default())
+        Ok(self.run_scheduler(pods, objects, self.now()).await?.unwrap_or_default())
+    }
+
+    /// Returns where the scheduler would place pods among these objects; `None` if there is no scheduler to ask.
+    async fn run_scheduler(
+        &self,
+        pods: Vec<Arc<Pod>>,
+        objects: Vec<Arc<Stored>>,
+        time: Time,
+    ) -> Result<Option<Vec<PredictedPlacement>>, ApiError> {
+        let Some(explainer) = self.explainer() else { return Ok(None) };
+        let (sender, mut placements) = oneshot::channel();
+        let predictor = explainer.clone();
+        let dry_run = async move { drop(sender.send(predictor.predict(&pods, &objects, time))) };
+        within(&**self.clock(), DRY_RUN_TIMEOUT, "Scheduler", explainer.isolate(Box::pin(dry_run))).await;
+        placements
+            .try_recv()
+            .map_err(|_| ApiError::Unavailable("the scheduler has panicked or hangs: see the log of the server".into()))
     }
 
     /// Explains an object at an earlier revision. For a pod, the scheduler runs again with the
@@ -121,7 +146,7 @@ impl Api {
             };
             let objects = self.scheduler_objects(Some(before)).await?;
             let time = self.point(before).await?.time;
-            let predicted = self.explainer().and_then(|explainer| explainer.predict(&[pending], &objects, time));
+            let predicted = self.run_scheduler(vec![pending], objects, time).await?;
             let Some(PredictedPlacement { node, explanation, .. }) = predicted.and_then(|mut all| all.pop()) else {
                 return Ok(recorded);
             };

@@ -7,11 +7,12 @@ use super::meter::{ControllerCounters, ControllerMeter};
 use super::queue::Queue;
 use super::quota_waits::QuotaWaits;
 use super::reason_log::ReasonLog;
+use crate::supervision::{Panic, catch};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Write};
-use steersman_application::controllers::{Heal, Moment, Note, Reconciler};
+use steersman_application::controllers::{Heal, Moment, Note, Outcome, Reconciler};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{Change, ListPage};
 use steersman_domain::{Key, Revision, Stored};
@@ -42,6 +43,7 @@ struct Reconciliation {
     requeue_after: Option<Duration>,
     /// The error expected for a write that was not attempted.
     quota_error: Option<ApiError>,
+    has_panicked: bool,
 }
 
 /// One pass: the writes for the decisions on one snapshot.
@@ -199,14 +201,17 @@ impl ControllerHost {
                 controller.queue.add(key);
                 continue;
             }
-            let mut outcome = controller.reconciler.reconcile(&pass.snapshot, &key, pass.now);
+            let result = catch(|| controller.reconciler.reconcile(&pass.snapshot, &key, pass.now));
+            let has_panicked = result.is_err();
+            let name = controller.reconciler.name();
+            let mut outcome = result.unwrap_or_else(|panic| report_panic(name, &key, &panic, &pass.snapshot));
             if let (Some(started), Some(meter)) = (&mut started, &self.meter) {
                 let now = meter.monotonic();
                 controller.counters.work.took(now.saturating_sub(*started));
                 *started = now;
             }
             let quota_error = self.quota_waits.suppress_writes(index, &key, &mut outcome, &pass.snapshot);
-            self.reason_log.record(&key, controller.reconciler.name(), outcome.why, pass.now.time);
+            self.reason_log.record(&key, name, outcome.why, pass.now.time);
             let start = pass.writes.len();
             pass.writes.extend(outcome.writes);
             pass.reconciled.push(Reconciliation {
@@ -218,6 +223,7 @@ impl ControllerHost {
                 heals: outcome.heals,
                 requeue_after: outcome.requeue_after,
                 quota_error,
+                has_panicked,
             });
         }
         taken
@@ -256,7 +262,7 @@ impl ControllerHost {
             writes.iter().zip(results).find_map(|(w, a)| Some(w).zip(a.as_ref().err().filter(|e| is_reportable(e))));
         reconciler.answered(&item.key, rejected.map(|(_, error)| error).or(item.quota_error.as_ref()));
         let failed = results.iter().any(Result::is_err);
-        counters.record(writes.len(), failed, rejected.is_some());
+        counters.record(writes.len(), failed || item.has_panicked, rejected.is_some());
         let mut notes: Vec<Note> = if failed { Vec::new() } else { item.notes };
         let succeeded = |at: usize| results.get(at).is_some_and(Result::is_ok);
         notes.extend(item.notes_of_writes.into_iter().filter(|(at, _)| succeeded(*at)).map(|(_, note)| note));
@@ -279,6 +285,7 @@ impl ControllerHost {
             }
             (None, true, _) => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
             (None, false, false) => queue.written(&item.key, newest, now.monotonic),
+            (None, false, true) if item.has_panicked => queue.failed(&item.key, newest, now.monotonic),
             (None, false, true) => queue.converged(&item.key),
         }
         if self.snapshot.object(&item.key).is_none() {
@@ -298,6 +305,20 @@ impl ControllerHost {
     pub fn apply_event_results(&mut self, events: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
         self.events.apply_results(events, results);
     }
+}
+
+/// Logs the panic of a reconciliation, and returns an outcome that reports it on the object.
+fn report_panic(controller: &str, key: &Key, panic: &Panic, snapshot: &Snapshot) -> Outcome {
+    tracing::error!(controller, %key, %panic, "a decision panicked: retrying it after a back-off");
+    let message = format!("the decision on this object panicked: {panic}");
+    let note = snapshot.object(key).map(|object| Note {
+        about: key.clone(),
+        uid: object.meta().uid.clone(),
+        is_warning: true,
+        reason: "DecisionPanicked",
+        message: message.clone(),
+    });
+    Outcome { notes: note.into_iter().collect(), why: vec![message], ..Outcome::default() }
 }
 
 /// Returns whether an error indicates more than a stale snapshot.

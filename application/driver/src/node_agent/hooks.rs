@@ -1,6 +1,8 @@
 //! Lifecycle hooks: a command in the container, an HTTP request to the pod, or a pause.
 
+use super::guarded::guarded;
 use super::health_action::http_action;
+use crate::supervision::catch_async;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::ports::{Clock, HealthCheck, Runtime};
@@ -24,7 +26,7 @@ pub(super) async fn run_hook(
     let HookTarget { pod, ip, container } = *target;
     if let Some(exec) = &hook.exec {
         let command: Vec<String> = exec.command.iter().map(ToString::to_string).collect();
-        let result = runtime.exec(pod, &container.name, &command, timeout).await.map_err(|e| e.to_string())?;
+        let result = guarded(runtime.exec(pod, &container.name, &command, timeout)).await.map_err(|e| e.to_string())?;
         return match result.exit_code {
             0 => Ok(()),
             code => Err(format!(
@@ -37,7 +39,11 @@ pub(super) async fn run_hook(
     if let Some(get) = &hook.http_get {
         let action = http_action(container, get)?;
         let check = HealthCheck { pod: pod.clone(), container: container.name.clone(), ip, action, timeout };
-        return runtime.check(&check).await.map_err(|error| error.to_string());
+        let result = catch_async(runtime.check(&check)).await.map_err(|panic| {
+            tracing::error!(%panic, "a runtime panicked");
+            format!("the runtime panicked: {panic}")
+        })?;
+        return result.map_err(|error| error.to_string());
     }
     if let Some(sleep) = &hook.sleep {
         clock.sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0)).min(timeout)).await;

@@ -3,6 +3,7 @@
 //! the runtime stops them, even if the agent is partitioned or dead. Before such a pod starts, the
 //! agent confirms with the API that it still belongs to this node.
 
+use super::guarded::guarded;
 use super::registry::Registry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,6 +101,6 @@ impl LeaseFence {
 /// Extends the deadline of a pod. The runtime starts to stop it in the last quarter of that time,
 /// at most its grace period before the end.
 async fn extend_deadline(runtime: &dyn Runtime, pod: &Pod, remaining: Duration) -> Result<(), String> {
-    let result = runtime.run_on(&pod.metadata.uid, remaining, grace(pod).min(remaining / 4)).await;
+    let result = guarded(runtime.run_on(&pod.metadata.uid, remaining, grace(pod).min(remaining / 4))).await;
     result.map_err(|error| error.to_string())
 }

@@ -13,6 +13,7 @@ mod context;
 mod effects;
 mod events;
 mod evictions;
+mod guarded;
 mod health_action;
 mod hooks;
 mod image_collection;
@@ -63,7 +64,7 @@ use std::time::Duration;
 use steersman_application::client::Client;
 use steersman_application::eviction::EvictionSettings;
 pub use steersman_application::pod::config::expand;
-use steersman_application::pod::{Observation, grace};
+use steersman_application::pod::{Observation, deletion_grace, grace};
 use steersman_domain::Uid;
 use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime, VolumeDirectories};
@@ -141,6 +142,8 @@ impl std::fmt::Debug for Agent {
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout of the last writes when the agent stops.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after the longest grace period at which a stopping agent gives up on a runtime that hangs.
+const STOP_MARGIN: Duration = Duration::from_secs(30);
 
 impl Agent {
     /// Creates an agent. [`Agent::run`] starts it.
@@ -229,10 +232,16 @@ impl Agent {
         };
         drop(evictions);
         if request != Stop::LeavePods {
+            let longest_grace = shared.registry.all().iter().map(|(_, pod)| grace(pod).max(deletion_grace(pod))).max();
+            let limit = longest_grace.unwrap_or_default().saturating_add(STOP_MARGIN);
             tokio::select! {
                 biased;
                 () = self.panic_monitor.panicked() => return Ended::Panicked,
                 () = self.stop_pods(request, &mut stop) => {}
+                () = shared.clock.sleep(limit) => {
+                    let node = &shared.config.node_name;
+                    tracing::error!(%node, "a runtime has not stopped its pods in time: the next start adopts them");
+                }
             }
         }
         tokio::select! {

@@ -5,6 +5,7 @@ use super::config::{AgentConfig, resource_list};
 use super::lease_fence::Renewal;
 use super::shared::Shared;
 use super::usage::Sampler;
+use crate::supervision::within;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,6 +21,10 @@ use steersman_domain::{
 
 /// Delay before a failed registration or renewal is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum wait for the status of a runtime. A heartbeat that waited longer could lose the node, and with it the
+/// pods of the other runtimes.
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the desired Node: `existing` with the agent's labels and status.
 pub(super) fn desired_node(
@@ -146,10 +151,16 @@ struct NodeTaskState {
     lease: Option<Arc<Lease>>,
     /// Time of the last status write, by the monotonic clock.
     status_at: Option<Duration>,
-    /// Revision of the node and its conditions at the last check that found nothing to
-    /// write.
-    unchanged: Option<(Revision, Vec<Condition>)>,
+    /// The input of the last check that found nothing to write.
+    unchanged: Option<StatusInput>,
     sampler: Sampler,
+}
+
+/// The changing input of the node's status.
+struct StatusInput {
+    revision: Revision,
+    conditions: Vec<Condition>,
+    handlers: Vec<&'static str>,
 }
 
 /// Registers the node, then renews its lease and status. Never returns.
@@ -203,7 +214,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 async fn heartbeat(shared: &Shared, state: &mut NodeTaskState) -> Result<(), ApiError> {
     let node = sync_node(shared, state).await?;
-    let usage = state.sampler.sample(shared).await;
+    // The node must not be lost for want of metrics.
+    let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE / 2;
+    let usage = within(&*shared.clock, limit, "MetricsSource", state.sampler.sample(shared)).await.flatten();
     let sent_at = shared.clock.monotonic();
     let lease = renew_lease(shared, state.lease.as_ref(), &node, usage).await?;
     let duration = lease_duration(Some(&lease));
@@ -233,14 +246,19 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     conditions.extend(shared.traffic.conditions());
     let mut handlers = Vec::new();
     for (handler, runtime) in &shared.runtimes {
-        conditions.extend(runtime.conditions().await);
-        handlers.extend(runtime.is_available().await.then_some(*handler));
+        let status = async { (runtime.conditions().await, runtime.is_available().await) };
+        // A runtime without a status gets no new pods.
+        if let Some((reported, is_available)) = within(&*shared.clock, RUNTIME_TIMEOUT, "Runtime", status).await {
+            conditions.extend(reported);
+            handlers.extend(is_available.then_some(*handler));
+        }
     }
     let elapsed = shared.clock.monotonic();
     let due = state.status_at.is_none_or(|at| elapsed.saturating_sub(at) >= shared.config.status_interval);
-    if let (false, Some(node), Some((at, last_conditions))) = (due, &existing, &state.unchanged)
-        && revision == Some(*at)
-        && *last_conditions == conditions
+    if let (false, Some(node), Some(last)) = (due, &existing, &state.unchanged)
+        && revision == Some(last.revision)
+        && last.conditions == conditions
+        && last.handlers == handlers
     {
         return Ok(Arc::clone(node));
     }
@@ -258,7 +276,7 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     };
     let stored = typed::<Node>(&stored)?;
     if !due && !differs(&stored.status, &node.status) {
-        state.unchanged = revision.map(|revision| (revision, conditions));
+        state.unchanged = revision.map(|revision| StatusInput { revision, conditions, handlers });
         return Ok(stored);
     }
     node.metadata = stored.metadata.clone();

@@ -4,6 +4,7 @@
 
 use super::context::{Context, RETRY_INTERVAL};
 use super::events::EventRecord;
+use super::guarded::guarded;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::{Observation, closed_port_message, tcp_ports};
@@ -63,7 +64,7 @@ pub(super) async fn wait(
 /// Resolves when a port accepts connections; `false`: the pod no longer exists.
 async fn wait_until_open(context: &Context, runtime: &dyn Runtime, port: u16) -> bool {
     loop {
-        match runtime.ports_open(&context.pod.metadata.uid, &[port]).await {
+        match guarded(runtime.ports_open(&context.pod.metadata.uid, &[port])).await {
             Ok(()) => return true,
             Err(RuntimeError::NotFound(_)) => return false,
             Err(RuntimeError::Refused(_) | RuntimeError::CannotRun { .. } | RuntimeError::Unavailable(_)) => {

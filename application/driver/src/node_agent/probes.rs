@@ -4,6 +4,7 @@
 use super::context::Context;
 use super::events::EventRecord;
 use super::health_action::probe_action;
+use crate::supervision::{Panic, catch_async};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,11 +59,17 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
         let due = clock.monotonic() + probe.period();
         let outcome = match &action {
             Ok(action) => run_probe(&**monitor, &check(action), &*clock).await,
-            Err(reason) => Err(Unhealthy(reason.clone())),
+            Err(reason) => Ok(Err(Unhealthy(reason.clone()))),
         };
         match outcome {
-            Ok(()) => (successes, failures) = (successes.saturating_add(1), 0),
-            Err(error) => {
+            Ok(Ok(())) => (successes, failures) = (successes.saturating_add(1), 0),
+            // As in the kubelet, an error of the prober says nothing about the container.
+            Err(panic) => {
+                tracing::error!(pod = %context.pod.metadata.name, %panic, "a health monitor panicked");
+                let message = format!("{} probe has no result: the health monitor panicked: {panic}", kind.name());
+                context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
+            }
+            Ok(Err(error)) => {
                 (successes, failures) = (0, failures.saturating_add(1));
                 let message = format!("{} probe failed: {error}", kind.name());
                 context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
@@ -100,13 +107,13 @@ async fn run_probe(
     monitor: &dyn HealthMonitor,
     check: &HealthCheck,
     clock: &dyn steersman_domain::ports::Clock,
-) -> Result<(), Unhealthy> {
+) -> Result<Result<(), Unhealthy>, Panic> {
     tokio::select! {
         biased;
-        outcome = monitor.check(check) => outcome,
+        outcome = catch_async(monitor.check(check)) => outcome,
         // The port must return by then.
         () = clock.sleep(check.timeout.saturating_add(Duration::from_millis(100))) => {
-            Err(Unhealthy(format!("no response within {} s", check.timeout.as_secs())))
+            Ok(Err(Unhealthy(format!("no response within {} s", check.timeout.as_secs()))))
         }
     }
 }

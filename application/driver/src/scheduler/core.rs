@@ -7,6 +7,7 @@ use super::phase::WaitReason;
 use super::queue::Queue;
 use super::rebalancer::Rebalancer;
 use super::records::Records;
+use super::suspects::Suspects;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +27,13 @@ const MAX_PODS_PER_PASS: usize = 1000;
 
 /// The scheduler without its event loop.
 pub struct SchedulerCore {
-    scheduler: Arc<dyn Scheduler>,
+    pub(super) scheduler: Arc<dyn Scheduler>,
     pub(super) context: SchedulingContext,
     pub(super) nodes: Nodes,
     pub(super) queue: Queue,
+    pub(super) suspects: Suspects,
+    /// True if a panic has interrupted a change of `nodes`. Nothing is decided until the next reset.
+    pub(super) is_damaged: bool,
     /// Pods with scheduling gates.
     gated: BTreeSet<Key>,
     pub(super) records: Records,
@@ -60,6 +64,8 @@ impl SchedulerCore {
             context,
             nodes: Nodes::default(),
             queue: Queue::default(),
+            suspects: Suspects::default(),
+            is_damaged: false,
             gated: BTreeSet::new(),
             records,
             clock,
@@ -75,10 +81,11 @@ impl SchedulerCore {
         SchedulerCore { meter, ..self }
     }
 
-    /// Clears the state except the records, before a new list.
+    /// Clears the state except the records and the suspects of panics, before a new list.
     pub fn reset(&mut self) {
         self.nodes = Nodes::default();
         self.queue = Queue::default();
+        self.is_damaged = false;
         self.gated.clear();
         self.context.clear_classes();
         self.context.set_policies([]);
@@ -215,10 +222,16 @@ impl SchedulerCore {
     pub fn pass(&mut self) -> Pass {
         let started_at = self.clock.monotonic();
         self.queue.tick(started_at);
-        let pods = self.queue.take(MAX_PODS_PER_PASS);
-        let decisions = self.scheduler.schedule(&mut self.nodes, &pods, &self.context);
+        let mut reports = Vec::new();
+        let decisions = if self.is_damaged {
+            Vec::new()
+        } else {
+            let pods = self.suspects.take_batch(&mut self.queue, MAX_PODS_PER_PASS, started_at);
+            self.decide(&pods, &mut reports)
+        };
         let (bound, groups) = group_decisions(&decisions, &self.nodes);
         let mut writes: Vec<Write> = bound.iter().filter_map(|at| bind(&decisions[*at])).collect();
+        writes.extend(reports);
         let mut victims = Vec::new();
         for decision in &decisions {
             match &decision.placement {
@@ -351,7 +364,13 @@ impl SchedulerCore {
                 Err(error) => {
                     self.nodes.remove_pod(&key);
                     self.queue.failed(&key, self.clock.monotonic());
-                    self.records.record_failure(&key, format!("binding to {node} failed: {error}"), self.clock.now());
+                    let message = format!("binding to {node} failed: {error}");
+                    // One failure is an ordinary race with another write, and an outage takes no report.
+                    if self.queue.failures(&key) > 1 && !matches!(error, ApiError::Unavailable(_)) {
+                        events.extend(self.report_error(&decision.pod, message));
+                    } else {
+                        self.records.record_failure(&key, message, self.clock.now());
+                    }
                 }
             }
         }
@@ -409,17 +428,21 @@ impl SchedulerCore {
         }
     }
 
+    fn unschedulable_writes(&self, pod: &Arc<Pod>, message: &str, nominated: &str) -> Vec<Write> {
+        self.pending_writes(pod, "Unschedulable", message, nominated)
+    }
+
     /// Returns the condition and event that say why a pod is pending, and its nominated node. Empty
     /// if nothing has changed.
-    fn unschedulable_writes(&self, pod: &Arc<Pod>, reason: &str, nominated: &str) -> Vec<Write> {
+    pub(super) fn pending_writes(&self, pod: &Arc<Pod>, reason: &str, message: &str, nominated: &str) -> Vec<Write> {
         let mut changed = Pod::clone(pod);
-        let condition = Condition::new("PodScheduled", false, "Unschedulable", reason, self.clock.now().truncated());
+        let condition = Condition::new("PodScheduled", false, reason, message, self.clock.now().truncated());
         let is_new = set_condition(&mut changed.status.conditions, condition);
         if !is_new && changed.status.nominated_node_name == nominated {
             return Vec::new();
         }
         changed.status.nominated_node_name = nominated.into();
-        let event = is_new.then(|| self.event(pod, "Warning", "FailedScheduling", reason.to_owned()));
+        let event = is_new.then(|| self.event(pod, "Warning", "FailedScheduling", message.to_owned()));
         [Write::Update(Object::Pod(Arc::new(changed)), Part::Status)].into_iter().chain(event).collect()
     }
 

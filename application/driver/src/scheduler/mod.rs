@@ -3,12 +3,14 @@
 //! sleeps until a change or the end of a back-off.
 
 mod core;
+mod faults;
 mod meter;
 mod pass;
 mod phase;
 mod queue;
 mod rebalancer;
 mod records;
+mod suspects;
 mod usage;
 
 pub use self::core::SchedulerCore;
@@ -41,7 +43,7 @@ pub async fn run(mut core: SchedulerCore, client: Arc<dyn Client>, clock: Arc<dy
     }
 }
 
-/// Lists and watches until an error occurs.
+/// Lists and watches until an error occurs, or a panic has damaged the index of nodes.
 async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &dyn Clock) -> Result<(), ApiError> {
     core.reset();
     let mut namespaces = open(core, client, Kind::Namespace).await?;
@@ -57,7 +59,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
     let mut pods = open(core, client, Kind::Pod).await?;
     let mut heartbeats = LeaseWatch::open(core, client).await?;
     let mut event_writer: BackgroundWrite<'_, ()> = BackgroundWrite::new();
-    loop {
+    while !core.is_damaged {
         let changed = async {
             tokio::select! {
                 biased;
@@ -82,7 +84,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
         }
         let pass = core.pass();
         let options = WriteOptions { field_manager: SCHEDULER.into(), ..WriteOptions::default() };
-        if pass.decisions.is_empty() {
+        if pass.decisions.is_empty() && pass.writes.is_empty() {
             let moves = core.moves();
             if !moves.is_empty() {
                 let results = client.write(moves.iter().map(rebalancer::eviction).collect(), &options).await;
@@ -108,6 +110,8 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
             event_writer.start(write_events(client, events, options)).await;
         }
     }
+    event_writer.finish().await;
+    Ok(())
 }
 
 /// Writes events. Failures do not stop scheduling.

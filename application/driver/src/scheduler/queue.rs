@@ -10,7 +10,7 @@ use std::time::Duration;
 use steersman_domain::{Backoff, Key, Pod, Resource, Str};
 
 /// Back-off after a failed bind, as in kube-scheduler.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueState {
@@ -145,6 +145,18 @@ impl Queue {
             waiting.failures += 1;
             waiting.state = QueueState::BackingOff(now + backoff);
         }
+    }
+
+    /// Returns a pod that was taken but not tried. It is ready again at a monotonic time.
+    pub(super) fn postpone(&mut self, key: &Key, until: Duration) {
+        if let Some(waiting) = self.pods.get_mut(key) {
+            waiting.state = QueueState::BackingOff(until);
+        }
+    }
+
+    /// Returns how often a pod was put into back-off by [`Queue::failed`].
+    pub(super) fn failures(&self, key: &Key) -> u32 {
+        self.pods.get(key).map_or(0, |waiting| waiting.failures)
     }
 
     /// Makes all unschedulable pods ready after a change that may have made room. Returns their

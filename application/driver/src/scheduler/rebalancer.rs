@@ -3,6 +3,7 @@
 
 use super::SchedulerCore;
 use super::usage::UsageAverages;
+use crate::supervision::catch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,9 @@ use steersman_application::client::{ApiError, DeleteOptions, Write};
 use steersman_application::scheduling::{Move, Rebalancing, rebalance};
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Key, Kind, Lease, Pod, Resource, Stored, Uid};
+
+/// Minimum time until the next run after a panic, which costs a new list of all objects.
+const REST_AFTER_PANIC: Duration = Duration::from_secs(60);
 
 /// State between two runs. Losing it costs one extra run, which may again evict as many pods as may
 /// move at a time.
@@ -108,7 +112,7 @@ impl SchedulerCore {
         let now = self.clock.monotonic();
         let changes = self.nodes.changes();
         let Some(rebalancer) = &mut self.rebalancer else { return Vec::new() };
-        if rebalancer.next_run(changes).is_none_or(|at| at > now) || !self.queue.is_idle() {
+        if rebalancer.next_run(changes).is_none_or(|at| at > now) || !self.queue.is_idle() || self.is_damaged {
             return Vec::new();
         }
         let nodes = &mut self.nodes;
@@ -119,7 +123,16 @@ impl SchedulerCore {
             pod.is_some_and(|pod| pod.metadata.deletion_timestamp.is_none_or(|until| until >= time))
         });
         let slots = rebalancer.settings.at_once.saturating_sub(rebalancer.moving.len());
-        let plan = rebalance(nodes, (&self.context, &rebalancer.settings), slots, time);
+        let plan = match catch(|| rebalance(nodes, (&self.context, &rebalancer.settings), slots, time)) {
+            Ok(plan) => plan,
+            Err(panic) => {
+                tracing::error!(%panic, "a filter or a score panicked while rebalancing");
+                rebalancer.earliest_run = now + rebalancer.settings.rest.max(REST_AFTER_PANIC);
+                rebalancer.request_run();
+                self.is_damaged = true;
+                return Vec::new();
+            }
+        };
         rebalancer.earliest_run = now + rebalancer.settings.rest;
         rebalancer.recheck_at = plan.look_again.map(|after| (now + after).max(rebalancer.earliest_run));
         // The moving pods will change the cluster when they terminate.

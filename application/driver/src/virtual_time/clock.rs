@@ -36,6 +36,11 @@ impl VirtualClock {
         self.lock().timers.first_key_value().map(|(&(end, _), _)| end)
     }
 
+    /// Returns whether a timer wakes this waker.
+    pub(super) fn will_wake(&self, waker: &Waker) -> bool {
+        self.lock().timers.values().any(|other| other.will_wake(waker))
+    }
+
     /// Advances to the next timer and wakes its waiters. Returns whether there was one. Call it
     /// only when no task can run.
     pub fn jump(&self) -> bool {

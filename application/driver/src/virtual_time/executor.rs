@@ -5,6 +5,7 @@
 use super::clock::VirtualClock;
 use super::rng::SeededRng;
 use super::tasks::{ROOT, TaskSpawner, Tasks};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
@@ -15,6 +16,19 @@ use steersman_domain::ports::Clock;
 /// Maximum number of steps without advancing the clock. A burst of ten thousand pods takes about a
 /// million; ten million indicate an endless loop.
 const MAX_STEPS_WITHOUT_TIME: u64 = 10_000_000;
+
+/// Interval at which a run looks for a timer of its future, in virtual time. It has to search all timers.
+const WAIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// True while an executor runs on this thread.
+    static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether the caller runs in virtual time.
+pub(crate) fn is_running() -> bool {
+    IS_RUNNING.get()
+}
 
 /// Execution order of tasks that are ready at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +87,7 @@ pub struct Executor {
     clock: VirtualClock,
     rng: Option<SeededRng>,
     limit: Duration,
+    wait_limit: Option<Duration>,
 }
 
 /// Default time limit. Without it, a future that waits forever would run as long as any periodic
@@ -92,12 +107,25 @@ impl Executor {
             Order::Arrival => None,
             Order::Seeded(seed) => Some(SeededRng::new(seed)),
         };
-        Executor { tasks: Tasks::default(), clock: VirtualClock::default(), rng, limit: DEFAULT_TIME_LIMIT }
+        Executor {
+            tasks: Tasks::default(),
+            clock: VirtualClock::default(),
+            rng,
+            limit: DEFAULT_TIME_LIMIT,
+            wait_limit: None,
+        }
     }
 
     /// Sets the limit of a run in virtual time; default 30 days.
     pub fn set_limit(&mut self, limit: Duration) {
         self.limit = limit;
+    }
+
+    /// Limits the virtual time for which the future of a run may wait without a timer of its own, that is,
+    /// without a sleep or a timeout. By default only the limit of the run applies.
+    #[doc(hidden)]
+    pub fn set_wait_limit(&mut self, limit: Duration) {
+        self.wait_limit = Some(limit);
     }
 
     /// Returns the clock.
@@ -123,14 +151,27 @@ impl Executor {
     pub fn run<F: Future>(&mut self, future: F) -> Result<F::Output, Stalled> {
         let mut root = pin!(future);
         let tasks = self.tasks.clone();
-        tasks.add_root();
+        let root_waker = tasks.add_root();
         // However this run ends, a later one must not find its root.
-        let _leave = RootGuard(&tasks);
+        let _leave = RootGuard { tasks: &tasks, was_running: IS_RUNNING.replace(true) };
         let mut last_advance = self.tasks.steps();
         let end = self.clock.monotonic().saturating_add(self.limit);
+        let mut last_check = self.clock.monotonic();
+        let mut last_timer = last_check;
         loop {
             let next = self.tasks.next(|count| self.rng.as_ref().map_or(0, |rng| rng.below(count)));
             let Some(ready) = next else {
+                if let Some(limit) = self.wait_limit
+                    && let Some(next) = self.clock.next()
+                    && next.saturating_sub(last_check) >= WAIT_CHECK_INTERVAL
+                {
+                    last_check = next;
+                    if self.clock.will_wake(&root_waker) {
+                        last_timer = next;
+                    } else if next.saturating_sub(last_timer) > limit {
+                        return Err(Stalled::Late { at: self.clock.monotonic(), limit });
+                    }
+                }
                 if !self.clock.jump() {
                     return Err(Stalled::Idle { at: self.clock.monotonic(), tasks: self.tasks.names() });
                 }
@@ -172,10 +213,14 @@ impl Drop for Executor {
 }
 
 /// Clears the root when a run ends.
-struct RootGuard<'a>(&'a Tasks);
+struct RootGuard<'a> {
+    tasks: &'a Tasks,
+    was_running: bool,
+}
 
 impl Drop for RootGuard<'_> {
     fn drop(&mut self) {
-        self.0.remove_root();
+        IS_RUNNING.set(self.was_running);
+        self.tasks.remove_root();
     }
 }

@@ -10,6 +10,7 @@ mod tasks;
 #[doc(hidden)]
 pub use crate::virtual_time::SeededRng as Dice;
 pub use clock::VirtualClock;
+pub(crate) use executor::is_running;
 pub use executor::{Executor, Order, Stalled};
 pub use rng::SeededRng;
 pub use tasks::TaskSpawner;

@@ -85,12 +85,13 @@ impl Tasks {
         Waker::from(Arc::new(TaskWaker { tasks: self.clone(), id }))
     }
 
-    /// Adds the root future of a run as ready.
-    pub(super) fn add_root(&self) {
+    /// Adds the root future of a run as ready, and returns its waker.
+    pub(super) fn add_root(&self) -> Waker {
         let waker = self.waker(ROOT);
         let mut state = self.lock();
-        state.live.insert(ROOT, TaskEntry { name: "root", future: None, waker, ready: None });
+        state.live.insert(ROOT, TaskEntry { name: "root", future: None, waker: waker.clone(), ready: None });
         state.make_ready(ROOT);
+        waker
     }
 
     /// Removes the root future of a run.

@@ -9,6 +9,7 @@
 mod failures;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use super::{Heal, Moment, Outcome, Reconciler};
 use crate::client::{Part, Write};
@@ -124,16 +125,26 @@ impl Reconciler for HealingController {
         if fresh == 0 && !pending {
             return Outcome::default();
         }
+        // If the healer panics, the retry asks it again.
+        self.failures.set_pending(key, true);
         let failures = self.failures.of(key);
-        let decision = self.decide(snapshot, pod, failures, now.time);
+        let mut decision = self.decide(snapshot, pod, failures, now.time);
+        let objection = validation::objection(snapshot, pod, &decision.remedy);
+        if let Some(objection) = &objection {
+            decision = HealDecision { remedy: Remedy::Restart, reason: objection.clone() };
+        }
         let mut outcome = Outcome { why: vec![decision.reason.clone()], ..Outcome::default() };
-        let is_pending = apply_decision(pod, failures, fresh, &decision, now.time, &mut outcome);
-        self.failures.set_pending(key, is_pending);
+        apply_decision(pod, failures, fresh, &decision, now.time, &mut outcome);
+        if decision.remedy == Remedy::Restart {
+            validation::report(pod, objection, fresh > 0, now.time, &mut outcome);
+        }
+        // A write may fail, so the decision is repeated until it needs none.
+        self.failures.set_pending(key, !outcome.is_converged());
         outcome
     }
 }
 
-/// Plans the decision. Returns whether to decide again if it does not take effect.
+/// Plans the decision.
 fn apply_decision(
     pod: &Arc<Pod>,
     failures: &[Failure],
@@ -141,7 +152,7 @@ fn apply_decision(
     decision: &HealDecision,
     now: Time,
     outcome: &mut Outcome,
-) -> bool {
+) {
     let node = &pod.spec.node_name;
     match &decision.remedy {
         Remedy::Restart => {
@@ -153,7 +164,6 @@ fn apply_decision(
                 event.metadata.insert("restart_count".into(), failure.restart.to_string().into());
                 outcome.heals.push(Heal { about: pod.key(), uid: pod.metadata.uid.clone(), write: None, event });
             }
-            false
         }
         Remedy::Move(to) => {
             let mut moving = Pod::clone(pod);
@@ -168,7 +178,6 @@ fn apply_decision(
                 moving.metadata.finalizers.push(MOVE.into());
                 outcome.writes.push(Write::Update(Object::Pod(Arc::new(moving)), Part::Main));
             }
-            true
         }
         Remedy::GiveUp => {
             let mut failed = Pod::clone(pod);
@@ -178,7 +187,6 @@ fn apply_decision(
             outcome.writes.push(Write::Update(Object::Pod(Arc::new(failed)), Part::Status));
             let event = healing_event(HealingKind::PodFailure, pod, &decision.reason, "failed permanently", now);
             outcome.heals.push(Heal { about: pod.key(), uid: pod.metadata.uid.clone(), write: Some(0), event });
-            true
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use crate::node_agent::shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +72,7 @@ pub(in crate::node_agent) async fn keep_credentials(
         if token.is_some() || !is_written {
             let files = credential_files(pod, token.as_ref(), host, *port);
             let options = token_options(pod, token.iter().map(|_| TOKEN_FILE.into()).collect());
-            match runtime.prepare_volume_with(&pod.metadata.uid, CREDENTIALS_VOLUME, &files, &options).await {
+            match guarded(runtime.prepare_volume_with(&pod.metadata.uid, CREDENTIALS_VOLUME, &files, &options)).await {
                 Ok(()) => ready.send_modify(|ready| *ready = true),
                 Err(error) => {
                     let message = format!("cannot write the service account token: {error}");

@@ -2,6 +2,7 @@
 
 use crate::node_agent::context::{Context, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::supervision::catch_async;
 use std::time::Duration;
 use steersman_application::pod::config::pull_credentials;
 use steersman_application::pod::{Block, ImageStep, Observation, PULL_PROGRESS, image_reference, image_step};
@@ -18,7 +19,7 @@ pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container
     let name = &container.name;
     let clock = &context.shared.clock;
     let reference = image_reference(container)?;
-    let present = store.find(&reference).await;
+    let present = guarded(store.find(&reference)).await;
     let present = present.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let is_present = present.is_some();
     let mut failures = context.inbox.pull_failures(&reference);
@@ -61,7 +62,7 @@ async fn pull(
     let started = clock.monotonic();
     let progress = watch::Sender::new(PullProgress::default());
     let record = |now| _ = progress.send_replace(now);
-    let mut pulling = store.pull(&request, &record);
+    let mut pulling = std::pin::pin!(guarded(store.pull(&request, &record)));
     let pulled = loop {
         tokio::select! {
             biased;
@@ -79,6 +80,14 @@ async fn pull(
     let message = format!("Successfully pulled image {image:?} in {seconds:.3}s. Image size: {size} bytes.");
     context.record_event(EventRecord::normal("Pulled", name, message));
     Ok(pulled)
+}
+
+/// Runs a call of an image store, and returns its panic as an error.
+async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -> Result<T, ImageError> {
+    catch_async(call).await.unwrap_or_else(|panic| {
+        tracing::error!(%panic, "an image store panicked");
+        Err(ImageError::Unavailable(format!("the image store panicked: {panic}")))
+    })
 }
 
 /// Returns the request with the accounts of the pod. An unusable Secret is only a warning, since

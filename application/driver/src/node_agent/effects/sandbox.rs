@@ -2,6 +2,7 @@
 
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,11 +156,11 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     };
     let created = async {
         match lost {
-            Some(lost) if lost.handler() == runtime.handler() => lost.reset_sandbox(&spec.uid).await?,
-            Some(lost) => lost.remove_sandbox(&spec.uid).await?,
+            Some(lost) if lost.handler() == runtime.handler() => guarded(lost.reset_sandbox(&spec.uid)).await?,
+            Some(lost) => guarded(lost.remove_sandbox(&spec.uid)).await?,
             None => {}
         }
-        runtime.run_sandbox_with(&spec, &options).await
+        guarded(runtime.run_sandbox_with(&spec, &options)).await
     };
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),
@@ -198,7 +199,7 @@ fn main_container(pod: &Pod) -> Str {
 
 /// Removes the sandbox with all its containers.
 pub(in crate::node_agent) async fn remove_sandbox(context: Context, runtime: Arc<dyn Runtime>) {
-    let outcome = runtime.remove_sandbox(&context.pod.metadata.uid).await;
+    let outcome = guarded(runtime.remove_sandbox(&context.pod.metadata.uid)).await;
     if let Err(error) = &outcome {
         context.record_event(EventRecord::warning("FailedKillPod", "", format!("error killing pod: {error}")));
     }
@@ -209,6 +210,6 @@ pub(in crate::node_agent) async fn remove_sandbox(context: Context, runtime: Arc
 pub(in crate::node_agent) async fn release_sandbox(context: Context, runtime: Arc<dyn Runtime>) {
     let uid = &context.pod.metadata.uid;
     context.shared.traffic.drain(uid, Duration::ZERO).await;
-    let outcome = runtime.release_sandbox(uid).await.map_err(|e| e.to_string());
+    let outcome = guarded(runtime.release_sandbox(uid)).await.map_err(|e| e.to_string());
     context.inbox.push(Observation::Released(outcome));
 }

@@ -5,6 +5,7 @@ use super::credentials::CredentialsReady;
 use super::image;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use crate::node_agent::hooks::{HookTarget, run_hook};
 use crate::node_agent::source_watches;
 use std::path::Path;
@@ -64,7 +65,7 @@ pub(in crate::node_agent) async fn start(
         context.shared.clock.sleep(RETRY_INTERVAL).await;
         return context.inbox.push(Observation::SandboxLost { message });
     }
-    let record = match runtime.start_container_with(&spec, &options).await {
+    let record = match guarded(runtime.start_container_with(&spec, &options)).await {
         Ok(record) => record,
         Err(error @ RuntimeError::NotFound(_)) => {
             return context.inbox.push(Observation::SandboxLost { message: error.to_string() });
@@ -92,7 +93,7 @@ pub(in crate::node_agent) async fn start(
             ));
             context.record_event(EventRecord::normal("Killing", name, "FailedPostStartHook"));
             // The exit arrives as an event, and the restart policy applies.
-            if let Err(error) = runtime.stop_container(uid, name, grace(&context.pod)).await {
+            if let Err(error) = guarded(runtime.stop_container(uid, name, grace(&context.pod))).await {
                 tracing::warn!(pod = %context.pod.metadata.name, container = %name, %error, "stopping a container failed");
             }
         }

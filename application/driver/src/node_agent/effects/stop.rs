@@ -3,6 +3,7 @@
 use super::ContainerTarget;
 use crate::node_agent::context::Context;
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use crate::node_agent::hooks::{HookTarget, run_hook};
 use std::time::Duration;
 use steersman_application::pod::Observation;
@@ -47,7 +48,7 @@ pub(in crate::node_agent) async fn stop(
         let grace = deadline.borrow_and_update().since(context.now()).max(min_grace);
         tokio::select! {
             biased;
-            result = runtime.stop_container(uid, name, grace) => break result,
+            result = guarded(runtime.stop_container(uid, name, grace)) => break result,
             // A shorter grace period: the next stop request moves the runtime's deadline forward.
             Ok(()) = deadline.changed() => min_grace = Duration::ZERO,
         }

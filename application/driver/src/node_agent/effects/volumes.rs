@@ -3,6 +3,7 @@
 use super::credentials::{provides_credentials, renewal_interval};
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use crate::node_agent::source_watches;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +88,7 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
             (None, _) => Ok(()),
         };
         let prepared = match ensured {
-            Ok(()) => runtime.prepare_volume_with(&pod.metadata.uid, &volume.name, &content, &options).await,
+            Ok(()) => guarded(runtime.prepare_volume_with(&pod.metadata.uid, &volume.name, &content, &options)).await,
             Err(error) => Err(error),
         };
         prepared.map_err(|error| match error {

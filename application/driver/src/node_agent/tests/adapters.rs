@@ -38,7 +38,7 @@ fn runtime() -> MockRuntime {
 struct Fixture {
     api: Arc<MemoryApi>,
     clock: Arc<ManualClock>,
-    _stop: watch::Sender<Stop>,
+    stop: watch::Sender<Stop>,
     _agent: crate::spawner::SpawnHandle,
 }
 
@@ -65,7 +65,7 @@ fn start(runtime: MockRuntime) -> Fixture {
             agent.run(stop_rx).await;
         }),
     );
-    Fixture { api, clock, _stop: stop, _agent: running }
+    Fixture { api, clock, stop, _agent: running }
 }
 
 #[tokio::test]
@@ -118,4 +118,41 @@ async fn orphaned_sandbox_is_removed() {
         fixture.clock.advance(Duration::from_secs(3));
     }
     assert_eq!(removed.load(Ordering::Relaxed), 2, "until it is gone");
+}
+
+const ONE_CONTAINER: &str = r#"{"containers":[{"name":"main","command":["a"]}]}"#;
+
+async fn pass_seconds(fixture: &Fixture, seconds: u32) {
+    for _ in 0..seconds {
+        yield_to_tasks().await;
+        fixture.clock.advance(Duration::from_secs(1));
+    }
+    yield_to_tasks().await;
+}
+
+#[tokio::test]
+async fn panic_of_a_runtime_fails_the_step_of_its_pod_and_the_agent_goes_on() {
+    let mut runtime = runtime();
+    runtime.expect_sandboxes().returning(|| Ok(Vec::new()));
+    runtime.expect_run_sandbox().returning(|_| panic!("a bad pod"));
+    let fixture = start(runtime);
+    fixture.api.apply(Write::Create(Object::Pod(Arc::new(pod("a", ONE_CONTAINER)))));
+    pass_seconds(&fixture, 5).await;
+    let pod = fixture.api.pod("a").expect("it stays");
+    let waiting = pod.status.container_statuses[0].state.waiting.clone().expect("it waits");
+    assert!(waiting.message.contains("the runtime panicked"), "{waiting:?}");
+    assert!(!fixture.stop.is_closed(), "the agent runs");
+}
+
+#[tokio::test]
+async fn stopping_agent_gives_up_on_a_runtime_that_never_responds() {
+    let mut runtime = runtime();
+    runtime.expect_sandboxes().returning(|| Err(RuntimeError::Unavailable("it hangs".into())));
+    let fixture = start(runtime);
+    pass_seconds(&fixture, 1).await;
+    fixture.stop.send_replace(Stop::StopPods);
+    pass_seconds(&fixture, 20).await;
+    assert!(!fixture.stop.is_closed(), "the agent waits for the runtime");
+    pass_seconds(&fixture, 20).await;
+    assert!(fixture.stop.is_closed(), "the agent has ended");
 }

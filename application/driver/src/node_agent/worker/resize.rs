@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::guarded::guarded;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::config::has_downward_files;
@@ -64,7 +65,7 @@ impl Worker {
         let runtime = self.runtime().ok_or_else(|| RuntimeError::NotFound("the sandbox".into()))?;
         tokio::select! {
             biased;
-            outcome = runtime.resize_container(self.inbox.uid(), container, limits) => outcome,
+            outcome = guarded(runtime.resize_container(self.inbox.uid(), container, limits)) => outcome,
             () = self.shared.clock.sleep(TIMEOUT) => Err(RuntimeError::Unavailable("the runtime is still busy".into())),
         }
     }
