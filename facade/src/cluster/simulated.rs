@@ -16,8 +16,6 @@ impl ClusterBuilder {
             () if self.data_dir.is_some() => Some("a data directory"),
             () if self.listen.is_some() => Some("an address to listen on"),
             () if !matches!(self.storage, Storage::DataDir | Storage::Memory) => Some("a database"),
-            () if !self.adapters.is_empty() => Some("a runtime or health monitor of `ClusterBuilder`"),
-            () if self.consensus.is_some() => Some("the consensus of a host program"),
             () => None,
         }
     }
@@ -25,8 +23,9 @@ impl ClusterBuilder {
     /// Returns a builder for the same cluster in virtual time, for tests: a deterministic function
     /// of `seed`.
     ///
-    /// It takes over the functions, the scheduling and the number of simulated nodes, or of nodes
-    /// if there are none. [`SimulationBuilder`] has further settings.
+    /// It takes over the functions, the adapters and the number of simulated nodes, or of nodes
+    /// if there are none. Adapters must wait only on the simulation's clock. The store and the provisioner
+    /// are always those of the simulation. [`SimulationBuilder`] has further settings.
     ///
     /// Settings that need the machine cannot be simulated, and the start rejects them: a data
     /// directory, a database, a listen address and processes.
@@ -52,6 +51,8 @@ impl ClusterBuilder {
         let mut builder = self.rebalancing.into_iter().fold(builder, SimulationBuilder::rebalancing);
         builder.needs_machine = needs_machine;
         builder.repositories = self.repositories;
+        builder.adapters = self.adapters;
+        builder.consensus = self.consensus.map(|consensus| consensus.0);
         builder
     }
 }

@@ -62,7 +62,7 @@ impl AsyncOrchestrator {
         Self::new(handle, &Registry::new(), None)
     }
 
-    fn new(handle: &Handle, functions: &Registry, consensus: Option<&Arc<dyn Consensus>>) -> Self {
+    pub(crate) fn new(handle: &Handle, functions: &Registry, consensus: Option<&Arc<dyn Consensus>>) -> Self {
         let images = Images::new(functions.clone());
         AsyncOrchestrator {
             handle: handle.clone(),

@@ -22,15 +22,11 @@ impl std::fmt::Debug for NodeAdapters {
 }
 
 impl NodeAdapters {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.runtimes.is_empty() && self.monitors.is_empty()
-    }
-
-    pub(super) fn runtimes_of(&self, node: &str, built_in: Runtimes) -> Runtimes {
+    pub(crate) fn runtimes_of(&self, node: &str, built_in: Runtimes) -> Runtimes {
         self.runtimes.iter().fold(built_in, |runtimes, step| step(node, runtimes))
     }
 
-    pub(super) fn monitor(&self, built_in: Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor> {
+    pub(crate) fn monitor(&self, built_in: Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor> {
         self.monitors.iter().fold(built_in, |monitor, step| step(monitor))
     }
 }

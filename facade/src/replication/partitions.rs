@@ -15,7 +15,7 @@ impl Partitions {
         *self.0.lock() = names;
     }
 
-    fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
+    pub(super) fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
         let isolated = self.0.lock();
         isolated.contains(one) != isolated.contains(other)
     }

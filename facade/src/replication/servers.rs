@@ -141,14 +141,33 @@ impl Servers {
         self.running.iter().position(is_leader)
     }
 
-    /// Waits until there is a leader, and returns its number.
+    /// Waits until a server leads and reaches a majority, and returns its number.
     pub async fn wait_for_leader(&self) -> usize {
         loop {
-            match self.leader() {
-                Some(leader) => return leader,
-                None => tokio::time::sleep(POLL_INTERVAL).await,
+            if let Some(leader) = self.leader()
+                && self.reaches_majority(leader).await
+            {
+                return leader;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns whether most voters run and are on the side of a server. A leader that has lost them notices it late.
+    async fn reaches_majority(&self, server: usize) -> bool {
+        let Some(group) = self.server(server).membership() else { return true };
+        let mut voters = group.status().await.servers;
+        voters.retain(|voter| voter.role != steersman_domain::ports::ServerRole::Learner);
+        let own_name = name(server).as_str().into();
+        let mut reached = 0;
+        for voter in &voters {
+            let number = (0..self.running.len()).find(|number| name(*number) == voter.member.name.as_str());
+            let is_stopped = number.is_some_and(|number| self.running[number].is_none());
+            if !is_stopped && !self.partitions.is_partitioned(&own_name, &voter.member.name) {
+                reached += 1;
             }
         }
+        reached > voters.len() / 2
     }
 
     /// Former name of [`Self::wait_for_leader`].

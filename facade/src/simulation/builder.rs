@@ -8,13 +8,14 @@ use crate::cluster::error::describe_bootstrap;
 use crate::cluster::repositories::{HostRepositories, OpenRepositories};
 use crate::cluster::{Core, CorePorts};
 use crate::functions::{self, FunctionEnvironment, Functions, Registry};
+use crate::nodes::adapters::NodeAdapters;
 use crate::{Autoscaling, Healing, Metrics, Scheduling, Timeout};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::scheduling::Rebalancing;
-use steersman_domain::ports::{Change, ContainerSpec, Runtime, Spawner, Store};
+use steersman_domain::ports::{Change, Consensus, ContainerSpec, Runtime, Spawner, Store};
 use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
 use steersman_driver::node_agent::SimulatedLife;
@@ -90,6 +91,10 @@ pub struct SimulationBuilder {
     pub(crate) repositories: Option<HostRepositories>,
     /// A setting that cannot be simulated.
     pub(crate) needs_machine: Option<&'static str>,
+    /// Runtimes and health monitors of the host program.
+    pub(crate) adapters: NodeAdapters,
+    /// The consensus of the host program.
+    pub(crate) consensus: Option<Arc<dyn Consensus>>,
 }
 
 impl std::fmt::Debug for SimulationBuilder {
@@ -127,6 +132,8 @@ impl SimulationBuilder {
             exempts_host: false,
             repositories: None,
             needs_machine: None,
+            adapters: NodeAdapters::default(),
+            consensus: None,
         }
     }
 
@@ -395,11 +402,14 @@ impl SimulationBuilder {
         };
         // With the seed of an earlier run, new pods would get the UIDs of those that it has left in the repositories.
         let api_seed = self.seed.wrapping_add(repositories.map_or(0, |open| open.revision) << 40);
+        let is_gated = self.consensus.is_some();
         let ports = CorePorts {
             store: Arc::new(HeartbeatStore::new(store)),
             clock: Arc::new(clock.clone()),
             entropy: Arc::new(SeededRng::of(api_seed, RNG_STREAM_API)),
-            consensus: Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone()))),
+            consensus: self
+                .consensus
+                .unwrap_or_else(|| Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone())))),
             authority: None,
             has_network: false,
         };
@@ -441,8 +451,9 @@ impl SimulationBuilder {
             window: self.autoscaling.window,
             metrics: self.metrics.source(),
             stands_in_for: self.stands_in_for,
+            adapters: self.adapters,
         };
-        SimulatedCluster::new(core, recorder, functions, Nodes::new(shared), clock, spawner, self.seed)
+        SimulatedCluster::new(core, recorder, functions, Nodes::new(shared), executor, self.seed, is_gated)
     }
 }
 

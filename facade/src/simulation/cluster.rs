@@ -18,8 +18,8 @@ use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Consensus, Entropy, NodeProvisioner, SandboxRecord, Store};
 use steersman_driver::api::Api;
 use steersman_driver::provisioning::{NoInvitations, Provisioning};
-use steersman_driver::spawner::{SpawnHandle, Spawner};
-use steersman_driver::virtual_time::{SeededRng, TaskSpawner, VirtualClock};
+use steersman_driver::spawner::{SpawnHandle, Spawner, Task};
+use steersman_driver::virtual_time::{Executor, SeededRng, TaskSpawner, VirtualClock};
 
 /// The tasks of the leader. Dropping a handle kills one.
 #[derive(Default)]
@@ -35,7 +35,9 @@ struct Loops {
 
 struct Inner {
     handle: Handle,
-    core: Core,
+    core: Arc<Core>,
+    /// True if the consensus of the host program decides when the loops of the leader run. Otherwise they always do.
+    is_gated: bool,
     functions: Option<Functions>,
     recorder: Arc<Recorder>,
     nodes: Arc<Nodes>,
@@ -100,22 +102,24 @@ impl SimulatedCluster {
         recorder: Arc<Recorder>,
         functions: Option<Functions>,
         nodes: Nodes,
-        clock: VirtualClock,
-        spawner: TaskSpawner,
+        executor: &Executor,
         seed: u64,
+        is_gated: bool,
     ) -> Self {
+        let clock = executor.clock().clone();
         let board = functions.as_ref().map(|functions| functions.board.clone());
         let handle = Handle::new(core.host_client(), Arc::new(clock.clone()), board);
         let handle = handle.with_reader(steersman_http::reader(core.server.clone()));
         SimulatedCluster(Arc::new(Inner {
             handle,
-            core,
+            core: Arc::new(core),
+            is_gated,
             functions,
             recorder,
             nodes: Arc::new(nodes),
             loops: Mutex::default(),
             clock,
-            spawner,
+            spawner: executor.spawner(),
             seed,
         }))
     }
@@ -124,10 +128,25 @@ impl SimulatedCluster {
         self.0.loops.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Starts a loop of the leader. `start` gets the term that fences its writes, if there is one.
+    fn spawn_loop(
+        &self,
+        name: &'static str,
+        start: impl Fn(&Core, Option<u64>) -> Task + Send + Sync + 'static,
+    ) -> SpawnHandle {
+        let core = self.0.core.clone();
+        if !self.0.is_gated {
+            return self.0.spawner.spawn(name, start(&core, None));
+        }
+        let gate = core.gate(self.spawner());
+        let leading = gate.run(Box::new(move |term| vec![(name, start(&core, Some(term)))]));
+        self.0.spawner.spawn("leader", Box::pin(leading))
+    }
+
     pub(super) fn start_loops(&self) {
         self.start_controllers();
         self.start_scheduler();
-        let housekeeping = self.0.spawner.spawn("housekeeping", self.0.core.housekeeping(0));
+        let housekeeping = self.spawn_loop("housekeeping", |core, term| core.housekeeping(term.unwrap_or(0)));
         self.loops()._housekeeping = Some(housekeeping);
         let routes = self.0.functions.as_ref().map(|functions| self.0.spawner.spawn("routes", functions.route()));
         self.loops()._routes = routes;
@@ -183,7 +202,7 @@ impl SimulatedCluster {
         self.0.functions.as_ref().map(|functions| functions.registry.clone()).unwrap_or_default()
     }
 
-    /// Returns the leader election, a group of one.
+    /// Returns the leader election: a group of one, or the consensus of the host program.
     pub fn consensus(&self) -> &Arc<dyn Consensus> {
         &self.0.core.consensus
     }
@@ -390,7 +409,7 @@ impl SimulatedCluster {
         loops.scheduler = None;
         loops.schedulers += 1;
         let entropy = Arc::new(SeededRng::of(self.0.seed, RNG_STREAM_SCHEDULERS + loops.schedulers));
-        loops.scheduler = Some(self.0.spawner.spawn("scheduler", self.0.core.scheduler(None, entropy)));
+        loops.scheduler = Some(self.spawn_loop("scheduler", move |core, term| core.scheduler(term, entropy.clone())));
     }
 
     /// Kills the controllers, whatever they are doing.
@@ -402,6 +421,6 @@ impl SimulatedCluster {
     pub fn start_controllers(&self) {
         let mut loops = self.loops();
         loops.controllers = None;
-        loops.controllers = Some(self.0.spawner.spawn("controllers", self.0.core.controllers(None)));
+        loops.controllers = Some(self.spawn_loop("controllers", Core::controllers));
     }
 }

@@ -3,6 +3,7 @@
 
 use super::Resources;
 use super::link::NetworkLink;
+use crate::nodes::adapters::NodeAdapters;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -153,13 +154,15 @@ pub(super) struct SharedNodeConfig {
     pub(super) metrics: Option<Arc<dyn MetricsSource>>,
     /// Handlers of other runtimes whose pods are simulated, too.
     pub(super) stands_in_for: Vec<&'static str>,
+    pub(super) adapters: NodeAdapters,
 }
 
 struct Machine {
     link: NetworkLink,
     config: AgentConfig,
     simulated: SimulatedRuntime,
-    others: Vec<Arc<dyn Runtime>>,
+    /// The runtimes of its agent, normally with `simulated` among them.
+    runtimes: Vec<Arc<dyn Runtime>>,
     /// The disk, which survives a power loss.
     directories: Arc<SimulatedDirectories>,
     /// Dropping the sender, or aborting the task, leaves the pods running.
@@ -259,13 +262,22 @@ impl Nodes {
             config.status_interval = interval * HEARTBEATS_PER_STATUS;
         }
         config.default_runtime = "simulated".into();
-        let (simulated, others) = self.runtimes(&new.name, first_address);
+        let (simulated, runtimes) = self.runtimes(&new.name, first_address);
         let directories = Arc::new(SimulatedDirectories::new(format!("/simulated/{}/volumes", new.name)));
         let agent = None;
         let provisioned = None;
         let failing_starts = 0;
-        let machine =
-            Machine { link, config, simulated, others, directories, agent, first_address, provisioned, failing_starts };
+        let machine = Machine {
+            link,
+            config,
+            simulated,
+            runtimes,
+            directories,
+            agent,
+            first_address,
+            provisioned,
+            failing_starts,
+        };
         machines.insert(new.name, machine);
         true
     }
@@ -285,18 +297,17 @@ impl Nodes {
             let entropy = Arc::new(self.next_rng());
             make(&RuntimeSeat { node: node.to_owned(), clock: clock.clone(), spawner: spawner.clone(), entropy })
         });
-        let mut others: Vec<_> = others.collect();
+        let mut all: Vec<Arc<dyn Runtime>> = vec![Arc::new(simulated.clone())];
+        all.extend(others);
         let stand_in = |handler: &&'static str| Arc::new(simulated.with_handler(handler)) as Arc<dyn Runtime>;
-        others.extend(shared.stands_in_for.iter().map(stand_in));
-        (simulated, others)
+        all.extend(shared.stands_in_for.iter().map(stand_in));
+        (simulated, shared.adapters.runtimes_of(node, all))
     }
 
     fn start_agent_of(&self, machine: &mut Machine) {
-        let mut runtimes: Vec<Arc<dyn Runtime>> = vec![Arc::new(machine.simulated.clone())];
-        runtimes.extend(machine.others.iter().cloned());
         let ports = AgentPorts {
             client: Arc::new(machine.link.clone()),
-            runtimes,
+            runtimes: machine.runtimes.clone(),
             metrics: self.shared.metrics.clone(),
             clock: Arc::new(self.shared.clock.clone()),
             entropy: Arc::new(self.next_rng()),
@@ -305,7 +316,8 @@ impl Nodes {
             directories: Some(machine.directories.clone()),
         };
         let name = machine.config.node_name.clone();
-        let agent = Agent::new(machine.config.clone(), ports);
+        let agent =
+            Agent::with_monitors(machine.config.clone(), ports, &|monitor| self.shared.adapters.monitor(monitor));
         let source: Arc<dyn LogSource> = Arc::new(agent.logs());
         // A later agent of the same node replaces this entry.
         self.shared.logs.register(&name, source);
@@ -337,7 +349,7 @@ impl Nodes {
     pub(super) fn power_off(&self, node: &str) -> Result<(), FaultError> {
         self.with(node, |machine| {
             self.mark_ended(machine, "the machine lost its power");
-            (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
+            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
         })
     }
 
@@ -368,7 +380,7 @@ impl Nodes {
         let machine = machine.ok_or_else(|| ProvisionError::NotFound(node.into()))?;
         machine.agent = None;
         if wipe {
-            (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
+            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
         }
         machine.provisioned = Some(ProvisionerState { start, ended: None });
         if machine.failing_starts > 0 {
@@ -385,7 +397,7 @@ impl Nodes {
     pub(super) fn remove(&self, node: &str) {
         if let Some(machine) = self.lock().get_mut(node).filter(|machine| machine.provisioned.is_some()) {
             (machine.agent, machine.provisioned) = (None, None);
-            (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
+            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
             self.generation.send_modify(|generation| *generation += 1);
         }
     }

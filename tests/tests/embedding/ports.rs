@@ -2,7 +2,7 @@
 
 use crate::{TIMEOUT, WEB};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use steersman::domain::ports::*;
 use steersman::domain::testing::{node, pod, repository};
@@ -154,6 +154,45 @@ async fn the_runtime_and_the_monitor_of_a_host_run_and_probe_pods() {
     cluster.stop().await;
     assert!(probed.load(Ordering::Relaxed) >= 3);
     assert_eq!(wrapped.load(Ordering::Relaxed), 1);
+}
+
+/// Returns a cluster whose probes all fail, and a Deployment with a probe.
+fn with_failing_probes() -> (steersman::ClusterBuilder, String) {
+    let mut monitor = MockHealthMonitor::new();
+    monitor.expect_check().return_const(Err(Unhealthy("says the mock".into())));
+    let builder = Cluster::builder().simulated_nodes(1).health_monitor(Arc::new(monitor));
+    (builder, WEB.replace("image: web", "image: web, readinessProbe: {exec: {command: [ready]}}"))
+}
+
+fn mock_has_probed(snapshot: &steersman::Snapshot) -> bool {
+    snapshot.all::<steersman::domain::Event>().any(|event| event.message.contains("says the mock"))
+}
+
+#[test]
+fn mocks_of_monitor_and_consensus_work_in_virtual_time() {
+    let leads = Arc::new(AtomicBool::new(false));
+    let switch = leads.clone();
+    let leadership = move || Leadership { term: 7, leader: None, is_self: switch.load(Ordering::Relaxed) };
+    let mut consensus = MockConsensus::new();
+    consensus.expect_leadership().returning(leadership.clone());
+    consensus.expect_changed().returning(move |_| leadership());
+    let (builder, web) = with_failing_probes();
+    let mut simulation = builder.consensus(Arc::new(consensus)).simulated_time(1).start().expect("starts");
+    simulation.run(async |cluster| cluster.apply(&web).await).expect("ends").expect("applied");
+    simulation.run_for(TIMEOUT).expect("ends");
+    assert_eq!(simulation.cluster().snapshot().all::<Pod>().count(), 0, "a follower runs no controllers");
+    leads.store(true, Ordering::Relaxed);
+    simulation.run_until("a probe fails", TIMEOUT, mock_has_probed).expect("the leader runs pods");
+}
+
+#[test]
+fn the_monitor_of_a_host_probes_the_pods_of_several_simulated_servers() {
+    let (builder, web) = with_failing_probes();
+    let scenario = async |servers: &SimulatedServers| {
+        servers.server(0).apply(&web).await.expect("applied");
+        servers.server(0).until("a probe fails", TIMEOUT, mock_has_probed).await.expect("in time");
+    };
+    builder.servers(3).simulated_time(1).expect("starts").run(scenario).expect("ends");
 }
 
 #[tokio::test]

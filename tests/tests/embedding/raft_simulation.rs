@@ -3,7 +3,7 @@
 use crate::{TIMEOUT, WEB};
 use std::time::Duration;
 use steersman::domain::{ConfigMap, Deployment, Key};
-use steersman::simulation::{RaftSimulation, SimulatedServers};
+use steersman::simulation::{RaftSimulation, SimulatedServers, Stalled};
 use steersman::{Cluster, Handle};
 use steersman_application::client::ApiError;
 
@@ -114,6 +114,62 @@ fn faults_of_messages_and_clocks_have_their_effect() {
         servers.repair_network();
         servers.sleep(TIMEOUT).await;
         assert_eq!(servers.lost_writes().await, Ok(Vec::new()));
+    };
+    three_servers(1).run(scenario).expect("ends");
+}
+
+#[test]
+fn a_wait_that_never_ends_is_an_error_and_a_long_sleep_is_not() {
+    let mut simulation = three_servers(1);
+    let without_majority = async |servers: &SimulatedServers| {
+        servers.crash(0);
+        servers.crash(1);
+        servers.wait_for_leader().await
+    };
+    let error = simulation.run(without_majority).expect_err("no server leads");
+    assert!(matches!(error, Stalled::Late { at, .. } if at < Duration::from_secs(700)), "{error}");
+
+    simulation.set_wait_limit(Duration::from_secs(5));
+    simulation.run(async |servers| servers.sleep(TIMEOUT).await).expect("a sleep has an end");
+    simulation.run(async |_| std::future::pending::<()>().await).expect_err("this has none");
+}
+
+#[test]
+fn the_awaited_leader_has_a_majority() {
+    let scenario = async |servers: &SimulatedServers| {
+        let cut_off = servers.wait_for_leader().await;
+        servers.cut_off(&[cut_off]);
+        let paused = servers.wait_for_leader().await;
+        assert_ne!(paused, cut_off);
+        servers.cut_off(&[]);
+        servers.pause(paused, TIMEOUT);
+        let last = servers.wait_for_leader().await;
+        assert_ne!(last, paused);
+        write(&servers.server(last), "at-once").await.expect("acknowledged");
+    };
+    three_servers(1).run(scenario).expect("ends");
+}
+
+#[test]
+fn a_test_sees_the_terms_and_logs_of_both_sides_of_a_partition() {
+    let scenario = async |servers: &SimulatedServers| {
+        let old = servers.wait_for_leader().await;
+        let old_term = servers.consensus(old).state().await.term;
+        assert!(servers.orchestrator(old).append_log_entry("before").await);
+        servers.cut_off(&[old]);
+        assert!(!servers.orchestrator(old).append_log_entry("minority").await);
+        let new = servers.wait_for_leader().await;
+        assert!(servers.consensus(new).state().await.term > old_term);
+        servers.consensus(new).append("majority".into()).await.expect("committed");
+
+        let log = async |number| {
+            let entries = servers.orchestrator(number).get_raft_state().await.log;
+            entries.into_iter().map(|entry| entry.data).collect::<Vec<_>>()
+        };
+        assert_eq!(log(old).await, ["before"]);
+        servers.cut_off(&[]);
+        servers.sleep(TIMEOUT).await;
+        assert_eq!(log(old).await, ["before", "majority"]);
     };
     three_servers(1).run(scenario).expect("ends");
 }

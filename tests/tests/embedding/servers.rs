@@ -42,8 +42,8 @@ async fn the_loss_of_a_minority_of_servers_is_tolerated() {
     // The leader is partitioned: it cannot write, and the others continue.
     servers.cut_off(&[first]);
     let other = (first + 1) % 3;
-    written(servers.server(other).handle(), "without-it").await;
     assert_ne!(servers.wait_for_leader().await, first);
+    written(servers.server(other).handle(), "without-it").await;
     servers.cut_off(&[]);
     let there = |map: Option<&ConfigMap>| map.is_some();
     servers.server(first).wait_for(("", "without-it"), TIMEOUT, there).await.expect("it catches up");

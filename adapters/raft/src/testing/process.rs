@@ -56,6 +56,12 @@ impl TaskGroup {
         self.lock().paused = true;
     }
 
+    /// Returns whether the tasks are paused.
+    #[doc(hidden)]
+    pub fn is_paused(&self) -> bool {
+        self.lock().paused
+    }
+
     /// Resumes all tasks.
     pub fn resume(&self) {
         let waiting = {

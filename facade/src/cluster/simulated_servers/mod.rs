@@ -11,6 +11,7 @@ mod server;
 
 use super::ClusterBuilder;
 use crate::Handle;
+use crate::compat::AsyncOrchestrator;
 use crate::simulation::{StartError, on_large_stack};
 use acknowledged::Acknowledged;
 use hooks::{Hooks, NoHooks};
@@ -21,12 +22,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
-use steersman_domain::ports::{Clock as _, Consensus as _, Spawner as _};
+use steersman_domain::ports::{Clock as _, Consensus, Spawner as _};
 use steersman_driver::virtual_time::{Executor, Order, Stalled, TaskSpawner, VirtualClock};
 use steersman_raft::testing::Fault;
+use tokio::sync::oneshot;
 
 /// Interval at which a wait looks at the servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Default limit of a wait without a timeout. It is above the time until the pods of a lost node have moved.
+const WAIT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Several servers in virtual time; see [`ServersBuilder::simulated_time`](crate::ServersBuilder::simulated_time).
 ///
@@ -66,15 +70,25 @@ impl RaftSimulation {
         {
             return Err(StartError::NeedsMachine(setting));
         }
+        if options.consensus.is_some() {
+            return Err(StartError::NeedsMachine("a consensus other than Raft for several servers"));
+        }
         let mut simulation = hooks::simulation(options, seed, Executor::new(Order::Seeded(seed)), Arc::new(NoHooks));
+        simulation.set_wait_limit(WAIT_LIMIT);
         simulation.run(async |servers| servers.bootstrap(count).await)??;
         Ok(simulation)
+    }
+
+    /// Sets how long a test may wait in virtual time, unless it sleeps or the wait has a timeout. By default ten
+    /// minutes.
+    pub fn set_wait_limit(&mut self, limit: Duration) {
+        self.executor.set_wait_limit(limit);
     }
 
     /// Runs a test until it returns. Time passes only while every task waits.
     ///
     /// # Errors
-    /// When the test waits for something that does not happen.
+    /// When the test waits for something that does not happen; see [`Self::set_wait_limit`].
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedServers) -> T + Send) -> Result<T, Stalled> {
         let RaftSimulation { servers, executor } = self;
         on_large_stack(move || executor.run(test(servers)))
@@ -125,19 +139,49 @@ impl SimulatedServers {
         self.machines.lock()[number].handle.clone().expect("the server is running")
     }
 
-    /// Returns the server that leads, if one does.
+    /// Returns the Raft member of a running server, with its term and its log. After a crash of the server, ask again.
+    ///
+    /// # Panics
+    /// When the server has crashed.
+    pub fn consensus(&self, number: usize) -> Arc<dyn Consensus> {
+        Arc::new(self.network.server(number).expect("the server is running").member)
+    }
+
+    /// Returns the interface of `KubernetesOrchestrator` on a running server.
+    ///
+    /// # Panics
+    /// When the server has crashed.
+    pub fn orchestrator(&self, number: usize) -> AsyncOrchestrator {
+        AsyncOrchestrator::new(&self.server(number), &self.options.functions, Some(&self.consensus(number)))
+    }
+
+    /// Returns the server that takes itself for the leader, if one does. It may have been cut off a moment ago.
     pub fn leader(&self) -> Option<usize> {
         self.network.running().iter().find(|server| server.member.leadership().is_self).map(|server| server.number)
     }
 
-    /// Waits until a server leads, and returns it.
+    /// Waits until a server leads and reaches a majority, and returns it. If none ever does, the run ends with an
+    /// error.
     pub async fn wait_for_leader(&self) -> usize {
         loop {
-            match self.leader() {
-                Some(leader) => return leader,
-                None => self.sleep(POLL_INTERVAL).await,
+            if let Some(leader) = self.leader_with_majority() {
+                return leader;
             }
+            // Another task sleeps, because the wait limit does not apply while the test has a timer of its own.
+            let (sender, slept) = oneshot::channel();
+            let clock = self.clock.clone();
+            let pause = async move {
+                clock.sleep(POLL_INTERVAL).await;
+                let _cancelled = sender.send(());
+            };
+            let _pause = self.spawner.spawn("wait-for-leader", Box::pin(pause));
+            let _ended = slept.await;
         }
+    }
+
+    fn leader_with_majority(&self) -> Option<usize> {
+        let leader = self.network.server(self.leader()?)?;
+        (self.network.reach(&leader) > self.numbers().len() / 2).then_some(leader.number)
     }
 
     /// Lets virtual time pass.

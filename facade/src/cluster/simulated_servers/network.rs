@@ -112,6 +112,18 @@ impl Network {
         self.state.lock().blocked.contains(&(from, to))
     }
 
+    /// Returns the number of servers that can answer a server now, including itself. A paused one has none.
+    pub(super) fn reach(&self, from: &Server) -> usize {
+        if from.tasks.is_paused() {
+            return 0;
+        }
+        let mut others = self.running();
+        others.retain(|other| other.number != from.number && !other.tasks.is_paused());
+        others.retain(|other| !self.is_blocked(from.number, other.number));
+        others.retain(|other| !self.is_blocked(other.number, from.number));
+        if self.quality().loss < 1.0 { 1 + others.len() } else { 1 }
+    }
+
     fn happens(&self, probability: f64) -> bool {
         const STEPS: usize = 1 << 20;
         probability > 0.0 && (self.rng.below(STEPS) as f64) < probability * STEPS as f64

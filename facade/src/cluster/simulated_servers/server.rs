@@ -212,7 +212,7 @@ impl SimulatedServers {
         config.usage_interval = self.options.autoscaling.window;
         let ports = AgentPorts {
             client: core.client(),
-            runtimes: vec![simulated, functions],
+            runtimes: self.options.adapters.runtimes_of(name, vec![simulated, functions]),
             metrics: self.options.metrics.source(),
             clock: core.clock.clone(),
             entropy: core.entropy.clone(),
@@ -220,9 +220,10 @@ impl SimulatedServers {
             traffic: Arc::new(NoTraffic),
             directories: None,
         };
+        let agent = Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor));
         let run = async move {
             let stop = watch::Sender::new(Stop::Run);
-            Agent::new(config, ports).run(stop.subscribe()).await;
+            agent.run(stop.subscribe()).await;
         };
         spawner.spawn("agent", Box::pin(run)).detach();
     }
