@@ -9,7 +9,7 @@ use crate::spawner::Task;
 use crate::virtual_time;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) fn catch<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
 
 /// Runs a future, and returns its panic as an error.
 pub(crate) fn catch_async<F: Future + Unpin>(mut future: F) -> impl Future<Output = Result<F::Output, Panic>> {
-    poll_fn(move |context| match catch(|| std::pin::Pin::new(&mut future).poll(context)) {
+    poll_fn(move |context| match catch(|| Pin::new(&mut future).poll(context)) {
         Ok(polled) => polled.map(Ok),
         Err(panic) => Poll::Ready(Err(panic)),
     })

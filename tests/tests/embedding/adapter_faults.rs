@@ -146,7 +146,7 @@ async fn an_autoscaler_and_a_healer_that_panic_are_asked_again() {
 }
 
 #[tokio::test]
-#[expect(clippy::await_holding_lock, reason = "the lock blocks the decisions")]
+#[allow(clippy::await_holding_lock, reason = "the lock blocks the decisions")]
 async fn decisions_that_block_stop_neither_the_api_nor_other_controllers_nor_the_shutdown() {
     let gate = Arc::new(RwLock::new(()));
     let _closed = gate.write().expect("no holder panics");
@@ -233,9 +233,15 @@ async fn a_probe_that_panics_neither_restarts_its_container_nor_disturbs_other_p
     }
     let cluster = builder().health_monitor(Arc::new(Monitor)).start().await.expect("starts");
     let probe = "{exec: {command: [check]}, failureThreshold: 1}";
-    cluster.apply(&pod("bad", 1).replace("name: main", &format!("name: bad, livenessProbe: {probe}"))).await.unwrap();
+    cluster
+        .apply(&pod("bad", 1).replace("name: main", &format!("name: bad, livenessProbe: {probe}")))
+        .await
+        .expect("applied");
     has_warning(&cluster, "bad", "Unhealthy", "the health monitor panicked: a bad container").await;
-    cluster.apply(&pod("good", 1).replace("image:", &format!("readinessProbe: {probe}, image:"))).await.unwrap();
+    cluster
+        .apply(&pod("good", 1).replace("image:", &format!("readinessProbe: {probe}, image:")))
+        .await
+        .expect("applied");
     is_ready(&cluster, "good").await;
     is_ready(&cluster, "bad").await;
     let bad = cluster.get::<Pod>("default", "bad").await.expect("there");

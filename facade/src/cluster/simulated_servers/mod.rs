@@ -163,15 +163,18 @@ impl SimulatedServers {
     /// Waits until a server leads and reaches a majority, and returns it. If none ever does, the run ends with an
     /// error.
     pub async fn wait_for_leader(&self) -> usize {
+        let began = self.now();
         loop {
             if let Some(leader) = self.leader_with_majority() {
                 return leader;
             }
+            // A hopeless wait reaches its limit sooner with fewer polls.
+            let interval = POLL_INTERVAL.max((self.now() - began) / 100);
             // Another task sleeps, because the wait limit does not apply while the test has a timer of its own.
             let (sender, slept) = oneshot::channel();
             let clock = self.clock.clone();
             let pause = async move {
-                clock.sleep(POLL_INTERVAL).await;
+                clock.sleep(interval).await;
                 let _cancelled = sender.send(());
             };
             let _pause = self.spawner.spawn("wait-for-leader", Box::pin(pause));
