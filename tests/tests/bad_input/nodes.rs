@@ -76,7 +76,7 @@ fn a_token_is_made_by_the_cluster_of_the_kubeconfig() {
     let shown = on_terminal("");
     let token = shown.lines().next().expect("a token").trim();
     let command = format!("steer agent --server {} --node-name NAME --token {token}", up.url());
-    assert!(shown.contains("No other host can join") && shown.trim_end().ends_with(&command), "{shown}");
+    assert!(shown.contains("which other hosts cannot use") && shown.trim_end().ends_with(&command), "{shown}");
     assert_eq!(on_terminal("--token-only").lines().count(), 1);
     let made = steer(up.kubeconfig(), &["token", "create"]);
     assert_eq!(made.stderr, "", "the log of a script must not get the token");

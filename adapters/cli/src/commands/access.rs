@@ -3,11 +3,13 @@
 //! A grant is a service account, a RoleBinding and a token. The accounts have a namespace of their own: in that of
 //! the role, a user with `edit` could get further tokens for them, without an end date.
 
+use super::token::advertised_servers;
 use crate::client::{Api, ApiRequest, ClientFlags, TargetFlags, has_status};
 use crate::out;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::time::Duration;
 use steersman_domain::{Time, names, spans};
 
@@ -50,7 +52,8 @@ pub struct Grant {
     /// Lifetime of the kubeconfig, such as `8h` or `90d`; at least 10m
     #[arg(long, value_name = "SPAN", default_value = "720h", value_parser = spans::read)]
     ttl: Duration,
-    /// URL by which its user reaches the API. Default: that of your kubeconfig
+    /// URL by which its user reaches the API. Default: that of your kubeconfig, or in place of a loopback address
+    /// the advertised one
     #[arg(long, value_name = "URL")]
     server: Option<String>,
     #[command(flatten)]
@@ -116,9 +119,10 @@ impl Grant {
                 return Err(error);
             }
         };
-        if let Some(server) = server {
-            cluster["server"] = server.into();
-        }
+        cluster["server"] = match server {
+            Some(server) => server.into(),
+            None => url_for_other_hosts(&api, cluster["server"].as_str().unwrap_or_default()).await.into(),
+        };
         let context = json!({"cluster": "steersman", "user": name, "namespace": namespace});
         out::print(out::yaml(&json!({"apiVersion": "v1", "kind": "Config", "current-context": name,
             "clusters": [{"name": "steersman", "cluster": cluster}], "contexts": [{"name": name, "context": context}],
@@ -136,6 +140,16 @@ impl Grant {
         }
         Ok(())
     }
+}
+
+/// Returns the URL of the API for the user of a grant, who is usually on another host.
+async fn url_for_other_hosts(api: &Api, own: &str) -> String {
+    let address = own.trim_start_matches("https://").trim_end_matches('/');
+    if !address.starts_with("localhost:") && !address.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback()) {
+        return own.to_owned();
+    }
+    let advertised = advertised_servers(api).await.into_iter().find(|server| !server.ip().is_loopback());
+    advertised.map_or_else(|| own.to_owned(), |server| format!("https://{server}"))
 }
 
 /// Creates an object, and returns whether its name was free.

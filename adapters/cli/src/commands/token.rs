@@ -73,11 +73,15 @@ pub async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
         response["token"].as_str().context("the response has no token: does the server run another version?")?;
     out::println(token)?;
     if !options.token_only && std::io::stderr().is_terminal() {
-        // The token is valid without it, so a failure only leaves the address open.
-        let endpoints = api.json(ApiRequest::get("/api/v1/namespaces/default/endpoints/kubernetes")).await;
-        out::eprintln(instructions(&servers(&endpoints.unwrap_or_default()), token));
+        out::eprintln(instructions(&advertised_servers(&api).await, token));
     }
     Ok(())
+}
+
+/// Returns the addresses that the servers advertise, or none if they cannot be read.
+pub(super) async fn advertised_servers(api: &Api) -> Vec<SocketAddr> {
+    let endpoints = api.json(ApiRequest::get("/api/v1/namespaces/default/endpoints/kubernetes")).await;
+    servers(&endpoints.unwrap_or_default())
 }
 
 /// Returns the addresses in the Endpoints of the API.
@@ -93,7 +97,7 @@ fn servers(endpoints: &Value) -> Vec<SocketAddr> {
     servers
 }
 
-/// Returns how to join with a token, or why no other host can.
+/// Returns how to join with a token, or what other hosts lack for it.
 fn instructions(servers: &[SocketAddr], token: &str) -> String {
     let external = servers.iter().filter(|server| !server.ip().is_loopback());
     let external: Vec<String> = external.map(|server| format!("https://{server}")).collect();
@@ -101,7 +105,7 @@ fn instructions(servers: &[SocketAddr], token: &str) -> String {
         None => ("Run this on the new host, with the address of a server".to_owned(), "https://HOST:PORT".to_owned()),
         Some(server) if external.is_empty() => {
             let heading = format!(
-                "No other host can join, because the server has the address {server}: restart it with --listen \
+                "The server advertises {server}, which other hosts cannot use: restart it with --listen \
                     0.0.0.0:{} --advertise-address IP. For another node on this host, run",
                 server.port()
             );
@@ -135,7 +139,7 @@ mod tests {
         };
         let several = of(&["192.0.2.1", "127.0.0.1", "192.0.2.2"]);
         assert!(several.ends_with(" steer agent --server https://192.0.2.1:7,https://192.0.2.2:7 --token t"));
-        assert!(of(&["127.0.0.1"]).contains("No other host can join, because the server has the address 127.0.0.1:7"));
+        assert!(of(&["127.0.0.1"]).contains("The server advertises 127.0.0.1:7, which other hosts cannot use"));
         assert!(of(&[]).contains("--server https://HOST:PORT --token t"));
     }
 
