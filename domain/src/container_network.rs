@@ -1,6 +1,12 @@
 //! Addresses of pods that have a network namespace.
 
+mod cidr;
+
+pub use cidr::{ClusterCidr, InvalidClusterCidr};
 use std::net::Ipv4Addr;
+
+/// The node condition that is true while a route of the node's host overlaps the [`ClusterCidr`].
+pub const ROUTE_CONFLICT: &str = "RouteConflict";
 
 /// The name by which containers reach the loopback address of their host.
 pub const HOST_ALIAS_NAME: &str = "host.steersman.internal";
@@ -20,9 +26,9 @@ pub const LOW_PORT_OFFSET: u16 = 10_000;
 /// Distance of the second octets of 10.216.0.0/13 and 127.72.0.0/13, the range of processes.
 const RANGE_DISTANCE: u8 = 216 - 72;
 
-/// Returns whether an address is in 10.216.0.0/13, the range of containers.
+/// Returns whether an address is in 10.216.0.0/13, the default [`ClusterCidr`].
 pub fn is_container_address(ip: Ipv4Addr) -> bool {
-    matches!(ip.octets(), [10, 216..=223, ..])
+    ClusterCidr::default().contains(ip)
 }
 
 /// Returns whether the proxy serves an address: that of a Service, or of a pod on another host.

@@ -25,6 +25,7 @@ mod storage;
 mod workload;
 
 use crate::Object;
+use crate::container_network::ClusterCidr;
 pub use advice::advice;
 use path::{Errors, Path};
 pub use service::NODE_PORTS;
@@ -197,6 +198,11 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
         (Object::ResourceQuota(new), Object::ResourceQuota(old)) => quota::update_resource_quota(new, old, &mut errors),
         (Object::Service(new), Object::Service(old)) => service::update(new, old, &mut errors),
         (Object::Node(new), Object::Node(old)) => node::update(new, old, &mut errors),
+        (Object::Namespace(new), Object::Namespace(old)) if changes_cluster_cidr(new, old) => {
+            let metadata = root.field("metadata");
+            let problem = format!("{} may not change: a cluster keeps its range", ClusterCidr::ANNOTATION);
+            errors.forbidden(&metadata.field("annotations"), problem);
+        }
         _ => {}
     }
     let Errors { strict: mut violations, ratcheting, .. } = errors;
@@ -206,6 +212,11 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     }
     violations.truncate(path::MAX_ERRORS);
     violations
+}
+
+fn changes_cluster_cidr(new: &crate::Namespace, old: &crate::Namespace) -> bool {
+    new.metadata.name == ClusterCidr::key().name
+        && ClusterCidr::recorded_in(&new.metadata) != ClusterCidr::recorded_in(&old.metadata)
 }
 
 /// Returns the validation errors of an update that changes only the ephemeral containers of a pod.

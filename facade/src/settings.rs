@@ -1,6 +1,6 @@
 //! The settings that select the adapters of a cluster, under the keys of `steersman.toml`.
 
-use crate::{ClusterBuilder, Storage};
+use crate::{ClusterBuilder, ClusterCidr, Storage};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -35,6 +35,8 @@ pub struct Settings {
     pub server_name: Option<String>,
     /// `default-runtime`: see [`ClusterBuilder::default_runtime`].
     pub default_runtime: Option<String>,
+    /// `cluster-cidr`: see [`ClusterBuilder::cluster_cidr`].
+    pub cluster_cidr: Option<ClusterCidr>,
     /// `redis`: see [`ClusterBuilder::redis`].
     #[cfg(feature = "redis")]
     redis: Option<crate::cluster::host_ports::RedisUrl>,
@@ -48,8 +50,17 @@ pub struct SettingsError {
     problem: String,
 }
 
-const KEYS: [&str; 8] =
-    ["store", "data-dir", "encryption-keys", "listen", "advertise-address", "server-name", "default-runtime", "redis"];
+const KEYS: [&str; 9] = [
+    "store",
+    "data-dir",
+    "encryption-keys",
+    "listen",
+    "advertise-address",
+    "server-name",
+    "default-runtime",
+    "cluster-cidr",
+    "redis",
+];
 
 impl Settings {
     /// Reads the variables of the settings, such as `STEERSMAN_DATA_DIR`. Empty ones count as unset.
@@ -103,6 +114,7 @@ impl ClusterBuilder {
         let builder = settings.listen.into_iter().fold(builder, Self::listen);
         let builder = settings.advertise_address.into_iter().fold(builder, Self::address);
         let builder = settings.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
+        let builder = settings.cluster_cidr.into_iter().fold(builder, Self::cluster_cidr);
         #[cfg(feature = "redis")]
         let builder = settings.redis.iter().fold(builder, |builder, url| builder.redis(&url.0));
         settings.default_runtime.iter().fold(builder, |builder, handler| builder.default_runtime(handler))

@@ -18,10 +18,15 @@ pub struct Hosts {
     names: [String; 2],
 }
 
-fn ip(args: &[&str]) {
+/// Changes or lists the devices and routes in the namespace of this thread.
+///
+/// # Panics
+/// When `ip` fails.
+pub fn ip(args: &[&str]) -> String {
     let output = Command::new("ip").args(args).stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("the program `ip` (package iproute2) is needed: {error}"));
     assert!(output.status.success(), "ip {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Changes or lists the packet filters in the namespace of this thread.

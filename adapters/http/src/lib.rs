@@ -54,7 +54,7 @@ pub use crate::streams::volume::open_volume_restore;
 pub use crate::wire::REQUEST;
 pub use crate::wire::body::{Body, BoxError};
 pub use auth::pki;
-pub use client::{ClientError, RemoteClient, RemoteConfig, join_cluster, join_servers, keep_renewed};
+pub use client::{ClientError, RemoteClient, RemoteConfig, join_as_node, join_cluster, join_servers, keep_renewed};
 #[doc(hidden)]
 pub use client::{ForeignClient, Transport};
 #[doc(hidden)]

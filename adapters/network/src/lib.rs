@@ -16,6 +16,7 @@ mod address_range;
 pub mod descriptors;
 pub mod dns;
 pub mod health;
+pub mod host_routes;
 pub mod links;
 pub mod netlink;
 pub mod packets;

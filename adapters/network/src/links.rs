@@ -1,6 +1,6 @@
 //! Devices, addresses and routes of a network namespace.
 
-use crate::netlink::{Body, CREATE, Netlink, REPLACE, refused};
+use crate::netlink::{APPEND, Body, CREATE, Netlink, REPLACE, attribute, refused};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
@@ -11,11 +11,11 @@ pub const MTU: u32 = 65_520;
 /// The index of `lo` in every namespace.
 pub const LOOPBACK: u32 = 1;
 /// The table of ordinary routes.
-const MAIN_TABLE: u8 = 254;
+pub(crate) const MAIN_TABLE: u8 = 254;
 /// The address of both ends of a veth pair, which so needs no ARP.
 const HARDWARE_ADDRESS: [u8; 6] = [0x0a, 0x58, 0, 0, 0, 1];
 
-const INET: u8 = 2;
+pub(crate) const INET: u8 = 2;
 const UP: u32 = 0x1;
 const NO_ARP: u32 = 0x80;
 const LINK_NAME: u16 = 3;
@@ -71,6 +71,13 @@ impl Netlink {
     pub fn index_of(&self, name: &str) -> Option<u32> {
         let found = self.call(&link(0, 0).text(LINK_NAME, name).request(18, 0)).ok()?;
         Some(u32::from_ne_bytes(*found.first()?.get(4..)?.first_chunk()?))
+    }
+
+    /// Returns the name of a device, if it exists.
+    pub(crate) fn name_of(&self, index: u32) -> Option<String> {
+        let found = self.call(&link(index, 0).request(18, 0)).ok()?;
+        let name = attribute(found.first()?.get(16..)?, &[LINK_NAME])?;
+        Some(String::from_utf8_lossy(name).trim_end_matches('\0').to_owned())
     }
 
     /// Brings a device up without ARP, and returns its index. `queue` is its length in packets.
@@ -134,11 +141,23 @@ impl Netlink {
         let _missing = self.change(17, 0, &link(0, 0).text(LINK_NAME, name));
     }
 
+    /// Adds a route in the place of any other with that destination and metric. Never for the namespace of the host.
     pub(crate) fn add_route(&self, route: &Route) -> io::Result<()> {
         self.change(24, CREATE | REPLACE, &route.body())
             .map_err(|error| refused(format!("add the route to {}/{}", route.network, route.prefix), error, &[]))
     }
 
+    /// Adds a route unless it exists. Others with that destination and metric stay, and are preferred.
+    pub(crate) fn append_route(&self, route: &Route) -> io::Result<()> {
+        match self.change(24, CREATE | APPEND, &route.body()) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                Err(refused(format!("add the route to {}/{}", route.network, route.prefix), error, &[]))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Removes a route. The kernel compares the device too, so a route by another one stays.
     pub(crate) fn remove_route(&self, route: &Route) -> io::Result<()> {
         self.change(25, 0, &route.body())
     }

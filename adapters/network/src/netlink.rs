@@ -8,6 +8,8 @@ use std::os::fd::OwnedFd;
 pub(crate) const CREATE: u16 = 0x400;
 /// Flag of a request that replaces an existing object.
 pub(crate) const REPLACE: u16 = 0x100;
+/// Flag of a request that puts its object after those with the same key.
+pub(crate) const APPEND: u16 = 0x800;
 /// Flag of a request that lists all objects.
 pub(crate) const DUMP: u16 = 0x300;
 

@@ -10,7 +10,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
-use steersman_domain::container_network::is_container_address;
+use steersman_domain::container_network::ClusterCidr;
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 
@@ -76,20 +76,27 @@ pub(crate) async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<Owned
     socket.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "the shim of the pod sent no socket"))
 }
 
-/// Returns a socket that can connect to an address.
-pub(crate) async fn tcp_socket(to: Ipv4Addr) -> io::Result<TcpSocket> {
-    match is_container_address(to) {
+/// Returns a socket that can connect to an address. In the range of the cluster, only a container of this host has one.
+pub(crate) async fn tcp_socket(to: Ipv4Addr, cluster: ClusterCidr) -> io::Result<TcpSocket> {
+    match cluster.contains(to) {
         true => Ok(TcpSocket::from_std_stream(socket_in(to, Wanted::Tcp).await?.into())),
         false => TcpSocket::new_v4(),
     }
 }
 
-/// Connects to any address.
+/// Connects to any address: inside the container that has it, or else from the host.
 pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    match address {
-        SocketAddr::V4(v4) => tcp_socket(*v4.ip()).await?.connect(address).await,
-        SocketAddr::V6(_) => TcpStream::connect(address).await,
+    if let SocketAddr::V4(v4) = address
+        && !v4.ip().is_loopback()
+    {
+        match socket_in(*v4.ip(), Wanted::Tcp).await {
+            Ok(socket) => return TcpSocket::from_std_stream(socket.into()).connect(address).await,
+            // No shim has that address.
+            Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound) => {}
+            Err(error) => return Err(error),
+        }
     }
+    TcpStream::connect(address).await
 }
 
 /// Connects to an address as a pod with a network namespace sees it, such as its `localhost`.
@@ -99,8 +106,8 @@ pub(crate) async fn connect_within(pod: Ipv4Addr, address: SocketAddr) -> io::Re
 }
 
 /// Returns a UDP socket that is connected to a pod on this host.
-pub(crate) async fn connect_udp(address: SocketAddrV4) -> io::Result<UdpSocket> {
-    let socket = match is_container_address(*address.ip()) {
+pub(crate) async fn connect_udp(address: SocketAddrV4, cluster: ClusterCidr) -> io::Result<UdpSocket> {
+    let socket = match cluster.contains(*address.ip()) {
         true => UdpSocket::from_std(socket_in(*address.ip(), Wanted::Udp).await?.into())?,
         false => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?,
     };

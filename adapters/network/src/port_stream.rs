@@ -1,12 +1,11 @@
 //! Streams to the TCP ports of pods.
 
-use crate::pod_sockets::connect_within;
+use crate::pod_sockets::{self, connect_within};
 use async_trait::async_trait;
 use bytes::BytesMut;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::time::Duration;
-use steersman_domain::container_network::is_container_address;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::tcp::OwnedReadHalf;
@@ -67,7 +66,7 @@ pub async fn connect(ip: Ipv4Addr, port: u16) -> Result<PodStream, RuntimeError>
 
 /// Port forwarding reaches the `localhost` of a pod that has its own, as in Kubernetes.
 async fn dial(ip: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
-    if !is_container_address(ip) {
+    if ip.is_loopback() {
         return TcpStream::connect((ip, port)).await;
     }
     for local in [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()] {
@@ -75,7 +74,7 @@ async fn dial(ip: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
             return Ok(stream);
         }
     }
-    connect_within(ip, (ip, port).into()).await
+    pod_sockets::connect((ip, port).into()).await
 }
 
 /// The input of a stream that ends in a socket.

@@ -1,6 +1,7 @@
 //! The sandboxes, volumes and containers that a [`Runtime`](super::Runtime) is asked to create.
 
 use super::{ContainerStdio, Image};
+use crate::container_network::ClusterCidr;
 use crate::{Map, Str, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -45,6 +46,8 @@ pub struct SandboxOptions {
     pub host_network: Option<Ipv4Addr>,
     /// The /24 for the address of a pod with its own network. `None`: that of the runtime.
     pub pod_range: Option<Ipv4Addr>,
+    /// The range of all containers of the cluster.
+    pub cluster_cidr: ClusterCidr,
     /// If true, the pod's own network has only a loopback device, until the node connects it to its router.
     pub is_routed: bool,
     /// If true, the pod shares the IPC namespace and `/dev/shm` of the host.

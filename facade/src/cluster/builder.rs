@@ -50,6 +50,7 @@ pub struct ClusterBuilder {
     pub(super) address: Option<IpAddr>,
     pub(super) tunnel_port: u16,
     pub(super) network: NetworkSettings,
+    pub(super) cluster_cidr: Option<crate::ClusterCidr>,
     pub(super) nodes: u16,
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
@@ -107,6 +108,7 @@ impl ClusterBuilder {
             address: None,
             tunnel_port: 0,
             network: NetworkSettings::default(),
+            cluster_cidr: None,
             nodes: 1,
             max_pods: None,
             pod_max_pids: None,
@@ -209,7 +211,8 @@ impl ClusterBuilder {
     }
 
     /// Sets the IP address by which other nodes reach the nodes of this process. By default that of
-    /// the API, or, if the API listens on all addresses, the one of the default route.
+    /// the API, or, if the API listens on all addresses, the one of the default route, or else the
+    /// host's only one.
     #[must_use]
     pub fn address(mut self, address: IpAddr) -> Self {
         self.address = Some(address);

@@ -7,6 +7,7 @@ mod addresses;
 mod api_server;
 mod backup;
 mod builder;
+mod cluster_cidr;
 pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;

@@ -15,6 +15,7 @@ use crate::nodes::provisioned::{LocalNodeSettings, ProvisionedNodes, Provisioner
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use steersman_domain::Str;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::Authority;
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
@@ -89,6 +90,7 @@ async fn start_data_path(
     cluster: &Cluster,
     options: &ClusterBuilder,
     data_dir: &DataDirLease,
+    cluster_cidr: ClusterCidr,
     certificates: &mut Certificates,
 ) -> Result<HostNetwork, StartError> {
     let names = &cluster.names;
@@ -113,6 +115,7 @@ async fn start_data_path(
         nodes: names.iter().map(|name| (name.clone(), options.tunnel_port)).collect(),
         address: advertised_ip(cluster, options),
         settings,
+        cluster_cidr,
         block: data_dir.addresses.block(),
         stand_ins: (stand_ins.first, stand_ins.count),
         data_dir: data_dir.dir.path().into(),
@@ -148,6 +151,7 @@ pub(super) async fn start_nodes(
     cluster: &mut Cluster,
     core: &Core,
     options: &ClusterBuilder,
+    cluster_cidr: ClusterCidr,
     certificates: &mut Certificates,
 ) -> Result<(), StartError> {
     let names = cluster.names.clone();
@@ -156,7 +160,7 @@ pub(super) async fn start_nodes(
     retire_former_nodes(cluster, core, options).await?;
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
-        let path = start_data_path(authority, core, cluster, options, data_dir, certificates).await?;
+        let path = start_data_path(authority, core, cluster, options, data_dir, cluster_cidr, certificates).await?;
         core.meters.add_of_node(&names[0], path.meter.clone());
         cluster.data_path = Some(path);
     }

@@ -5,6 +5,7 @@ use super::Storage;
 use super::access::{EndpointPublisher, publish_certificate, with_access_control};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
+use super::cluster_cidr;
 use super::core::{Core, CorePorts, custom_loops};
 use super::endpoint::open;
 use super::kubeconfig::Kubeconfig;
@@ -29,6 +30,7 @@ use crate::servers::{ConditionReporter, LeaderMeter, PeerLinks};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, Membership, Store};
 use steersman_driver::api::{ApiBuilder, ApiConfig, ServiceCidr};
 use steersman_driver::leadership::term_of;
@@ -128,7 +130,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let store = servers.heartbeats.clone();
     let core = core(&options, data_dir.as_ref(), authority.as_ref(), store, clock, consensus).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
-    create_initial_objects(&core, data_dir.is_some()).await?;
+    let cluster_cidr = create_initial_objects(&core, &options).await?;
     let functions = functions(&options, &core);
     let config = ServiceConfig {
         relay: Some(Arc::new(LogRelay::new(core.logs.clone()))),
@@ -173,7 +175,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     Box::pin(cluster.service.agree_on_signatures()).await;
     let volumes = prepare_volume_restore(&mut cluster, &core).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
-    start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
+    start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
     cluster.loops.extend(volumes.map(|restore| spawn(core.supervisor.once("restore", Box::pin(restore.run())))));
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
@@ -239,18 +241,20 @@ fn start_backups(
     Ok(cluster)
 }
 
-/// Creates the initial objects, and registers the metrics of this process.
-async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), StartError> {
+/// Creates the initial objects, and registers the metrics of this process. Returns the range of containers.
+async fn create_initial_objects(core: &Core, options: &ClusterBuilder) -> Result<ClusterCidr, StartError> {
     core.meters.add(Arc::new(LeaderMeter(core.consensus.clone())));
     core.meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
+    let mut range = ClusterCidr::default();
     if core.mirror_history.is_none() {
+        range = Box::pin(cluster_cidr::load_or_choose(core, options)).await?;
         core.api.bootstrap().await?;
     }
-    if has_data_dir {
+    if options.data_dir.is_some() {
         core.api.ensure_dns_service().await?;
         core.api.ensure_storage_class().await?;
     }
-    Ok(())
+    Ok(range)
 }
 
 /// Schedules the renewal of this server's certificates.

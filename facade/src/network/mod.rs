@@ -15,6 +15,7 @@ mod pods;
 mod ports_bound;
 mod process;
 mod proxy_lock;
+mod route_conflicts;
 mod routing;
 mod settings;
 mod specs;
@@ -36,6 +37,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions, only};
 use steersman_application::controllers::nodes::pod_ranges::assigned_range;
 use steersman_application::network::policy::is_routed;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{
@@ -56,6 +58,7 @@ struct Network {
     names: DnsNames,
     local: LocalNodeNames,
     settings: NetworkSettings,
+    cluster_cidr: ClusterCidr,
     client: Arc<dyn Client>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -193,12 +196,12 @@ impl Network {
         let Some(router) = &self.local.1 else { return false };
         let (own, others): (Vec<_>, Vec<_>) =
             tables.nodes.values().partition(|node| self.local.contains(&node.metadata.name));
+        let range = |node: &Node| assigned_range(node).filter(|range| self.cluster_cidr.contains(*range));
         let routed = others.into_iter().filter(|node| is_routed(node));
-        let others =
-            routed.filter_map(|node| Some((assigned_range(node)?, node.metadata.name.as_str().into()))).collect();
+        let others = routed.filter_map(|node| Some((range(node)?, node.metadata.name.as_str().into()))).collect();
         let mut has_changed = false;
         let routed = router.change_ranges(|ranges| {
-            ranges.own.extend(own.into_iter().filter_map(|node| assigned_range(node)));
+            ranges.own.extend(own.into_iter().filter_map(|node| range(node)));
             has_changed = ranges.others != others;
             ranges.others = others;
         });
@@ -247,8 +250,10 @@ impl Network {
         let endpoints = if health_port == 0 { 0 } else { specs::local_endpoints(&slices, &self.local) };
         self.health_ports.set(key, health_port, endpoints);
         let Some(router) = &self.local.1 else { return };
-        let ports =
-            spec.as_ref().map(|spec| specs::routed_ports(spec, &slices, exposure.is_handled)).unwrap_or_default();
+        let ports = spec
+            .as_ref()
+            .map(|spec| specs::routed_ports(spec, &slices, exposure.is_handled, self.cluster_cidr))
+            .unwrap_or_default();
         if let Err(error) = router.set_service(&key.to_string(), ports) {
             tracing::warn!(%error, service = %key, "cannot route a Service");
         }

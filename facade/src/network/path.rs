@@ -83,7 +83,8 @@ impl DataPath {
         let context = threads.handle().enter();
         let routing = Routing::open(&config);
         let peers = Arc::new(Peers::new(ports.keys.clone(), routing.as_ref().ok().map(|it| it.mesh.clone())));
-        let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
+        let cluster_cidr = config.cluster_cidr;
+        let (proxy, reports) = Proxy::standby(ProxyConfig { cluster_cidr, ..ProxyConfig::default() }, peers.clone());
         drop(context);
         let proxy = Arc::new(proxy);
         proxy.reserve(config.settings.reserved_ports.clone());
@@ -95,7 +96,7 @@ impl DataPath {
         });
         let mut path = DataPath {
             gateway: Gateway::new(proxy.clone(), Limits::default(), log.transpose().map_err(PathError::Threads)?),
-            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone())),
+            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone(), cluster_cidr)),
             proxy: proxy.clone(),
             nodes: Vec::new(),
             is_successor: Arc::default(),
@@ -109,6 +110,8 @@ impl DataPath {
         let names: Vec<Str> = config.nodes.iter().map(|(node, _)| node.clone()).collect();
         let (loops, mut lists) = path.pods.follow_all(&names, &ports);
         path.loops = loops;
+        let pods = path.pods.clone();
+        path.loops.push(spawn(async move { pods.route_conflicts.run().await }));
         let (listed, services_listed) = oneshot::channel();
         lists.push(services_listed);
         let (entries, entries_listed) = oneshot::channel();
@@ -128,6 +131,7 @@ impl DataPath {
             local: LocalNodeNames(names, router),
             settings: config.settings.clone(),
             unreported: Default::default(),
+            cluster_cidr,
             health_ports: Default::default(),
             listed: Some(listed),
             client: ports.client,

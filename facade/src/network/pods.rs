@@ -2,6 +2,7 @@
 //! isolation, and their withdrawal from Services.
 
 use super::PathPorts;
+use super::route_conflicts::RouteConflicts;
 use super::routing::{Routing, Unrouted};
 use super::specs::host_ports;
 use crate::live::spawn;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::policy::Policies;
-use steersman_domain::container_network::{NO_HOST_LOOPBACK, is_container_address, range_of};
+use steersman_domain::container_network::{ClusterCidr, NO_HOST_LOOPBACK, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
 use steersman_domain::ports::{Change, Clock, Scope};
@@ -35,6 +36,8 @@ const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct LocalPods {
     proxy: Arc<Proxy>,
     routing: Result<Routing, Unrouted>,
+    cluster_cidr: ClusterCidr,
+    pub(super) route_conflicts: RouteConflicts,
     state: Mutex<State>,
     /// True once earlier processes have retired, and the router has the rules of all Services and policies.
     has_taken_over: watch::Sender<bool>,
@@ -55,9 +58,18 @@ fn pod_uid(uid: &Uid) -> PodUid {
 }
 
 impl LocalPods {
-    pub(super) fn new(proxy: Arc<Proxy>, routing: Result<Routing, Unrouted>) -> Self {
+    pub(super) fn new(proxy: Arc<Proxy>, routing: Result<Routing, Unrouted>, cluster_cidr: ClusterCidr) -> Self {
+        let route_conflicts = RouteConflicts::new(cluster_cidr, routing.as_ref().ok().map(|it| it.router.clone()));
         let [has_taken_over, lacks_policies] = Default::default();
-        LocalPods { proxy, routing, state: Mutex::default(), has_taken_over, lacks_policies }
+        LocalPods {
+            proxy,
+            routing,
+            cluster_cidr,
+            route_conflicts,
+            state: Mutex::default(),
+            has_taken_over,
+            lacks_policies,
+        }
     }
 
     /// Starts the watches of the local pods, and of what isolates them. The receivers resolve once each has listed.
@@ -139,7 +151,7 @@ impl LocalPods {
             let Some(address) = pod.status.pod_ip.parse().ok().filter(|_| !pod.spec.host_network()) else { continue };
             let is_running = *exists && !pod.is_terminal();
             let takes_all = self.routing.as_ref().is_ok_and(|routing| routing.router.serves_host());
-            for (spec, exposure) in host_ports(pod, address, takes_all) {
+            for (spec, exposure) in host_ports(pod, address, takes_all, self.cluster_cidr) {
                 match is_running {
                     true => drop(self.proxy.apply_on(&spec, &exposure)),
                     false => drop(self.proxy.remove(&spec.key)),
@@ -207,7 +219,7 @@ impl LocalPods {
             router.isolate(address, Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()) })?;
         }
         router.load()?;
-        for address in pods.into_keys().filter(|address| is_container_address(*address)) {
+        for address in pods.into_keys().filter(|address| self.cluster_cidr.contains(*address)) {
             let _not_running = router.plug(address).await;
         }
         Ok(())
@@ -215,7 +227,8 @@ impl LocalPods {
 
     /// Returns the router with the address of a pod that it serves.
     fn routed(&self, pod: &Uid) -> Option<(&Routing, Ipv4Addr)> {
-        let address = self.state.lock().addresses.get(pod).copied().filter(|address| is_container_address(*address));
+        let address =
+            self.state.lock().addresses.get(pod).copied().filter(|address| self.cluster_cidr.contains(*address));
         self.routing.as_ref().ok().zip(address)
     }
 
@@ -262,6 +275,10 @@ impl TrafficDrain for LocalPods {
         self.routing.is_ok()
     }
 
+    fn cluster_cidr(&self) -> ClusterCidr {
+        self.cluster_cidr
+    }
+
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
         let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         self.taken_over().await;
@@ -287,6 +304,6 @@ impl TrafficDrain for LocalPods {
         };
         let condition = Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default());
         // The agent sets the time of a change.
-        vec![Condition { last_transition_time: None, ..condition }]
+        vec![Condition { last_transition_time: None, ..condition }, self.route_conflicts.condition.borrow().clone()]
     }
 }

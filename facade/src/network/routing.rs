@@ -45,7 +45,7 @@ impl Routing {
 
 fn open_router(config: &PathConfig) -> io::Result<Arc<Router>> {
     let holder = steersman_runtime::hold_router(config.data_dir(), &config.shim)?;
-    let router = Router::open(holder, config.block)?;
+    let router = Router::open_for(config.cluster_cidr, holder, config.block)?;
     router.serve_host_at((config.stand_ins.0.to_bits() & !0x7fff).into(), 17)?;
     Ok(Arc::new(router))
 }

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_application::client::Client;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{DNS_SERVICE, Str};
 use steersman_http::tunnel::{Pages, TunnelKeys};
@@ -58,6 +59,7 @@ pub(crate) struct PathConfig {
     /// IP address by which other nodes reach them.
     pub(crate) address: IpAddr,
     pub(crate) settings: NetworkSettings,
+    pub(crate) cluster_cidr: ClusterCidr,
     /// The address block of the data directory, which names the host's device.
     pub(crate) block: u16,
     /// The first of the local addresses that stand in for pods on other hosts, and their number.

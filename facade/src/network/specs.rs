@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_application::gateway::{BROWSER_PORT, SERVICE_LABEL};
-use steersman_domain::container_network::{NODE_LOOPBACK, is_container_address};
+use steersman_domain::container_network::{ClusterCidr, NODE_LOOPBACK};
 use steersman_domain::{EndpointPort, EndpointSlice, Node, Pod, Protocol, Service, ServicePort, Str, Uid};
 use steersman_network::proxy::{
     AppProtocol, Endpoint, EndpointState, Exposure, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
@@ -109,11 +109,16 @@ fn lacks_privilege_for_http() -> bool {
 }
 
 /// Returns the ports for the router. Its kernel can serve those of routed containers, without needs that only the proxy meets.
-pub(super) fn routed_ports(spec: &ServiceSpec, slices: &[&Arc<EndpointSlice>], is_handled: bool) -> Vec<RoutedPort> {
+pub(super) fn routed_ports(
+    spec: &ServiceSpec,
+    slices: &[&Arc<EndpointSlice>],
+    is_handled: bool,
+    cluster: ClusterCidr,
+) -> Vec<RoutedPort> {
     let listed = || slices.iter().flat_map(|slice| &slice.endpoints);
     let serving = listed().filter(|endpoint| endpoint.conditions.serving.unwrap_or(true));
     let serving: BTreeSet<Ipv4Addr> = serving.filter_map(|endpoint| endpoint.addresses.first()?.parse().ok()).collect();
-    let is_routed = |endpoint: &Endpoint| endpoint.node.is_none() && is_container_address(*endpoint.address.ip());
+    let is_routed = |endpoint: &Endpoint| endpoint.node.is_none() && cluster.contains(*endpoint.address.ip());
     let is_plain = |port: &PortSpec| {
         spec.session_affinity == SessionAffinity::None
             && port.app_protocol.is_none()
@@ -138,8 +143,9 @@ pub(super) fn host_ports(
     pod: &Pod,
     address: Ipv4Addr,
     takes_all: bool,
+    cluster: ClusterCidr,
 ) -> impl Iterator<Item = (ServiceSpec, Exposure)> {
-    pod.host_ports().filter(move |_| is_container_address(address)).filter_map(move |(port, number)| {
+    pod.host_ports().filter(move |_| cluster.contains(address)).filter_map(move |(port, number)| {
         let number = u16::try_from(number).ok()?;
         let host = if port.host_ip.is_empty() { Ipv4Addr::UNSPECIFIED } else { port.host_ip.parse().ok()? };
         let address = SocketAddrV4::new(address, port.container_port.try_into().ok()?);

@@ -4,7 +4,9 @@
 mod credentials;
 mod uplink;
 
-use self::credentials::{Admission, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_name};
+use self::credentials::{
+    Admission, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_cluster_cidr, stored_name,
+};
 use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
 use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
@@ -214,6 +216,7 @@ impl JoinedNode {
             nodes: vec![(name.as_str().into(), options.tunnel_port)],
             address,
             settings: settings.network,
+            cluster_cidr: stored_cluster_cidr(&data_dir)?,
             block: addresses.block(),
             stand_ins: (stand_ins.first, stand_ins.count),
             data_dir: data_dir.path().into(),

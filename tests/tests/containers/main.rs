@@ -14,6 +14,7 @@ mod collectors;
 mod draining;
 mod fields;
 mod gateway;
+mod host_routes;
 mod image;
 mod isolation;
 mod monitoring;

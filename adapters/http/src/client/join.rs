@@ -18,6 +18,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::JoinBundle;
 use steersman_domain::{Key, Kind};
 
@@ -84,7 +85,22 @@ impl ServerCertVerifier for FingerprintVerifier {
 /// `Unreachable` if the server cannot be reached or belongs to another cluster. `Refused` if the
 /// token is wrong, used or expired, or if the name is taken.
 pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result<RemoteConfig, ClientError> {
-    redeem_token(server, token, "node", node).await.map(|(config, _)| config)
+    join_as_node(server, token, node).await.map(|(config, _)| config)
+}
+
+/// Like [`join_cluster`], and also returns the range of the cluster's containers.
+///
+/// # Errors
+/// As [`join_cluster`].
+#[doc(hidden)]
+pub async fn join_as_node(
+    server: &str,
+    token: &JoinToken,
+    node: &str,
+) -> Result<(RemoteConfig, ClusterCidr), ClientError> {
+    let (config, reply) = redeem_token(server, token, "node", node).await?;
+    // Servers of earlier releases name none, and have the default.
+    Ok((config, reply["clusterCidr"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default()))
 }
 
 /// Exchanges a join token for the configuration that all servers share, and for the ID of the new
@@ -128,7 +144,7 @@ async fn redeem_token(
     let connection = Connection::with_tls(server, tls, None)?;
     let key = generate_key().map_err(|e| fail(&e))?;
     let request = CertificateParams::default().serialize_request(&key).map_err(|e| fail(&e))?;
-    let body = json!({"token": format!("{}.{}", token.id, token.secret), field: name,
+    let body = json!({"token": format!("{}.{}", token.id, token.secret), field: name, "takesClusterCidr": true,
         "csr": request.pem().map_err(|e| fail(&e))?});
     let request = Request::builder()
         .method(Method::POST)

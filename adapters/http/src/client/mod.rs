@@ -32,7 +32,7 @@ use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-pub use join::{join_cluster, join_servers};
+pub use join::{join_as_node, join_cluster, join_servers};
 use objects::Exchange;
 pub use renew::keep_renewed;
 use serde::Deserialize;

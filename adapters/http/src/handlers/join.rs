@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions};
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Key, Kind, Node, names};
 
 /// Maximum lifetime of a token, in seconds: one year.
@@ -52,7 +53,7 @@ impl Call<'_> {
 
     /// `POST {token, node, csr}` returns `{certificate, certificateAuthority}`, both PEM. `token`
     /// is `<id>.<secret>`. With `server` instead of `node` the response also contains the `id` of
-    /// the new server.
+    /// the new server. The response has the `clusterCidr`, and a request must say `takesClusterCidr` unless that is the default.
     pub(crate) async fn join(&self, body: Body) -> Result<Response<Body>, Failure> {
         let Some(authority) = &self.service.config().authority else {
             return Err(Failure::not_supported("this server has no CA key: nodes cannot join it"));
@@ -66,6 +67,7 @@ impl Call<'_> {
         let csr = text("csr");
         let joins = if server.is_empty() { Joins::Node } else { Joins::Server };
         let stored = check_join_token(self.api(), &token, joins).await?;
+        let cluster_cidr = self.cluster_cidr_for(request["takesClusterCidr"] == true).await?;
         let (certificate, registration) = match joins {
             Joins::Node => {
                 let registration = self.claim_node_name(&node).await?;
@@ -87,11 +89,25 @@ impl Call<'_> {
             registration.store(self.api(), false).await?;
         }
         let mut response = json!({"certificate": certificate, "certificateAuthority": authority.certificate()});
+        response["clusterCidr"] = json!(cluster_cidr);
         if joins == Joins::Server {
             // The revision is unique to this token.
             response["id"] = json!(stored.revision.0);
         }
         Ok(json_response(StatusCode::CREATED, &response))
+    }
+
+    /// Returns the range of containers. Rejects a host that would use the default in its place.
+    async fn cluster_cidr_for(&self, takes_any: bool) -> Result<ClusterCidr, Failure> {
+        let range = ClusterCidr::recorded_in(self.api().get(&ClusterCidr::key()).await?.object.meta());
+        if takes_any || range == ClusterCidr::default() {
+            return Ok(range);
+        }
+        Err(Failure::bad_request(format!(
+            "the containers of this cluster have the range {range}, and releases up to 0.1.2 know only {}: update \
+                steer on the joining host, then use the same token again",
+            ClusterCidr::default()
+        )))
     }
 
     /// Returns the Node of a name, if there is one. Rejects invalid names.

@@ -2,7 +2,7 @@
 
 use super::SendError;
 use steersman_application::client::Selection;
-use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address};
+use steersman_domain::container_network::{ClusterCidr, LOW_PORT_OFFSET};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::Selector;
 use steersman_domain::{EndpointSlice, Key, Kind, Service};
@@ -50,7 +50,9 @@ pub(super) async fn addresses(
     let first = api.entropy().random() as usize % found.len();
     found.rotate_left(first);
     let endpoints = found.len();
-    found.retain(|(host, _)| !host.parse().is_ok_and(is_container_address));
+    let system = api.get_local(&ClusterCidr::key()).await;
+    let containers = system.map(|system| ClusterCidr::recorded_in(system.object.meta())).unwrap_or_default();
+    found.retain(|(host, _)| !host.parse().is_ok_and(|ip| containers.contains(ip)));
     let has_containers = found.len() < endpoints;
     found.truncate(MAX_ENDPOINTS);
     // Only addresses of the loopback range are served by the proxy.

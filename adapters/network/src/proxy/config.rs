@@ -1,10 +1,13 @@
 //! Limits and timeouts of the proxy. The defaults are for production; tests use shorter ones.
 
 use std::time::Duration;
+use steersman_domain::container_network::ClusterCidr;
 
 /// Limits and timeouts of a [`Proxy`](super::Proxy).
 #[derive(Debug, Clone)]
 pub struct ProxyConfig {
+    /// The addresses of containers, which only a router or their shims lead to.
+    pub cluster_cidr: ClusterCidr,
     /// Timeout of a connect. Three seconds allow two retransmissions of a SYN that met a full
     /// backlog.
     pub dial_timeout: Duration,
@@ -37,6 +40,7 @@ pub struct ProxyConfig {
 impl Default for ProxyConfig {
     fn default() -> Self {
         Self {
+            cluster_cidr: ClusterCidr::default(),
             dial_timeout: Duration::from_secs(3),
             suspicion_period: Duration::from_secs(1),
             down_hold: Duration::from_secs(10),

@@ -12,6 +12,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use steersman_domain::container_network::ClusterCidr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -139,8 +140,8 @@ pub(super) async fn dial(port: &Port, from: Ipv4Addr) -> Result<Dialed, usize> {
     Err(tried.len())
 }
 
-pub(super) async fn connect(address: SocketAddrV4) -> io::Result<TcpStream> {
-    connect_on(crate::pod_sockets::tcp_socket(*address.ip()).await?, address).await
+pub(super) async fn connect(address: SocketAddrV4, cluster: ClusterCidr) -> io::Result<TcpStream> {
+    connect_on(crate::pod_sockets::tcp_socket(*address.ip(), cluster).await?, address).await
 }
 
 async fn connect_on(socket: TcpSocket, address: SocketAddrV4) -> io::Result<TcpStream> {
@@ -156,7 +157,7 @@ pub(super) async fn connect_backend(port: &Port, from: Ipv4Addr, backend: &Backe
     let Some(node) = &backend.node else {
         return Ok(Upstream::Local(match port.routed_socket(from, backend) {
             Some(socket) => connect_on(TcpSocket::from_std_stream(socket?.into()), backend.address).await?,
-            None => connect(backend.address).await?,
+            None => connect(backend.address, port.shared.config.cluster_cidr).await?,
         }));
     };
     let tunnel = port.shared.tunnel.as_ref().ok_or(io::ErrorKind::NetworkUnreachable)?;

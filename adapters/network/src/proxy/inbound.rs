@@ -18,7 +18,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::container_network::is_container_address;
+use steersman_domain::container_network::ClusterCidr;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
@@ -110,10 +110,10 @@ impl Proxy {
         let pod = timeout(UNKNOWN_POD_TIMEOUT, self.wait_for_pod(target))
             .await
             .map_err(|_| InboundError::Unknown(target.clone()))?;
+        let cluster = self.shared.config.cluster_cidr;
         // The stream does not say who its client is, so a policy must admit everyone.
         if self.shared.router.get().is_some_and(|router| {
-            is_container_address(*target.address.ip())
-                && !router.admits_everyone(target.address, target.protocol.into())
+            cluster.contains(*target.address.ip()) && !router.admits_everyone(target.address, target.protocol.into())
         }) {
             return Err(InboundError::NotAccepted {
                 target: target.clone(),
@@ -124,7 +124,7 @@ impl Proxy {
         let guard = ConnectionGuard::acquire(&pod, tokio::time::Instant::now())
             .ok_or(InboundError::NotServing(target.clone()))?;
         let not_accepted = |reason: String| InboundError::NotAccepted { target: target.clone(), reason };
-        let dial = timeout(self.shared.config.dial_timeout, dial(&pod, guard, target)).await;
+        let dial = timeout(self.shared.config.dial_timeout, dial(&pod, guard, target, cluster)).await;
         let socket = match dial {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => return Err(not_accepted(error.to_string())),
@@ -149,16 +149,16 @@ impl Proxy {
     }
 }
 
-async fn dial(pod: &Pod, guard: ConnectionGuard, target: &Target) -> io::Result<Socket> {
+async fn dial(pod: &Pod, guard: ConnectionGuard, target: &Target, cluster: ClusterCidr) -> io::Result<Socket> {
     match target.protocol {
         Protocol::Tcp => {
-            let socket = connect(target.address).await?;
+            let socket = connect(target.address, cluster).await?;
             let http = pod.speaks_http_on(target.address).then(Observer::default);
             if http.is_none() {
                 guard.set(Activity::connected());
             }
             Ok(Socket::Tcp { socket, guard, http })
         }
-        Protocol::Udp => crate::pod_sockets::connect_udp(target.address).await.map(Socket::Udp),
+        Protocol::Udp => crate::pod_sockets::connect_udp(target.address, cluster).await.map(Socket::Udp),
     }
 }

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use steersman_domain::container_network::is_container_address;
 use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS};
 use tokio::time::Instant;
 
@@ -77,7 +76,8 @@ impl Port {
         client: Ipv4Addr,
         backend: &Backend,
     ) -> Option<std::io::Result<socket2::Socket>> {
-        let router = self.shared.router.get().filter(|_| is_container_address(*backend.address.ip()))?;
+        let is_container = self.shared.config.cluster_cidr.contains(*backend.address.ip());
+        let router = self.shared.router.get().filter(|_| is_container)?;
         Some(router.socket(self.binding.protocol.into(), client, *backend.address.ip()))
     }
 

@@ -22,7 +22,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::container_network::{
-    is_container_address, is_metadata_service, is_private_to_host, is_proxied_address, seen_from_host,
+    is_metadata_service, is_private_to_host, is_proxied_address, seen_from_host,
 };
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
@@ -144,7 +144,7 @@ impl Proxy {
             Some(_) => Destination::Denied,
             // On the host, another program might listen there.
             None if is_proxied_address(*to.ip()) => Destination::Refused(Unreachable::PortUnreachable),
-            None if is_container_address(*to.ip()) => match router.node_port(*from.ip(), to) {
+            None if self.shared.config.cluster_cidr.contains(*to.ip()) => match router.node_port(*from.ip(), to) {
                 Some(own) if protocol == Protocol::Tcp => Destination::Outside(own),
                 // Unlike the kernel's error, this one has no rate limit, and a source that other hosts accept.
                 _ => Destination::Refused(Unreachable::HostUnreachable),

@@ -176,8 +176,9 @@ impl Session {
                 (socket, None)
             }
             (None, None) => {
+                let config = &port.shared.config;
                 let connected =
-                    timeout(port.shared.config.dial_timeout, crate::pod_sockets::connect_udp(backend.address));
+                    timeout(config.dial_timeout, crate::pod_sockets::connect_udp(backend.address, config.cluster_cidr));
                 (connected.await.ok()?.ok()?, None)
             }
             (Some(node), _) => {

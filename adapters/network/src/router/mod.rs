@@ -7,11 +7,12 @@
 //! | a Service of containers | translated to one of those (`services`) |
 //! | anything else | the tun device `out`, from which the proxy relays it |
 //!
-//! As root, the host has a veth and routes to the router too. Its forwarding and its firewall are never
-//! changed. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
+//! As root, the host has a veth and routes to the router too. Its own routes, its forwarding and its firewall are
+//! never changed. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
 
 mod expression;
 mod holder;
+mod host_ranges;
 mod mesh;
 mod request;
 mod rules;
@@ -20,10 +21,12 @@ mod table;
 mod traffic;
 mod tun;
 
+use crate::host_routes::{self, DEVICE_PREFIX, HostRoute};
 use crate::links::{LOOPBACK, Route, Way};
 use crate::netlink::Netlink;
 use crate::pod_sockets::{Wanted, socket_in};
 pub use holder::{Held, Holder, SOCKET};
+use host_ranges::HostRanges;
 pub use mesh::Mesh;
 use parking_lot::{Mutex, RwLock};
 pub(crate) use rules::REACHED;
@@ -35,7 +38,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use steersman_domain::Protocol;
-use steersman_domain::container_network::{is_container_address, range_of};
+use steersman_domain::container_network::{ClusterCidr, range_of};
 use steersman_domain::network_policy::{AddressSet, End, Isolation, Rule, allows};
 use table::Table;
 use tokio::net::TcpListener;
@@ -62,6 +65,7 @@ pub struct Ranges {
 /// The router of this host.
 #[derive(Debug)]
 pub struct Router {
+    cluster_cidr: ClusterCidr,
     holder: Holder,
     namespace: OwnedFd,
     pub(crate) out: Tun,
@@ -84,8 +88,9 @@ struct State {
     host: Option<(Netlink, u32)>,
     /// The address block of this data directory.
     block: u16,
-    /// The routes to ranges, with whether they are the host's.
-    routes: BTreeSet<(bool, Route)>,
+    /// The router's routes to the ranges of other hosts.
+    routes: BTreeSet<Route>,
+    host_ranges: HostRanges,
     services: BTreeMap<String, Vec<RoutedPort>>,
     withdrawn: services::Withdrawn,
 }
@@ -130,17 +135,28 @@ impl State {
         let Some((host, device)) = &self.host else { return Ok(()) };
         let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
         let way = Way::Device(*device, Some(Ipv4Addr::LOCALHOST));
-        host.add_route(&Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
+        host.append_route(&Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
+    }
+
+    /// Updates the host's routes to containers.
+    fn route_host_to(&mut self, ranges: &Ranges) -> io::Result<()> {
+        let Some((host, device)) = &self.host else { return Ok(()) };
+        self.host_ranges.update(host, *device, ranges)
     }
 }
 
 impl Router {
+    /// Like [`Router::open_for`], with the default range of containers.
+    pub fn open(holder: Holder, block: u16) -> io::Result<Self> {
+        Self::open_for(ClusterCidr::default(), holder, block)
+    }
+
     /// Takes over a namespace. Its rules stay until [`Router::load`]. `block` is the address block of the
     /// data directory, which names the host's veth.
     ///
     /// # Panics
     /// Outside of a Tokio runtime.
-    pub fn open(holder: Holder, block: u16) -> io::Result<Self> {
+    pub fn open_for(cluster_cidr: ClusterCidr, holder: Holder, block: u16) -> io::Result<Self> {
         let namespace = holder.get(Held::Namespace)?;
         let routing = Netlink::from(holder.get(Held::Routing)?);
         let everything = |way| Route::new(Ipv4Addr::UNSPECIFIED, 0, way);
@@ -152,7 +168,7 @@ impl Router {
         listener.listen(4096)?;
         let listener = TcpListener::from_std(listener.into())?;
         let mut table = Table::new(holder.get(Held::Filter)?.into());
-        table.replace("base", rules::base(listener.local_addr()?.port()))?;
+        table.replace("base", rules::base(listener.local_addr()?.port(), cluster_cidr))?;
         // Without a table there is nothing to keep, and loading one shows whether the kernel takes every kind of rule.
         if table.is_missing()? {
             table.replace("samples", rules::samples())?;
@@ -162,16 +178,18 @@ impl Router {
         let state = State {
             table,
             mesh_device: routing.start_device("mesh", 256, None)?,
-            host: connect_host(&routing, &namespace, &format!("steer{block}"))?,
+            host: connect_host(&routing, &namespace, &format!("{DEVICE_PREFIX}{block}"))?,
             block,
             routing,
             routes: BTreeSet::new(),
+            host_ranges: HostRanges::avoiding(host_routes::overlapping(cluster_cidr)?),
             services: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
         };
         Ok(Router {
             out: Tun::new(holder.get(Held::Out)?)?,
             mesh: Tun::new(holder.get(Held::Mesh)?)?,
+            cluster_cidr,
             holder,
             namespace,
             listener,
@@ -212,22 +230,20 @@ impl Router {
             state.table.replace("sources", rules::sources(*node, &ranges.own))?;
         }
         let remote = ranges.others.keys().map(|range| Route::new(*range, 24, Way::Device(state.mesh_device, None)));
-        let mut routes: BTreeSet<(bool, Route)> = remote.map(|route| (false, route)).collect();
-        if let Some((_, device)) = state.host {
-            // Several agents on one host have a router each. That of a range is preferred.
-            let way = Way::Device(device, Some(Ipv4Addr::LOCALHOST));
-            let route = |range: &Ipv4Addr, metric| (true, Route { metric, ..Route::new(*range, 24, way) });
-            routes.extend(ranges.own.iter().map(|range| route(range, 0)));
-            routes.extend(ranges.others.keys().map(|range| route(range, device)));
+        let routes: BTreeSet<Route> = remote.collect();
+        for route in state.routes.difference(&routes) {
+            let _replaced = state.routing.remove_route(route);
         }
-        let netlink =
-            |is_hosts: bool| state.host.as_ref().filter(|_| is_hosts).map_or(&state.routing, |(host, _)| host);
-        for (is_hosts, route) in state.routes.difference(&routes) {
-            let _replaced = netlink(*is_hosts).remove_route(route);
-        }
-        routes.difference(&state.routes).try_for_each(|(is_hosts, route)| netlink(*is_hosts).add_route(route))?;
+        routes.difference(&state.routes).try_for_each(|route| state.routing.add_route(route))?;
         state.routes = routes;
-        Ok(())
+        state.route_host_to(&ranges)
+    }
+
+    /// Leaves the addresses of these routes to the host, and takes back those of routes that have gone.
+    pub fn avoid(&self, routes: &[HostRoute]) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.host_ranges.avoided = routes.to_vec();
+        state.route_host_to(&self.ranges.read())
     }
 
     /// Connects the namespace of a pod of this host, unless it is connected.
@@ -251,7 +267,7 @@ impl Router {
             let peers: AddressSet = own.into_iter().chain([range_of(pod)]).map(|node| node..=node).collect();
             rules.push(Rule { peers, ports: None });
         }
-        let items = if is_container_address(pod) { rules::isolation(pod, &isolation) } else { BTreeSet::new() };
+        let items = if self.cluster_cidr.contains(pod) { rules::isolation(pod, &isolation) } else { BTreeSet::new() };
         let mut state = self.state.lock();
         match isolation == Isolation::default() {
             true => self.isolation.write().remove(&pod),
@@ -270,7 +286,7 @@ impl Router {
     pub(crate) fn allows(&self, from: Ipv4Addr, to: SocketAddrV4, protocol: Protocol) -> bool {
         let all = self.isolation.read();
         let end = |address| End { address, isolation: all.get(&address) };
-        !is_container_address(from) || allows(end(from), end(*to.ip()), Some((protocol, to.port())))
+        !self.cluster_cidr.contains(from) || allows(end(from), end(*to.ip()), Some((protocol, to.port())))
     }
 
     /// Returns whether a port of a pod is open to all addresses.

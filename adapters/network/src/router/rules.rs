@@ -10,6 +10,7 @@ use super::table::Item;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::network_policy::{self, Isolation};
 
 /// Mark of packets for sockets of the router, and the number of their routing table.
@@ -52,15 +53,15 @@ fn mark(mark: u8) -> [u8; 4] {
 }
 
 /// Returns the fixed rules. `relay` is the port of the listener for all TCP that leaves the router.
-pub(super) fn base(relay: u16) -> BTreeSet<Item> {
+pub(super) fn base(relay: u16, cluster: ClusterCidr) -> BTreeSet<Item> {
     let from = |device: &str| when(InputName).is(&[device.as_bytes(), &[0]].concat());
     let state = |bits: u32| when(FlowState).mask(&bits.to_ne_bytes()).differs(&[0; 4]);
     let tcp_flags = |rule: Rule, flags: u8| rule.load(Protocol).is(&[6]).load(TcpFlags).mask(&[flags]);
     let first_from_relay = || tcp_flags(from("out"), SYN | ACK).is(&[SYN]);
     let deliver =
         |rule: Rule| rule.constant(&relay.to_be_bytes()).deliver().constant(&mark(LOCAL)).set_mark().then(Accept);
-    let range = |rule: Rule| rule.load(Destination).mask(&[255, 248, 0, 0]);
-    let containers = [10, 216, 0, 0];
+    let range = |rule: Rule| rule.load(Destination).mask(&cluster.mask().octets());
+    let containers = cluster.network().octets();
     let responses = when(FlowDirection).is(&[1]).load(FlowMark).set_mark().then(Accept);
     let policy = [when(Source).dispatch("egress"), when(Destination).dispatch("ingress")];
     let chain = |name, hook, rules: &[Rule]| Item::Hooked { name, hook, rules: rules.to_vec() };

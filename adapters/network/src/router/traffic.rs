@@ -7,7 +7,7 @@ use crate::pod_sockets::{Wanted, socket_in};
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use steersman_domain::container_network::{is_container_address, range_of};
+use steersman_domain::container_network::range_of;
 use tokio::time::Instant;
 
 /// Silence after which a connection is idle, if the pod has sent last.
@@ -61,7 +61,7 @@ impl Router {
         };
         let start = Instant::now();
         let is_awaited = |(client, is_busy): (Ipv4Addr, bool)| {
-            let is_container = is_container_address(client) && client != range_of(client);
+            let is_container = self.cluster_cidr.contains(client) && client != range_of(client);
             !ignores_idle || is_busy && start.elapsed() < longest || is_container && start.elapsed() < shortest
         };
         while connections(&netlink, pod)?.into_iter().any(is_awaited) {

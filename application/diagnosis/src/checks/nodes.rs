@@ -5,6 +5,7 @@ use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use std::net::IpAddr;
 use steersman_application::network::policy::missing_router;
+use steersman_domain::container_network::ROUTE_CONFLICT;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, EndpointSlice, Key, Kind, Node, Pod, Resource as _};
 
@@ -24,6 +25,12 @@ fn remedy(trouble: &Condition) -> Option<&'static str> {
         "DiskPressure" => "Free disk space on it: images, logs and emptyDir volumes take most.",
         "PIDPressure" => "Find the pod that starts too many processes.",
         "NetworkUnavailable" => "Check its network plugin.",
+        ROUTE_CONFLICT => {
+            "Remove the route, or renumber that network. Or move to a new cluster whose --cluster-cidr no host uses."
+        }
+        "LoopbackAddress" => {
+            "Restart it with an address that the other hosts reach. `ip address` on its host lists them."
+        }
         kind if kind.ends_with("Deadlock") || kind.ends_with("Filesystem") || kind.starts_with("Frequent") => {
             "Drain it, and see its system log."
         }

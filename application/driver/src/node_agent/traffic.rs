@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Condition, Pod, Uid};
 
 /// Removes pods from every proxy, and adds them back. The composition root implements it with the
@@ -30,6 +31,11 @@ pub trait TrafficDrain: Send + Sync + 'static {
     /// Returns whether the node has a router, to which [`attach`](Self::attach) connects containers.
     fn is_routed(&self) -> bool {
         false
+    }
+
+    /// Returns the range of the cluster's containers.
+    fn cluster_cidr(&self) -> ClusterCidr {
+        ClusterCidr::default()
     }
 
     /// Connects a sandbox to the router, behind the pod's NetworkPolicies, unless it is connected. Its

@@ -1,4 +1,4 @@
-//! Gives each node its own `spec.podCIDR`, a /24 of 10.216.0.0/13, for the addresses of its
+//! Gives each node its own `spec.podCIDR`, a /24 of the cluster's range, for the addresses of its
 //! containers.
 //!
 //! A node gets the range that its pods already use, or else the first free one. The search starts at
@@ -13,52 +13,40 @@ use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_domain::container_network::is_container_address;
+use steersman_domain::container_network::{ClusterCidr, range_of};
 use steersman_domain::ports::Change;
-use steersman_domain::{Key, Kind, Node, Pod, Resource as _, Str, Uid};
+use steersman_domain::{Key, Kind, Namespace, Node, Pod, Resource as _, Str, Uid};
 
-/// Number of ranges in 10.216.0.0/13.
-const RANGES: u16 = 2048;
+/// A /24, by its first address.
+type Range = Ipv4Addr;
 
-/// A /24 of 10.216.0.0/13, by its position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Range(u16);
+/// Returns the /24 at a position in the range of a cluster. Positions wrap around.
+fn nth_range(cluster: ClusterCidr, position: u32) -> Range {
+    Ipv4Addr::from(cluster.network().to_bits() + ((position % cluster.nodes()) << 8))
+}
 
-impl Range {
-    fn containing(address: &str) -> Option<Range> {
-        let [_, second, third, _] = address.parse().ok().filter(|ip| is_container_address(*ip))?.octets();
-        Some(Range(u16::from_be_bytes([second - 216, third])))
-    }
-
-    fn of(node: &Node) -> Option<Range> {
-        Range::containing(node.spec.pod_cidr.strip_suffix("/24")?)
-    }
-
-    /// Returns the first range of the cluster whose Services have this CIDR: block N of a host has
-    /// the Nth /20 of 127.64.0.0/13, and 32 ranges.
-    fn first_for(services: &str) -> Option<Range> {
-        match services.strip_suffix("/20")?.parse::<Ipv4Addr>().ok()?.octets() {
-            [127, second @ 64..68, third, _] => Some(Range(u16::from_be_bytes([second - 64, third]) * 2)),
-            _ => None,
-        }
-    }
-
-    fn network(self) -> Ipv4Addr {
-        let [high, low] = self.0.to_be_bytes();
-        Ipv4Addr::new(10, 216 + high, low, 0)
+/// Returns the position of the first range of the cluster whose Services have this CIDR: block N of a host has
+/// the Nth /20 of 127.64.0.0/13, and 32 ranges.
+fn first_position(services: &str) -> Option<u32> {
+    match services.strip_suffix("/20")?.parse::<Ipv4Addr>().ok()?.octets() {
+        [127, second @ 64..68, third, _] => Some(u32::from(u16::from_be_bytes([second - 64, third])) * 2),
+        _ => None,
     }
 }
 
-/// Returns the first address of a node's `spec.podCIDR`, if that is a /24 that containers can use.
+/// Returns the first address of a node's `spec.podCIDR`, if that is a /24. Containers can use it if it is within the
+/// [`ClusterCidr`].
 pub fn assigned_range(node: &Node) -> Option<Ipv4Addr> {
-    Range::of(node).map(Range::network)
+    node.spec.pod_cidr.strip_suffix("/24")?.parse().ok().map(range_of)
 }
 
 /// Returns the first address of the /24 for a node without an [`assigned_range`], as under servers of
 /// an earlier release. It depends on the name, so that two such nodes rarely share one.
 pub fn provisional_range(node: &str) -> Ipv4Addr {
     let [.., high, low] = fnv64(&[node]).to_be_bytes();
-    Range(RANGES / 2 + u16::from_be_bytes([high, low]) % (RANGES / 2)).network()
+    let cluster = ClusterCidr::default();
+    let half = cluster.nodes() / 2;
+    nth_range(cluster, half + u32::from(u16::from_be_bytes([high, low])) % half)
 }
 
 /// Returns whether a node needs a range. Its agent has reported by then: an earlier write would make
@@ -68,11 +56,11 @@ fn is_waiting(node: &Node) -> bool {
 }
 
 /// Returns the nodes whose running pods have addresses in each range.
-fn users(snapshot: &Snapshot) -> BTreeMap<Range, BTreeSet<&Str>> {
+fn users(snapshot: &Snapshot, cluster: ClusterCidr) -> BTreeMap<Range, BTreeSet<&Str>> {
     let mut users: BTreeMap<Range, BTreeSet<&Str>> = BTreeMap::new();
     for pod in snapshot.all::<Pod>().filter(|pod| !pod.is_terminal()) {
-        if let Some(range) = Range::containing(&pod.status.pod_ip) {
-            users.entry(range).or_default().insert(&pod.spec.node_name);
+        if let Some(address) = pod.status.pod_ip.parse().ok().filter(|address| cluster.contains(*address)) {
+            users.entry(range_of(address)).or_default().insert(&pod.spec.node_name);
         }
     }
     users
@@ -92,20 +80,27 @@ impl PodRanges {
         PodRanges { api, offered: BTreeMap::new() }
     }
 
-    fn choose(&self, node: &Node, taken: &BTreeSet<Range>, users: &BTreeMap<Range, BTreeSet<&Str>>) -> Option<Range> {
+    fn choose(
+        &self,
+        cluster: ClusterCidr,
+        node: &Node,
+        taken: &BTreeSet<Range>,
+        users: &BTreeMap<Range, BTreeSet<&Str>>,
+    ) -> Option<Range> {
         // Thousands of simulated nodes must leave ranges for those that use them.
-        if !node.offers_runtime("container") && taken.len() >= usize::from(RANGES / 2) {
+        if !node.offers_runtime("container") && taken.len() >= cluster.nodes() as usize / 2 {
             return None;
         }
         let own = users.iter().filter(|(_, nodes)| nodes.iter().all(|name| **name == node.metadata.name));
-        let first = self.api.service_cidr().and_then(Range::first_for).unwrap_or(Range(0));
-        let unused = (first.0..RANGES).chain(0..first.0).map(Range).filter(|range| !users.contains_key(range));
+        let first = self.api.service_cidr().and_then(first_position).unwrap_or(0);
+        let all = (first..first + cluster.nodes()).map(|position| nth_range(cluster, position));
+        let unused = all.filter(|range| !users.contains_key(range));
         own.map(|(range, _)| *range).chain(unused).find(|range| !taken.contains(range))
     }
 }
 
 fn assign(node: &Node, range: Range) -> Write {
-    let cidr = format!("{}/24", range.network());
+    let cidr = format!("{range}/24");
     let mut node = node.clone();
     if let Ok(list) = serde_json::value::to_raw_value(&[&cidr]) {
         node.spec.extra.insert("podCIDRs", list);
@@ -143,12 +138,15 @@ impl Reconciler for PodRanges {
         if waiting.is_empty() {
             return outcome;
         }
-        let users = users(snapshot);
-        let mut taken: BTreeSet<Range> = snapshot.all::<Node>().filter_map(|node| Range::of(node)).collect();
+        let system = snapshot.get::<Namespace>("", &ClusterCidr::key().name);
+        let cluster = system.map(|system| ClusterCidr::recorded_in(&system.metadata)).unwrap_or_default();
+        let users = users(snapshot, cluster);
+        let assigned = snapshot.all::<Node>().filter_map(|node| assigned_range(node));
+        let mut taken: BTreeSet<Range> = assigned.filter(|range| cluster.contains(*range)).collect();
         self.offered.retain(|_, range| taken.insert(*range));
         for node in waiting {
             let uid = &node.metadata.uid;
-            match self.offered.get(uid).copied().or_else(|| self.choose(node, &taken, &users)) {
+            match self.offered.get(uid).copied().or_else(|| self.choose(cluster, node, &taken, &users)) {
                 Some(range) => {
                     taken.insert(range);
                     self.offered.insert(uid.clone(), range);
@@ -159,7 +157,10 @@ impl Reconciler for PodRanges {
                     uid: uid.clone(),
                     is_warning: true,
                     reason: "CIDRNotAvailable",
-                    message: format!("all {RANGES} ranges of 10.216.0.0/13 are in use: delete nodes that are gone"),
+                    message: format!(
+                        "all {} ranges of {cluster} are in use: delete nodes that are gone",
+                        cluster.nodes()
+                    ),
                 }),
                 None => {}
             }

@@ -58,7 +58,7 @@ const OPTIONS: [(&str, &str); 9] = [
     ("Cluster", "join token server advertise listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction system-reserved metrics usage horizontal rebalance"),
-    ("Network", "pod-network reserved host-services gateway tunnel acme"),
+    ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),
     ("Images", "image registry insecure"),
     ("Storage", "store encryption history continue backup"),
     ("Sign-in", "token-auth authentication oidc service-account"),

@@ -99,10 +99,12 @@ fn identity([certificate, key]: Keys) -> Identity {
 /// Reports the status and takes certificates, until `steer` ends.
 async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
     let mut changes = path.pods.lacks_policies.subscribe();
+    let mut conflicts = path.pods.route_conflicts.condition.subscribe();
     loop {
         parent.send(&Status::Running { nodes: path.nodes.clone(), conditions: path.pods.conditions() }).await?;
         tokio::select! {
             _ = changes.changed() => {}
+            _ = conflicts.changed() => {}
             renewed = parent.receive() => if let Err(error) = keys.renew(&identity(renewed?)) {
                 tracing::error!(%error, "cannot use the renewed certificate of this node");
             },

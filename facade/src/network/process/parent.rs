@@ -17,7 +17,10 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::container_network::ClusterCidr;
+use steersman_domain::meta::condition;
 use steersman_domain::meter::MetricsSnapshot;
+use steersman_domain::network_policy::POD_NETWORK;
 use steersman_domain::ports::{Meter, Page};
 use steersman_domain::{Backoff, Condition, Pod, Str, Uid};
 use steersman_driver::node_agent::TrafficDrain;
@@ -37,6 +40,7 @@ const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 pub(in crate::network) struct NetworkProcess {
     id: String,
     sockets: Sockets,
+    cluster_cidr: ClusterCidr,
     conditions: Mutex<Vec<Condition>>,
 }
 
@@ -64,7 +68,8 @@ impl NetworkProcess {
         let sockets = Sockets::open(config.data_dir(), &id).map_err(failed)?;
         let _of_an_earlier_start = std::fs::remove_file(sockets.api());
         let listener = UnixListener::bind(sockets.api()).map_err(failed)?;
-        let process = Arc::new(NetworkProcess { id, sockets, conditions: Mutex::default() });
+        let process =
+            Arc::new(NetworkProcess { id, sockets, cluster_cidr: config.cluster_cidr, conditions: Mutex::default() });
         let mut identity = ports.keys.identity();
         let child = process.launch(&mut config, keys(&mut identity)).await?;
         let nodes = config.nodes.clone();
@@ -183,7 +188,11 @@ impl TrafficDrain for NetworkProcess {
     }
 
     fn is_routed(&self) -> bool {
-        self.conditions.lock().iter().any(Condition::is_true)
+        condition(&self.conditions.lock(), POD_NETWORK).is_some_and(Condition::is_true)
+    }
+
+    fn cluster_cidr(&self) -> ClusterCidr {
+        self.cluster_cidr
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {

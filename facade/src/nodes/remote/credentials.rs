@@ -3,19 +3,21 @@
 
 use super::{JoinError, NodeOptions};
 use crate::certificates::CertificateExpiries;
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, DataDirError};
 use crate::nodes::machine;
 use serde::{Deserialize, Serialize};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _};
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Key, Kind, Time};
 use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
 use steersman_http::tunnel::TunnelKeys;
-use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
+use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_as_node, keep_renewed};
 
 /// File with the node's certificate and identity.
 pub(super) const CREDENTIALS_FILE: &str = "membership.json";
@@ -26,6 +28,9 @@ pub(super) const SERVERS_FILE: &str = "servers";
 
 /// File with the [`place`] for which the node has its registration.
 const PLACE_FILE: &str = "place";
+
+/// File with the range of the cluster's containers. A node needs it at its start, when no server may respond.
+const CIDR_FILE: &str = "cluster-cidr";
 
 /// Delay before a node that has moved asks for a new registration again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,12 +103,13 @@ pub(super) async fn load_or_join(
     let Some(token) = &options.token else {
         return refused.map(Admission::Revoked).ok_or_else(|| JoinError::NoToken { node: name.to_owned(), path });
     };
-    let config = match (join_cluster(&options.server, token, name).await, refused) {
-        (Ok(config), _) => config,
+    let (config, cluster_cidr) = match (join_as_node(&options.server, token, name).await, refused) {
+        (Ok(joined), _) => joined,
         (Err(error), Some(reason)) => return Ok(Admission::Revoked(format!("{reason}, and {error}"))),
         (Err(source), None) => return Err(JoinError::Client { server: options.server.clone(), source }),
     };
     if let Some(identity) = &config.identity {
+        write_private(&data_dir.path().join(CIDR_FILE), &cluster_cidr.to_string())?;
         save_credentials(&path, name, &config.authority, identity)?;
         write_private(&data_dir.path().join(PLACE_FILE), &place(data_dir.path()))?;
     }
@@ -121,6 +127,17 @@ fn place(directory: &Path) -> String {
 pub(super) fn stored_name(data_dir: &DataDir) -> Option<String> {
     let text = std::fs::read_to_string(data_dir.path().join(CREDENTIALS_FILE)).ok()?;
     serde_json::from_str::<NodeCredentials>(&text).ok().map(|stored| stored.node)
+}
+
+/// Returns the range that the node has learnt when it joined. Earlier releases stored none, and had the default.
+pub(super) fn stored_cluster_cidr(data_dir: &DataDir) -> Result<ClusterCidr, DataDirError> {
+    let path = data_dir.path().join(CIDR_FILE);
+    let read = match std::fs::read_to_string(&path) {
+        Ok(text) => text.parse().map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ClusterCidr::default()),
+        Err(error) => Err(error),
+    };
+    read.map_err(|source| DataDirError::Io { path, source })
 }
 
 /// Stores the certificate and the identity of a node, and replaces older ones.

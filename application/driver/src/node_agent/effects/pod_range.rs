@@ -1,12 +1,13 @@
 //! The range from which the containers of this node get their addresses.
 
-use crate::node_agent::context::Context;
+use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::controllers::nodes::pod_ranges::{assigned_range, provisional_range};
 use steersman_application::pod::Block;
+use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Key, Kind, Node};
 
 /// Delays between the reads of a node without a range. It gets one right after its first status,
@@ -17,6 +18,7 @@ const DELAYS_MILLIS: [u64; 7] = [10, 40, 150, 300, 500, 1000, 1000];
 pub(super) async fn pod_range(context: &Context) -> Result<Ipv4Addr, Block> {
     let shared = &context.shared;
     let name = &shared.config.node_name;
+    let cluster = shared.traffic.cluster_cidr();
     let mut delays = DELAYS_MILLIS.into_iter();
     let problem = loop {
         let node = match shared.client.get(&Key::cluster(Kind::Node, name)).await {
@@ -25,14 +27,24 @@ pub(super) async fn pod_range(context: &Context) -> Result<Ipv4Addr, Block> {
             Err(error) => return Err(context.unreachable("ContainerCreating", &error)),
         };
         match (node, delays.next()) {
-            (Some(node), _) => match assigned_range(&node) {
+            (Some(node), _) => match assigned_range(&node).filter(|range| cluster.contains(*range)) {
                 Some(range) => return Ok(range),
-                None => break "a spec.podCIDR that is not a /24 of 10.216.0.0/13 (delete the node to get another)",
+                None => {
+                    break format!("a spec.podCIDR that is not a /24 of {cluster} (delete the node to get another)");
+                }
             },
             (None, Some(delay)) => shared.clock.sleep(Duration::from_millis(delay)).await,
-            (None, None) => break "no spec.podCIDR (servers of earlier releases assign none)",
+            (None, None) if cluster != ClusterCidr::default() => {
+                break format!("no spec.podCIDR (see its Events: all ranges of {cluster} may be in use)");
+            }
+            (None, None) => break "no spec.podCIDR (servers of earlier releases assign none)".to_owned(),
         }
     };
+    // Only the default range is known to be so large that an unreserved part of it is probably free.
+    if cluster != ClusterCidr::default() {
+        let message = format!("node {name} has {problem}");
+        return Err(context.block("ContainerCreating", message, DEPENDENCY_RETRY_INTERVAL));
+    }
     let range = provisional_range(name);
     let message = format!("node {name} has {problem}: the pod gets an address of {range}/24, which is not reserved");
     context.record_event(EventRecord::warning("CIDRNotAvailable", "", message));

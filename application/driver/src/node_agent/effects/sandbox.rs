@@ -12,7 +12,7 @@ use steersman_application::pod::config::{
     containers_use_cluster_dns, dns_settings, host_name, sandbox_options, uses_cluster_dns,
 };
 use steersman_application::pod::{Block, Observation};
-use steersman_domain::container_network::{NO_HOST_LOOPBACK, is_container_address};
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str};
@@ -37,7 +37,7 @@ pub(in crate::node_agent) async fn run_sandbox(context: Context, lost: Option<Ar
 pub(super) async fn attach(context: &Context, address: Ipv4Addr) -> std::io::Result<()> {
     let traffic = &context.shared.traffic;
     let mut is_attached = context.inbox.is_attached.lock().await;
-    if !*is_attached && traffic.is_routed() && is_container_address(address) {
+    if !*is_attached && traffic.is_routed() && traffic.cluster_cidr().contains(address) {
         traffic.attach(&context.pod, address).await?;
     }
     *is_attached = true;
@@ -132,6 +132,7 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     let mut options = options.map_err(|error| reject(context, "SysctlForbidden", error.0))?;
     if runtime.handler() == "container" && runtime.images().is_some() && options.host_network.is_none() {
         options.pod_range = Some(super::pod_range::pod_range(context).await?);
+        options.cluster_cidr = shared.traffic.cluster_cidr();
         options.is_routed = shared.traffic.is_routed();
         if !options.is_routed && pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
             let node = &shared.config.node_name;

@@ -49,6 +49,21 @@ fn ranges_start_at_those_of_the_cluster_and_wrap_around() {
 }
 
 #[test]
+fn ranges_are_within_that_of_the_cluster() {
+    let api = Arc::new(ApiBoard::default());
+    api.set_service_cidr("127.64.16.0/20".into());
+    let mut snapshot = Snapshot::default();
+    let system = json!({"name": "kube-system", "annotations": {ClusterCidr::ANNOTATION: "192.168.6.0/23"}});
+    put(&mut snapshot, Kind::Namespace, json!({"metadata": system}));
+    ["a", "b", "c"].into_iter().for_each(|name| node(&mut snapshot, name, "container", ""));
+    pod(&mut snapshot, "a", "10.216.0.1", "Running");
+    let mut controller = PodRanges::new(api);
+    assert_eq!(assigned(&mut controller, &snapshot), ["a 192.168.6.0/24", "b 192.168.7.0/24"]);
+    let notes = reconcile(&mut controller, &snapshot).notes;
+    assert!(notes[0].message.starts_with("all 2 ranges of 192.168.6.0/23 are in use"), "{}", notes[0].message);
+}
+
+#[test]
 fn a_range_with_running_pods_goes_only_to_their_node() {
     let mut snapshot = Snapshot::default();
     ["a", "b", "c"].into_iter().for_each(|name| node(&mut snapshot, name, "container", ""));
@@ -83,14 +98,14 @@ fn simulated_nodes_leave_half_of_the_ranges_and_exhaustion_is_reported() {
 }
 
 #[test]
-fn containers_use_only_a_24_of_their_network() {
+fn containers_use_only_a_24() {
     let range = |cidr: &str| {
         let mut node = Node::default();
         node.spec.pod_cidr = cidr.into();
         assigned_range(&node)
     };
     assert_eq!(range("10.217.3.0/24"), Some(Ipv4Addr::new(10, 217, 3, 0)));
-    assert_eq!(["", "10.244.0.0/24", "10.216.0.0/16", "fd00::/24"].map(range), [None; 4]);
+    assert_eq!(["", "10.216.0.0/16", "fd00::/24"].map(range), [None; 3]);
     let provisional: BTreeSet<_> = (0..8).map(|n| provisional_range(&format!("worker-{n}"))).collect();
     assert_eq!(provisional.len(), 8);
     assert!(provisional.iter().all(|range| matches!(range.octets(), [10, 220..=223, _, 0])), "{provisional:?}");

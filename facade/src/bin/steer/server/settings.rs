@@ -11,8 +11,8 @@ use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
 use steersman::{
-    AcmeSettings, Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Settings,
-    Storage,
+    AcmeSettings, Autoscaling, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics, Rebalancing, Retention,
+    Settings, Storage,
 };
 
 /// Storage and network options of a server.
@@ -53,10 +53,14 @@ pub(crate) struct Serve {
     /// use. Any address other than loopback uses TLS
     #[arg(long, value_name = "ADDR")]
     dashboard: Option<DashboardAddress>,
-    /// IP address that other hosts use for this server. Default: that of `--listen`, or of the
-    /// default route
+    /// IP address that other hosts use for this server. Default: that of `--listen`, of the
+    /// default route, or the only one of this host
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
+    /// Range of a new cluster's containers, of which each node gets a /24. Default: 10.216.0.0/13, or
+    /// another if this host has a route there
+    #[arg(long, value_name = "CIDR")]
+    cluster_cidr: Option<ClusterCidr>,
     /// Runtime of pods without `runtimeClassName`. `process` runs their commands on this host,
     /// whatever the image. Default: pods without an image run as processes, others as containers
     #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
@@ -218,6 +222,7 @@ pub(crate) struct ServeOptions {
     /// `None`: the default address, or a free port.
     pub(crate) dashboard: Option<DashboardAddress>,
     pub(crate) address: Option<IpAddr>,
+    cluster_cidr: Option<ClusterCidr>,
     /// `task`, `process`, `container` or `simulated`; `None` decides by whether a pod has an image.
     pub(crate) default_runtime: Option<String>,
     /// Evaluation interval of autoscalers, and the averaging window of usage.
@@ -261,6 +266,7 @@ impl ServeOptions {
         settings.encryption_keys.clone_from(&self.encryption_keys);
         settings.listen = Some(self.listen);
         settings.advertise_address = self.address;
+        settings.cluster_cidr = self.cluster_cidr;
         settings.server_name.clone_from(&self.server_name);
         settings.default_runtime.clone_from(&self.default_runtime);
         settings
@@ -378,6 +384,7 @@ impl Serve {
             listen,
             dashboard,
             address,
+            cluster_cidr: self.cluster_cidr,
             default_runtime,
             autoscaling,
             tokens,

@@ -35,7 +35,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
 use steersman_domain::container_network::{
-    LOW_PORT_OFFSET, is_container_address, is_metadata_service, is_proxied_address, seen_from_host,
+    ClusterCidr, LOW_PORT_OFFSET, is_metadata_service, is_proxied_address, seen_from_host,
 };
 use steersman_network::packets::is_error;
 use tcp::TcpRelay;
@@ -59,6 +59,7 @@ struct Tap {
     peers: Peers,
     tcp: TcpRelay,
     udp: UdpRelay,
+    cluster_cidr: ClusterCidr,
     lowest_service_port: u16,
     /// Holds one packet. Its pages take memory only once they are used.
     buffer: Vec<u8>,
@@ -79,6 +80,7 @@ impl Network {
             peers: Peers::default(),
             tcp: TcpRelay::new(&device),
             udp: UdpRelay::default(),
+            cluster_cidr: isolation.options.cluster_cidr,
             lowest_service_port: isolation.lowest_service_port,
             buffer: vec![0; MAX_FRAME_BYTES],
             device,
@@ -130,7 +132,7 @@ impl Tap {
         for _ in 0..MAX_PACKETS_PER_TURN {
             let Ok(received) = self.device.receive(&mut self.buffer) else { return };
             let Some(packet) = received else { continue };
-            if is_container_address(packet.dst_addr()) {
+            if self.cluster_cidr.contains(packet.dst_addr()) {
                 self.peers.forward(&packet, &self.device, poller);
                 continue;
             }
