@@ -9,7 +9,7 @@ use steersman::compat::{self, AsyncOrchestrator, AutoScalingConfig, NodeState, d
 use steersman::domain::healing::HealingKind;
 use steersman::domain::ports::*;
 use steersman::domain::{Node, Pod, PodPhase, Str};
-use steersman::functions::Context;
+use steersman::functions::{Context, Registry};
 use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use steersman::services::{self, Finding, PodScheduler};
 use steersman::simulation::SimulatedCluster;
@@ -64,7 +64,6 @@ impl Subject {
 
     fn cluster(cluster: &SimulatedCluster) -> Self {
         let k8s = AsyncOrchestrator::from(cluster);
-        k8s.functions().register("broken", async |_: Context, (): ()| Err::<(), &str>("no luck")).expect("free");
         let pods = cluster.pod_repository();
         let nodes = cluster.node_repository();
         Subject { backend: Backend::Cluster(k8s), pods, nodes, scheduler: None, cluster: cluster.clone() }
@@ -151,7 +150,10 @@ fn same<T: PartialEq + std::fmt::Debug + Send>(
     scheduler: Option<Arc<dyn Scheduler>>,
     case: impl AsyncFn(Subject) -> T + Sync,
 ) -> T {
-    let builder = default_nodes().into_iter().fold(Cluster::builder(), ClusterBuilder::declared_node);
+    let functions = Registry::new();
+    functions.register("broken", async |_: Context, (): ()| Err::<(), &str>("no luck")).expect("free");
+    let builder =
+        default_nodes().into_iter().fold(Cluster::builder().functions(functions), ClusterBuilder::declared_node);
     let builder = builder.scheduling(scheduler.iter().cloned().fold(Scheduling::default(), Scheduling::placed_by));
     let start = |builder: ClusterBuilder| builder.simulated_time(1).start().expect("starts");
     let of_services = start(builder.clone()).run(async |clock| case(Subject::services(clock, scheduler).await).await);
