@@ -12,7 +12,6 @@ use steersman::domain::{Namespace, Node, Pod, ResourceQuota, Str, Uid};
 use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use steersman::simulation::{SimulatedCluster, Simulation};
 use steersman::{Cluster, ClusterBuilder, Query, Storage};
-use steersman_store::MemoryStore;
 
 /// What happens to the saves of pods whose names begin with `bad`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -226,7 +225,8 @@ fn a_restart_keeps_pods_with_their_room_and_a_new_owner_adopts_them() {
 #[tokio::test]
 async fn the_repositories_win_over_a_store_that_persists() {
     let (pods, nodes, builder) = setup();
-    let builder = builder.simulated_nodes(0).store(Arc::new(MemoryStore::new()));
+    let dir = tempfile::tempdir().expect("a folder");
+    let builder = builder.simulated_nodes(0).storage(Storage::Sqlite(dir.path().join("objects.db")));
     nodes.save(node("node-1", 4)).await.expect("saved");
     let cluster = builder.clone().start().await.expect("starts");
     let quota = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {requests.cpu: '5'}}}";
