@@ -48,7 +48,9 @@ is_served() { test "$(curl --fail --silent --max-time 10 --header 'Host: web.tes
 # try_cluster USER HTTP_PORT
 try_cluster() {
     step "containers and an Ingress as $1"
-    start "$1" --eviction-hard='memory.available<400Mi' --filename=/check/web.yaml
+    start "$1" --eviction-hard='memory.available<400Mi'
+    # On a busy host, a request can take longer than the server waits. So each one is repeated.
+    becomes steer apply --filename=web.yaml
     becomes is_served "http://127.0.0.1:$2"
     local cgroup
     cgroup=$(cut -d: -f3 "/proc/$(pgrep --oldest --full '^httpd -f')/cgroup")
@@ -63,13 +65,13 @@ try_cluster() {
     test "$(nsenter --target="$router" --net cat /proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal)" = 1
 
     step a NetworkPolicy
-    steer apply --filename=policy.yaml
+    becomes steer apply --filename=policy.yaml
     becomes is_dropped stranger
     becomes reaches friend
     becomes reaches web
 
     step an eviction
-    steer apply --filename=eater.yaml
+    becomes steer apply --filename=eater.yaml
     becomes is_evicted eater
     becomes is_served "http://127.0.0.1:$2"
 }

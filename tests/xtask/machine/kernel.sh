@@ -12,8 +12,8 @@ echo 'install nft_numgen /bin/false' > /etc/modprobe.d/missing.conf
 becomes rmmod nft_numgen
 steer check | tee report
 grep --quiet 'nftables .* rule 1 (.*numgen.*) to the nftables chain one-of-2: .*modprobe --all nft_numgen' report
-start root --filename=/check/policy.yaml
-becomes has networkpolicy/web .spec
+start root
+becomes steer apply --filename=policy.yaml
 steer apply --filename=- <<< '{apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}},
     spec: {nodeName: machine, containers: [{name: web, image: "busybox:1", command: [sleep, "9999"]}]}}'
 becomes has pod/web '.status.containerStatuses[0].state.waiting.reason == "NetworkPolicyNotEnforced"'
