@@ -134,7 +134,21 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
     };
     let (nodes, notes) = csv::read(text, node)?;
     csv::print_notes(&notes);
+    csv::print_notes(&missing_sizes(&nodes));
     to_specs(nodes)
+}
+
+/// Returns a warning for each of the two columns of a node's size that is empty in some row.
+fn missing_sizes(nodes: &[Value]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (column, resource) in [("cpu_milli", "cpu"), ("memory_mib", "memory")] {
+        if let Some(node) = nodes.iter().find(|node| node["status"]["allocatable"][resource].is_null()) {
+            let name = &node["metadata"]["name"];
+            warnings
+                .push(format!("warning: the node {name} has no value in the column {column}, so it has no {resource}"));
+        }
+    }
+    warnings
 }
 
 pub(super) fn to_specs(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
@@ -217,6 +231,15 @@ mod tests {
         let rows = table("sn,cpu_milli,memory_mib,gpu,model\nx,64000,1024,2,P100\ny,1000,1,0,\n").expect("well-formed");
         let shown = format!("{rows:?}");
         assert!(shown.contains("P100") && shown.contains("memory_bytes: 1073741824"), "{shown}");
+    }
+
+    #[test]
+    fn a_row_without_a_size_gets_a_warning() {
+        let node = |name, size| json!({"metadata": {"name": name}, "status": {"allocatable": size}});
+        let nodes = [node("a", json!({"cpu": "1m", "memory": "1Mi"})), node("b", json!({"memory": "1Mi"}))];
+        assert_eq!(missing_sizes(&nodes[..1]), Vec::<String>::new());
+        let expected = "warning: the node \"b\" has no value in the column cpu_milli, so it has no cpu";
+        assert_eq!(missing_sizes(&nodes), [expected]);
     }
 
     #[test]
