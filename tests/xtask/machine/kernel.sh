@@ -27,5 +27,5 @@ stop root
 step the tests of the process runtime
 export STEERSMAN_TEST_SHIM=/usr/bin/steersman-shim STEERSMAN_TEST_PROGRAM=/usr/bin/steersman-test-program
 echo 0 > /proc/self/oom_score_adj
-runtime-tests --include-ignored --test-threads=2 --color=never limits life adoption identity
+runtime-tests --include-ignored --test-threads=1 --color=never limits life adoption identity
 step all checks have passed
