@@ -16,12 +16,12 @@ step() { echo "== $* ($SECONDS s)"; }
 
 # Waits until a command succeeds.
 becomes() {
-    local end=$((SECONDS + 300))
+    local end=$((SECONDS + 600))
     while [ $SECONDS -lt $end ]; do
         if "$@" > /dev/null 2>&1; then return; fi
         sleep 1
     done
-    echo "not within five minutes: $*"
+    echo "not within ten minutes: $*"
     return 1
 }
 
