@@ -43,8 +43,11 @@ const MIGRATIONS: &[&str] = &[
 
 /// Creates the schema in the URL if it is missing, and locks out other servers during a migration.
 /// Versions without support for several servers hold this lock as long as they run.
-const LOCK: &str = "DO $$ BEGIN IF current_schema() IS NULL THEN EXECUTE format('CREATE SCHEMA %I', \
-                    trim(split_part(current_setting('search_path'), ',', 1))); END IF; END $$; \
+///
+/// Another server may create the schema at the same time. Only a new transaction is certain to see it.
+const LOCK: &str = "BEGIN; DO $$ BEGIN IF current_schema() IS NULL THEN EXECUTE format('CREATE SCHEMA %I', \
+                    trim(split_part(current_setting('search_path'), ',', 1))); END IF; \
+                    EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL; END $$; COMMIT; \
                     SET lock_timeout = '3s'; SELECT pg_advisory_lock(1400137074, hashtext(current_schema())); \
                     SET lock_timeout = 0;";
 

@@ -41,11 +41,12 @@ impl Host {
         std::fs::write(dir.path().join("service.toml"), lines_of(&config, "")).expect("written");
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command.args(["--exact", TEST, "--nocapture"]).env(IS_HOST, "1").current_dir(dir.path());
-        Host { process: Running::start(command), _dir: dir }
+        let process = Running::start(command);
+        process.wait_for_output(TIMEOUT, "listening on ");
+        Host { process, _dir: dir }
     }
 
     fn address(&self) -> String {
-        self.process.wait_for_output(TIMEOUT, "listening on ");
         eventually(TIMEOUT, "the line is complete", || {
             let output = self.process.stdout();
             let line = output.split_once("listening on ").and_then(|(_, rest)| rest.split_once('\n'));
