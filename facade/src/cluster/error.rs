@@ -7,6 +7,7 @@ use crate::replication::GroupError;
 use std::net::SocketAddr;
 use std::{fmt, io};
 use steersman_application::client::ApiError;
+use steersman_domain::Kind;
 use steersman_domain::ports::ClusterAdminError;
 use steersman_driver::api::InvalidCidr;
 use steersman_http::auth::pki::PkiError;
@@ -118,6 +119,7 @@ impl fmt::Debug for StartError {
 pub(crate) fn describe_bootstrap(error: &ApiError) -> String {
     match error {
         ApiError::BadRequest(message) | ApiError::Unavailable(message) | ApiError::Late(message) => message.clone(),
+        ApiError::Conflict { key, message } if key.kind == Kind::Node => format!("node {}: {message}", key.name),
         rejection => format!("the initial objects of the cluster were rejected: {rejection}"),
     }
 }

@@ -20,6 +20,7 @@ use steersman_application::client::ApiError;
 use steersman_domain::names::label_value;
 use steersman_domain::{ConfigMap, Key, Kind, Node, ObjectMeta, Str};
 use steersman_driver::node_agent::Stop;
+use steersman_driver::supervision::Supervisor;
 use tokio::sync::watch;
 
 const NAMESPACE: &str = "kube-system";
@@ -166,11 +167,12 @@ impl Holder {
         }
     }
 
-    /// Holds the nodes until the task is dropped. Kills their pods if they are lost.
-    async fn hold(self, stop_nodes: watch::Sender<Stop>) {
+    /// Holds the nodes until the task is dropped. If they are lost, their pods are killed and the server is not live.
+    async fn hold(self, stop_nodes: watch::Sender<Stop>, supervisor: Supervisor) {
         let Taken { node, entry } = self.answer().await;
         tracing::error!(%node, server = entry.server, "another server has taken a node while this one did not \
             respond: the nodes of this server stop until it is restarted");
+        let _problem = supervisor.report("another server has taken a node of this one");
         stop_nodes.send_replace(Stop::KillPods);
         std::future::pending().await
     }
@@ -240,7 +242,8 @@ pub(super) async fn hold_nodes(
         }
     }
     cluster.names.clone_from(&holder.nodes);
-    cluster.loops.push(spawn(holder.clone().hold(cluster.stop_nodes.clone())));
+    let holding = holder.clone().hold(cluster.stop_nodes.clone(), core.supervisor.clone());
+    cluster.loops.push(spawn(core.supervisor.once("node-holder", Box::pin(holding))));
     cluster.storage = std::mem::take(&mut cluster.storage).with(holder.release());
     Ok(())
 }

@@ -1,18 +1,43 @@
 //! Host programs on one database: each node has one holder, and the leader sees all heartbeats.
 
 use crate::TIMEOUT;
+use futures_util::future::join_all;
 use std::sync::mpsc;
 use std::time::Duration;
 use steersman::compat::{self, KubernetesOrchestrator};
 use steersman::domain::{ConfigMap, Lease};
 use steersman::functions::{Context, Registry};
+use steersman::http::User;
 use steersman::{Autoscaling, Cluster, ClusterBuilder};
+use steersman_store::SqlStore;
 use steersman_tests::postgres::Postgres;
+use tower_service::Service as _;
 
 const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: work}]}}";
 
 fn builder(postgres: &Postgres) -> ClusterBuilder {
     Cluster::builder().storage(postgres.url("hosts").parse().expect("a URL")).encryption_keys(postgres.keys())
+}
+
+#[tokio::test]
+async fn hosts_that_start_at_once_create_one_schema() {
+    let postgres = Postgres::start();
+    let keys = super::keys(&postgres);
+    for round in 0..3 {
+        let url = postgres.url(&format!("round_{round}"));
+        let opened = join_all((0..3).map(|_| SqlStore::postgres(&url, keys.clone()))).await;
+        assert!(opened.iter().any(Result::is_ok));
+        for result in opened {
+            match result {
+                Ok(store) => store.close().await,
+                // On a busy machine, the wait for the tables of another host can time out.
+                Err(error) => {
+                    let text = error.to_string();
+                    assert!(!text.contains("duplicate") && !text.contains("already exists"), "{text}");
+                }
+            }
+        }
+    }
 }
 
 #[test]
@@ -58,7 +83,7 @@ async fn a_second_cluster_with_the_same_node_is_refused() {
     let node = first.local_nodes().next().expect("one").to_owned();
     for second in [builder(&postgres), builder(&postgres).server_name("b").node_name(&node)] {
         let error = second.start().await.expect_err("the node is taken").to_string();
-        assert!(error.contains(&node) && error.contains("has a node of this name"), "{error}");
+        assert!(error.starts_with(&format!("node {node}: the running server")), "{error}");
     }
     first.stop().await;
     let second = builder(&postgres).server_name("b").start().await.expect("the node is free");
@@ -89,6 +114,9 @@ async fn a_silent_holder_loses_its_node_and_a_holder_that_has_lost_it_ends_its_p
     let take = |record: &mut ConfigMap| drop(record.data.insert("one", entry.into()));
     first.edit("kube-system", "steersman-node-holders", take).await.expect("written");
     tokio::time::timeout(TIMEOUT, ended).await.expect("the function ends").expect_err("it sends nothing");
+    let request = http::Request::get("/livez").body(axum::body::Body::empty()).expect("a request");
+    let response = first.http().as_user(User::master("test")).call(request).await.expect("infallible");
+    assert!(response.status().is_server_error(), "{}", response.status());
 
     let second = builder(&postgres).server_name("b").node_name("one").start().await.expect("nobody answers");
     second.stop().await;
