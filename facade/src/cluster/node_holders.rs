@@ -26,7 +26,7 @@ use tokio::sync::watch;
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "steersman-node-holders";
 /// The file in a data directory with the ID of the last start.
-const LAST_START: &str = "last-start";
+const HOLDER_FILE: &str = "node-holder";
 
 /// Time that a holder has to answer. It normally takes milliseconds, and the start after a crash waits this long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -193,7 +193,7 @@ impl Holder {
 /// Records the ID of this start in a data directory, and returns that of the previous start. The previous start has
 /// ended, since this process has the lock of the directory.
 fn replace_last_start(data_dir: &Path, start: &str) -> Option<String> {
-    let path = data_dir.join(LAST_START);
+    let path = data_dir.join(HOLDER_FILE);
     let previous = std::fs::read_to_string(&path).ok();
     if let Err(error) = steersman_store::write_whole(&path, |file| file.write_all(start.as_bytes())) {
         tracing::warn!(path = %path.display(), %error, "cannot write the file: a start after a crash will be slower");

@@ -189,6 +189,6 @@ async fn move_to(Move { to, client, place: store_options }: Move) -> anyhow::Res
                 unchanged",
         );
     }
-    store_options.new_cluster()?.move_state(storage).await?;
+    Box::pin(store_options.new_cluster()?.move_state(storage)).await?;
     out::println("moved: start the server with `--store` set to the new store from now on; the old store is unchanged")
 }
