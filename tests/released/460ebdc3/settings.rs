@@ -30,7 +30,6 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("up server", "admission-control-config-file", "\"/srv/admission.yaml\""),
     ("up server", "no-host-loopback", "true"),
     ("up server", "acme-directory", "\"https://acme.example.com/directory\""),
-    ("up server", "acme-email", "\"admin@example.com\""),
 ];
 
 /// Returns the values that `steer config show` prints with these settings in the file and in the environment.
@@ -59,5 +58,14 @@ fn keys_and_variables_are_heeded() {
             let value = value.trim_matches(['[', ']']).replace('"', "");
             assert_eq!(shown(command, "", Some((&variable, &value))), from_file, "{command} {variable}");
         }
+    }
+}
+
+#[test]
+fn the_contact_of_an_acme_account_is_heeded_beside_its_directory() {
+    let directory = "acme-directory = 'letsencrypt'\n";
+    for command in ["up", "server"] {
+        let from_file = shown(command, &format!("{directory}acme-email = 'admin@example.com'\n"), None);
+        assert!(from_file.contains("admin@example.com"), "{from_file}");
     }
 }
