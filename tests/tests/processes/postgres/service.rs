@@ -32,7 +32,7 @@ impl Host {
         let mut config: toml::Table = block.trim_start_matches("toml").parse().expect("TOML");
         config["listen"] = "127.0.0.1:0".into();
         config["admin-token"] = "secret".into();
-        config["node-grace-seconds"] = 4.into();
+        config["node-grace-seconds"] = 8.into();
         config["cluster"]["server-name"] = name.into();
         config["cluster"]["store"] = postgres.url("service").into();
         config["cluster"]["redis"] = redis.url().into();
