@@ -1,5 +1,5 @@
 //! `vm`: runs `steer` and the tests of the process runtime on the kernels that Debian ships, with cgroups v2, in an
-//! emulated [`machine`](crate::machine). The host's own kernel is usually newer than those of users.
+//! emulated [`machine`]. The host's own kernel is usually newer than those of users.
 
 use crate::binaries;
 use crate::machine::{self, Boot, Kernel, Machine};
