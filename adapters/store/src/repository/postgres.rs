@@ -39,7 +39,11 @@ type PendingQuery<T> = Pin<Box<dyn Future<Output = Result<T, sqlx::Error>> + Sen
 /// The connections have a thread of their own. They therefore work from any runtime, also while the one
 /// that made them is blocked in a synchronous call.
 #[derive(Clone)]
-pub struct PostgresRepository {
+pub struct PostgresRepository(Shared);
+
+/// The state that the clones of a repository share.
+#[derive(Clone)]
+struct Shared {
     pool: PgPool,
     thread: Arc<IoThread>,
     /// Keeps callers that wait for a lock from using up the connections that its holder needs.
@@ -111,18 +115,18 @@ impl PostgresRepository {
             pool.execute(sqlx::raw_sql(SCHEMA)).await?;
             Ok(pool)
         });
-        Ok(PostgresRepository { pool: thread.run(connect).await?, thread, locks: Arc::default() })
+        Ok(PostgresRepository(Shared { pool: thread.run(connect).await?, thread, locks: Arc::default() }))
     }
 
     fn fetch(&self, query: Statement) -> impl Future<Output = Result<Vec<PgRow>, RepositoryError>> + Send {
-        let pool = self.pool.clone();
-        self.thread.run(Box::pin(async move { pool.fetch_all(query).await }))
+        let pool = self.0.pool.clone();
+        self.0.thread.run(Box::pin(async move { pool.fetch_all(query).await }))
     }
 
     /// Returns the number of changed rows.
     fn execute(&self, query: Statement) -> impl Future<Output = Result<u64, RepositoryError>> + Send {
-        let pool = self.pool.clone();
-        self.thread.run(Box::pin(async move { pool.execute(query).await.map(|done| done.rows_affected()) }))
+        let pool = self.0.pool.clone();
+        self.0.thread.run(Box::pin(async move { pool.execute(query).await.map(|done| done.rows_affected()) }))
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, key: Key) -> Result<Option<Arc<T>>, RepositoryError> {
@@ -170,10 +174,10 @@ impl PostgresRepository {
     /// Takes an advisory lock in a transaction that stays open until the guard is dropped. The database
     /// releases the lock of a program that has crashed.
     pub(super) async fn hold(&self, lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
-        let local = self.locks.acquire(lock).await;
-        let pool = self.pool.clone();
+        let local = self.0.locks.acquire(lock).await;
+        let pool = self.0.pool.clone();
         let (reply, locked) = oneshot::channel();
-        let holder = self.thread.spawn(Box::pin(async move {
+        let holder = self.0.thread.spawn(Box::pin(async move {
             match begin_with_lock(&pool, lock).await {
                 Ok(_transaction) => {
                     let _ignored = reply.send(Ok(()));
