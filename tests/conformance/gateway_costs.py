@@ -238,8 +238,8 @@ def main() -> None:
             latencies: tuple[list[float], list[float]] = ([], [])
             own = partial(load, process("steer-network"), f"{scheme}://127.0.0.1", latencies[0])
             other = partial(load, peer.pid, f"{scheme}://127.0.0.1:{port}", latencies[1])
-            compare(f"{scheme}: CPU per request", "µs", "1", own, other, rounds=ROUNDS)
-            compare(f"{scheme}: p99", "µs", "1", latencies[0].pop, latencies[1].pop, rounds=ROUNDS)
+            compare(f"{scheme}: CPU per request", "µs", own, other, rounds=ROUNDS)
+            compare(f"{scheme}: p99", "µs", latencies[0].pop, latencies[1].pop, rounds=ROUNDS)
         changes(site, directory)
         site.apply(INGRESSES, "Ingress", {"metadata": {"name": "default"}, "spec": ingress("default", "web")["spec"]})
         wait(

@@ -125,28 +125,24 @@ def cpu_seconds(pids: set[int]) -> float:
     return ended.ru_utime + ended.ru_stime + sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-def compare(name: str, unit: str, target: str, *sides: Callable[[], float], rounds: int = 3) -> float:
-    """Measures two sides in turn, prints a row and returns its result. A target with `+` limits the difference."""
+def compare(name: str, unit: str, *sides: Callable[[], float], rounds: int = 3, is_difference: bool = False) -> float:
+    """Measures two sides in turn, prints a row and returns its result: their ratio, or their difference."""
     results: list[list[float]] = [[], []]
     for index in range(rounds):
         for side in (index % 2, 1 - index % 2):
             results[side].append(sides[side]())
-    is_difference = target.startswith("+")
     pairs = sorted(ours - other if is_difference else ours / other for ours, other in zip(*results, strict=True))
     low, middle, high = (pairs[rounds // 4], statistics.median(pairs), pairs[-1 - rounds // 4])
     result = f"{middle:+.1f} {unit} ({low:+.1f} to {high:+.1f})" if is_difference else f"{middle:.2f}"
     if not is_difference and rounds > 1:
         result += f" ({low:.2f} to {high:.2f})"
-    target = "" if target == "+" else target
-    limit = target and f"≤ {target}" + (f" {unit}" if is_difference else "")
     cells = [f"{statistics.median(values):.{2 if unit == 's/GB' else 1}f} {unit}" for values in results]
-    cells += [result, f"**{limit}**" if target and middle > float(target) else limit]
-    print(f"| {name} | {' | '.join(cells)} |", flush=True)
+    print(f"| {name} | {' | '.join(cells)} | {result} |", flush=True)
     return float(middle)
 
 
 def heading(*columns: str) -> None:
-    print(f"\n| {' | '.join(columns)} | Target |\n|---|---|---|---|---|")
+    print(f"\n| {' | '.join(columns)} |\n|---|---|---|---|")
 
 
 def responds(address: str, port: int, timeout: float) -> bool:
@@ -355,16 +351,16 @@ class Benchmark:
         remote = self.serve(site.pod("remote", "second")).address
         service = site.service("server", [server.address], (80, IPERF_PORT))
         heading("CPU of the whole path", "Routed", "Kernel", "Ratio")
-        for name, ours, kernel, targets in (
-            ("pod to Service; bridge with DNAT", service, BRIDGE_SERVICE, dict.fromkeys(LOADS, "1.15")),
-            ("pod to outside; NAT", OUTSIDE, OUTSIDE, {"byte": "1.5", "connection": "1.7"}),
-            ("between hosts; unencrypted VXLAN", remote, kernel_remote.address, {"byte": "3.5", "request": "1.4"}),
+        for name, ours, kernel, loads in (
+            ("pod to Service; bridge with DNAT", service, BRIDGE_SERVICE, tuple(LOADS)),
+            ("pod to outside; NAT", OUTSIDE, OUTSIDE, ("byte", "connection")),
+            ("between hosts; unencrypted VXLAN", remote, kernel_remote.address, ("byte", "request")),
         ):
             wait(partial(client.reaches, ours), f"{name}: no response through the router")
             wait(partial(kernel_client.reaches, kernel), f"{name}: no response through the bridge")
-            for load, target in targets.items():
+            for load in loads:
                 sides = (partial(self.cost, load, client, ours), partial(self.cost, load, kernel_client, kernel))
-                compare(f"{name}: per {load}", LOADS[load][1], target, *sides, rounds=21)
+                compare(f"{name}: per {load}", LOADS[load][1], *sides, rounds=21)
 
     def run(self) -> None:
         # First, while no other process maps the binary.
@@ -375,7 +371,7 @@ class Benchmark:
         self.traffic(site, client, server)
 
         heading("Measurement", "Routed", "Shim", "Ratio or difference")
-        compare("idle `steer up` with its helpers (PSS)", "MiB", "", *memory, rounds=1)
+        compare("idle `steer up` with its helpers (PSS)", "MiB", *memory, rounds=1)
         with ExitStack() as stack:
             shim = Site(stack, self.directory / "shim", self.options, "shim")
             shim_client = shim.pod("client")
@@ -383,8 +379,9 @@ class Benchmark:
             wait(partial(shim_client.reaches, OUTSIDE), "no response through the shim")
             for load in ("byte", "connection"):
                 sides = (partial(self.cost, load, pod, OUTSIDE) for pod in (client, shim_client))
-                compare(f"pod to outside: CPU per {load}", LOADS[load][1], "", *sides)
-            compare("a pod is created → its program runs", "ms", "+1", site.start_time, shim.start_time, rounds=STARTS)
+                compare(f"pod to outside: CPU per {load}", LOADS[load][1], *sides)
+            name = "a pod is created → its program runs"
+            compare(name, "ms", site.start_time, shim.start_time, rounds=STARTS, is_difference=True)
 
         self.large_cluster(site, client, server)
 
@@ -402,14 +399,14 @@ class Benchmark:
         ours = partial(client.connection_time, server.address)
         other = partial(other_client.connection_time, other_server.address)
         # The clusters also differ in their pods.
-        before = compare("before the policies: CPU per connection", "µs", "+", ours, other, rounds=1001)
+        before = compare("before the policies: CPU per connection", "µs", ours, other, rounds=1001, is_difference=True)
         threads = self.stack.enter_context(ThreadPoolExecutor(16))
         list(threads.map(site.policy, range(999)))
         site.policy(999)
         reaches = partial(client.reaches, server.address)
         wait(lambda: not reaches(IPERF_PORT) and reaches(80), "the policies are not enforced")
         name = "1,000 policies, 10 on the server: CPU per connection, less that difference"
-        compare(name, "µs", "+2", lambda: ours() - before, other, rounds=1001)
+        compare(name, "µs", lambda: ours() - before, other, rounds=1001, is_difference=True)
         os.sched_setaffinity(0, cores)
 
         pods = json.load(site.call(PODS))["items"]
@@ -420,7 +417,7 @@ class Benchmark:
         sides = (partial(site.service_time, client, server), partial(empty.service_time, other_client, other_server))
         # Waits until the node has caught up.
         sides[0]()
-        compare(f"{len(names):,} Services of 10 endpoints: a new one responds", "ms", "", *sides, rounds=9)
+        compare(f"{len(names):,} Services of 10 endpoints: a new one responds", "ms", *sides, rounds=9)
 
 
 def main() -> None:

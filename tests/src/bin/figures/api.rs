@@ -28,7 +28,7 @@ fn get(name: &str) -> Call {
 /// Publishes creates and gets per second of both sides.
 pub(crate) fn beside_kubernetes() {
     const EACH: usize = 150;
-    let rows = [("durable creates of ConfigMaps", Some(15)), ("gets", Some(25))];
+    let rows = ["durable creates of ConfigMaps", "gets"];
     Servers::start(false).compare("builtin", rows, async |side, round| {
         let creates = side.requests(EACH, move |client, n| create(&format!("c{round}-{client}-{n}"), 1000)).await;
         [creates, side.requests(3 * EACH, move |client, n| get(&format!("c{round}-{client}-{}", n % EACH))).await]

@@ -20,11 +20,11 @@ const EACH: usize = OBJECTS / 2;
 /// Publishes the rates of both sides for each operation.
 pub(crate) fn objects() {
     let rows = [
-        ("creates of custom objects", None),
-        ("gets", None),
-        ("listed objects", None),
-        ("server-side applies", Some(20)),
-        ("events at 20 watchers, during creates", None),
+        "creates of custom objects",
+        "gets",
+        "listed objects",
+        "server-side applies",
+        "events at 20 watchers, during creates",
     ];
     Servers::start(false).compare("custom", rows, rates);
 }

@@ -13,7 +13,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Publishes the pods per second of both sides.
 pub(crate) fn beside_kubernetes() {
-    let rows = [("pods of a Deployment of 1,000, until all are bound", Some(40))];
+    let rows = ["pods of a Deployment of 1,000, until all are bound"];
     Servers::start(true).compare("deployment", rows, async |side, round| [bind(side, round).await]);
 }
 

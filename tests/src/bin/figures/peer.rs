@@ -98,11 +98,11 @@ impl Servers {
         });
     }
 
-    /// Measures work on both sides in turn, and publishes a table with the target of each ratio.
+    /// Measures work on both sides in turn, and publishes a table with a row for each kind of work.
     pub(crate) fn compare<const N: usize>(
         &self,
         part: &str,
-        rows: [(&str, Option<u32>); N],
+        rows: [&str; N],
         measure: impl AsyncFn(&Side, usize) -> [Speed; N],
     ) {
         let turn = |side, round| {
@@ -112,9 +112,9 @@ impl Servers {
         let round = |round| self.sides.each_ref().map(|side| turn(side, round));
         let rounds: Vec<[[Speed; N]; 2]> = (0..ROUNDS).map(round).collect();
         let mut table =
-            "| Per second | Steersman | CPU, µs | Kubernetes | CPU, µs | Ratio | Target |\n|---|---|---|---|---|---|---|\n"
+            "| Per second | Steersman | CPU, µs | Kubernetes | CPU, µs | Ratio |\n|---|---|---|---|---|---|\n"
                 .to_owned();
-        for (row, (work, target)) in rows.into_iter().enumerate() {
+        for (row, work) in rows.into_iter().enumerate() {
             let [ours, theirs] = [0, 1].map(|side| {
                 let of = |value: fn(Speed) -> f64| median(rounds.iter().map(|round| value(round[side][row])).collect());
                 format!("{:.0} | {:.0}", of(|speed| speed.per_second), of(|speed| speed.micros))
@@ -122,18 +122,11 @@ impl Servers {
             let mut ratios: Vec<f64> = rounds.iter().map(|[a, b]| a[row].per_second / b[row].per_second).collect();
             ratios.sort_by(f64::total_cmp);
             let [least, ratio, most] = [0, ROUNDS / 2, ROUNDS - 1].map(|at| ratios[at]);
-            let target = target.map(|target| mark(&format!("≥ {target}"), ratio >= f64::from(target)));
-            let target = target.unwrap_or_default();
-            writeln!(table, "| {work} | {ours} | {theirs} | {ratio:.1} ({least:.1} to {most:.1}) | {target} |")
+            writeln!(table, "| {work} | {ours} | {theirs} | {ratio:.1} ({least:.1} to {most:.1}) |")
                 .expect("a string grows");
         }
         publish(part, &table);
     }
-}
-
-/// Formats a target, in bold if it is missed.
-pub(crate) fn mark(target: &str, is_met: bool) -> String {
-    if is_met { target.to_owned() } else { format!("**{target}**") }
 }
 
 /// Prints a table, and replaces the one after the part's marker in the page that `STEERSMAN_PAGE` names.

@@ -2,7 +2,7 @@
 
 use crate::client::Target;
 use crate::cluster::{resident, ticks, time_to_bind};
-use crate::peer::{mark, publish};
+use crate::peer::publish;
 use crate::{median, steer};
 use std::time::{Duration, Instant};
 use steersman_tests::process::Signal;
@@ -97,9 +97,8 @@ pub(crate) fn memory() {
     runtime().block_on(async { Target::new(steer.kubeconfig()).connect().await.length("/api/v1/pods").await });
     let listed = (resident(steer.pid()) - before) * 1048.576 / PODS as f64;
     steer.stop(Signal::KILL);
-    let target = mark("≤ 15 kB", each <= 15.0);
-    let head = "| Resident memory for each running pod | Added by a list | Target |\n|---|---|---|";
-    publish("memory", &format!("{head}\n| {each:.1} kB | {listed:.1} kB | {target} |\n"));
+    let head = "| Resident memory for each running pod | Added by a list |\n|---|---|";
+    publish("memory", &format!("{head}\n| {each:.1} kB | {listed:.1} kB |\n"));
 }
 
 /// Prints the duration of a list of 50,000 pods over HTTPS.
