@@ -194,7 +194,7 @@ pub mod guides {
     #[doc = include_str!("../guides/ports.md")]
     pub mod ports {}
     #[doc = include_str!("guide_links.md")]
-    #[doc = include_str!("../guides/settings.md")]
+    #[doc = include_str!("../guides/choose-adapters.md")]
     pub mod settings {}
     #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/test-with-mocks.md")]

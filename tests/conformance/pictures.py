@@ -16,6 +16,8 @@ from cluster import Host, prepare, wait
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 COLUMNS = 118
 COLOURS = {"$": "#8ddbd2", "Error": "#ff9a8f"}
+# The part of the overview with its headline and its problem. The README shows it at full size.
+PROBLEM = {"x": 0, "y": 68, "width": 852, "height": 332, "scale": 1}
 
 
 def terminal(text: str) -> str:
@@ -32,7 +34,8 @@ def terminal(text: str) -> str:
     )
 
 
-def screenshot(host: Host, chromium: Path, link: str) -> bytes:
+def screenshots(host: Host, chromium: Path, link: str, pictures: Path) -> None:
+    """Writes the whole overview of the dashboard, and the part with its problem."""
     folders = [chromium / top / f"{platform.machine()}-linux-gnu" for top in ("usr/lib", "lib")]
     libraries = ":".join(f"{folder}:{folder}/pulseaudio" for folder in folders)
     # Chromium reads commands from descriptor 3, and responds on 4.
@@ -64,9 +67,9 @@ def screenshot(host: Host, chromium: Path, link: str) -> bytes:
         session |= call("Target.attachToTarget", flatten=True, **call("Target.createTarget", url=link))
         call("Emulation.setDeviceMetricsOverride", width=1280, height=620, deviceScaleFactor=1, mobile=False)
         wait(lambda: shows("was killed"), "the dashboard shows no problem")
-        picture = b64decode(call("Page.captureScreenshot")["data"])
+        (pictures / "dashboard.png").write_bytes(b64decode(call("Page.captureScreenshot")["data"]))
+        (pictures / "problem.png").write_bytes(b64decode(call("Page.captureScreenshot", clip=PROBLEM)["data"]))
         browser.terminate()
-        return picture
 
 
 def main(steer: Path, chromium: Path, output: Path) -> None:
@@ -87,7 +90,7 @@ def main(steer: Path, chromium: Path, output: Path) -> None:
         wait(lambda: host.run(steer, "why", "deploy/memory").startswith("Error"), "the example is not killed")
         found = subprocess.run(host.command(steer, "why"), env=host.environment, capture_output=True, check=False)
         (pictures / "why.svg").write_text(terminal(f"$ steer why\n{found.stdout.decode()}"))
-        (pictures / "dashboard.png").write_bytes(screenshot(host, chromium, host.run(steer, "dashboard").strip()))
+        screenshots(host, chromium, host.run(steer, "dashboard").strip(), pictures)
 
 
 if __name__ == "__main__":

@@ -52,7 +52,7 @@ mod guides {
     mod kubernetes_orchestrator {}
     #[doc = include_str!("../../docs/guides/ports.md")]
     mod ports {}
-    #[doc = include_str!("../../docs/guides/settings.md")]
+    #[doc = include_str!("../../docs/guides/choose-adapters.md")]
     mod settings {}
     #[doc = include_str!("../../docs/guides/test-with-mocks.md")]
     mod test_with_mocks {}
