@@ -32,6 +32,11 @@ def blocks():
     return found
 
 
+def shows(output, line):
+    """Returns whether the output has this line of the page, in which ``…`` stands for any text."""
+    return re.search(".*".join(map(re.escape, line.split("…"))), output) is not None
+
+
 def patient(result):
     """Returns what waits for an answer as long as a busy machine needs."""
     return lambda future, timeout=None: result(future, TIMEOUT)
@@ -50,7 +55,7 @@ class Guide(unittest.TestCase):
                     sys.stdout = output = io.StringIO()
                     exec(compile(code, section, "exec"), names)
                     end = time.monotonic() + TIMEOUT
-                    while missing := [line for line in expected if line not in output.getvalue()]:
+                    while missing := [line for line in expected if not shows(output.getvalue(), line)]:
                         if time.monotonic() > end:
                             self.fail(f"{section}: no {missing} in:\n{output.getvalue()}")
                         time.sleep(0.02)
