@@ -1,4 +1,4 @@
-//! Runs every command of kubectl once, and generates their table in `docs/support.md`.
+//! Runs every command of kubectl once, and generates their list in `docs/support.md`.
 
 use crate::{TIMEOUT, has};
 use std::collections::BTreeSet;
@@ -102,7 +102,7 @@ fn every_command_works_as_the_support_page_says() {
     }
     let everywhere = names.iter().filter(|name| NOT_IN_OLD.iter().all(|(other, _)| other != *name));
     let everywhere: Vec<String> = everywhere.map(|name| format!("`{name}`")).collect();
-    let mut table = format!("| Commands | Versions |\n|---|---|\n| {} | all |\n", everywhere.join(", "));
-    table.extend(NOT_IN_OLD.map(|(name, reason)| format!("| `{name}` | not 1.20, which {reason} |\n")));
-    check_table("commands", &table);
+    let mut text = format!("These commands work with every tested version: {}.\n\n", everywhere.join(", "));
+    text.extend(NOT_IN_OLD.map(|(name, reason)| format!("- `{name}` does not work with 1.20, which {reason}.\n")));
+    check_table("commands", &text);
 }

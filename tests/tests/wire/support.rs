@@ -50,7 +50,7 @@ async fn describe(env: &TestEnv, base: &str, resource: &Value) -> String {
 #[tokio::test]
 async fn the_support_page_lists_the_served_kinds() {
     let env = TestEnv::new().await;
-    let mut table = String::from("| API version | Kinds, with their verbs and subresources |\n|---|---|\n");
+    let mut table = String::from("| API version | Kind, with its verbs and subresources |\n|---|---|\n");
     let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
     for prefix in ["/api", "/apis"] {
         let groups = env.request(Method::GET, prefix).header(header::ACCEPT, accept).send().await.expect(200);
@@ -62,7 +62,7 @@ async fn the_support_page_lists_the_served_kinds() {
                 cells.push(describe(&env, &format!("{prefix}/{name}"), resource).await);
             }
             cells.sort();
-            table.extend((!cells.is_empty()).then(|| format!("| `{name}` | {} |\n", cells.join(", "))));
+            table.extend(cells.iter().map(|cell| format!("| `{name}` | {cell} |\n")));
         }
     }
     check_table("kinds", &table);
