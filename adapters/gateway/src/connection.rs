@@ -2,7 +2,8 @@
 
 use crate::client::Client;
 use crate::gateway::Gateway;
-use crate::request::{handle, receive};
+use crate::request::handle;
+use crate::sender::MAX_HEAD_BYTES;
 use crate::streams::Streams;
 use crate::upstream::pick;
 use async_trait::async_trait;
@@ -25,18 +26,25 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::StartHandshake;
 
-/// The size of the head of a request. A larger one gets the status 431.
-const MAX_HEAD_BYTES: u32 = 64 * 1024;
 /// The concurrent requests of one connection with HTTP/2, as in nginx.
 const MAX_STREAMS: u32 = 128;
+/// The size of the first message of a TLS client.
+const MAX_HELLO_BYTES: usize = 64 * 1024;
+/// The first bytes of a client that speaks HTTP/2 without TLS.
+const HTTP2_START: [u8; 4] = *b"PRI ";
+/// The pause before another look at first bytes that do not yet tell the protocol.
+const PEEK_INTERVAL: Duration = Duration::from_millis(10);
 /// A fatal TLS alert `unrecognized_name`.
 const UNRECOGNIZED_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
 #[async_trait]
 impl Handler for Gateway {
     async fn serve(self: Arc<Self>, stream: TcpStream, from: Ipv4Addr, service: &ServiceKey, port: u16) {
-        let Some(_seat) = self.seat(from, 2) else { return drop(stream.set_zero_linger()) };
-        // They end the connections of clients that have vanished or do not read. The connection works without either.
+        let Some(_seat) = self.seat(from, 2) else {
+            let _already_closed = stream.set_zero_linger();
+            return;
+        };
+        // These options end the connection of a client that has vanished or does not read. It also works without them.
         let socket = SockRef::from(&stream);
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(self.limits.silence));
         #[cfg(target_os = "linux")]
@@ -51,23 +59,30 @@ impl Handler for Gateway {
             Protocol::Http => Box::pin(serve_plain(stream, client, deadline)).await,
             _ => Box::pin(serve_tls(stream, client, deadline)).await,
         };
-        served.unwrap_or_else(|error| tracing::trace!(%error, %from, "a connection to the gateway has failed"));
+        if let Err(error) = served {
+            tracing::trace!(%error, %from, "a connection to the gateway has failed");
+        }
     }
 }
 
 async fn serve_plain(stream: TcpStream, client: Client, deadline: Instant) -> io::Result<()> {
-    let is_http2 = async {
-        let mut start = [0; 4];
-        loop {
-            let length = stream.peek(&mut start).await?;
-            if length == 0 || length == start.len() || !b"PRI ".starts_with(&start[..length]) {
-                return io::Result::Ok(start == *b"PRI ");
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let is_http2 = timeout_at(deadline, is_http2).await??;
+    let is_http2 = timeout_at(deadline, starts_with_http2(&stream)).await??;
     serve_http(Box::new(stream), client, is_http2).await
+}
+
+/// Returns whether a client without TLS speaks HTTP/2. Its bytes stay in the socket.
+async fn starts_with_http2(stream: &TcpStream) -> io::Result<bool> {
+    let mut start = [0; HTTP2_START.len()];
+    loop {
+        let length = stream.peek(&mut start).await?;
+        if length == 0 || !HTTP2_START.starts_with(&start[..length]) {
+            return Ok(false);
+        }
+        if length == start.len() {
+            return Ok(true);
+        }
+        tokio::time::sleep(PEEK_INTERVAL).await;
+    }
 }
 
 /// Reads the first message of a client. Returns it with all bytes that were read.
@@ -76,7 +91,7 @@ async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
     let mut bytes = Vec::with_capacity(2048);
     loop {
         let start = bytes.len();
-        if stream.read_buf(&mut bytes).await? == 0 || bytes.len() > MAX_HEAD_BYTES as usize {
+        if stream.read_buf(&mut bytes).await? == 0 || bytes.len() > MAX_HELLO_BYTES {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let mut new = &bytes[start..];
@@ -84,14 +99,17 @@ async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
         match acceptor.accept() {
             Ok(Some(accepted)) => return Ok((accepted, bytes)),
             Ok(None) => {}
+            // A request of plain HTTP begins with its method.
             Err((error, _)) if bytes[0].is_ascii_uppercase() => {
                 let response = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\nthis port needs HTTPS\n";
-                return stream.write_all(response.as_bytes()).await.and(Err(io::Error::other(error)));
+                stream.write_all(response.as_bytes()).await?;
+                return Err(io::Error::other(error));
             }
             Err((error, mut alert)) => {
                 bytes.clear();
                 alert.write_all(&mut bytes)?;
-                return stream.write_all(&bytes).await.and(Err(io::Error::other(error)));
+                stream.write_all(&bytes).await?;
+                return Err(io::Error::other(error));
             }
         }
     }
@@ -105,8 +123,11 @@ async fn serve_tls(mut stream: TcpStream, mut client: Client, deadline: Instant)
     if listener.protocol == Protocol::Passthrough {
         return relay(Box::new(stream), &bytes, &client, &listener, &name).await;
     }
-    let of_ingress = gateway.table.read().certificate(&name).and_then(|certificate| certificate.pair.clone());
-    let of_ingress = of_ingress.filter(|_| listener.id == Listener::INGRESS);
+    let of_ingress = if listener.id == Listener::INGRESS {
+        gateway.table.read().certificate(&name).and_then(|certificate| certificate.pair.clone())
+    } else {
+        None
+    };
     let Some(config) = gateway.tls.server(&listener, of_ingress.as_slice(), &name) else {
         return stream.write_all(&UNRECOGNIZED_NAME).await;
     };
@@ -119,7 +140,7 @@ async fn serve_tls(mut stream: TcpStream, mut client: Client, deadline: Instant)
     serve_http(Box::new(stream), client, is_http2).await
 }
 
-/// Relays a connection to a backend of the TLSRoute for a server name. `first` was read from it already.
+/// Relays a connection to a backend of the TLSRoute for a server name. `first` has the bytes that were already read.
 async fn relay(
     mut stream: Box<dyn PodStream>,
     first: &[u8],
@@ -136,7 +157,9 @@ async fn relay(
     while let Some(exchange) = gateway.exchange(&target.service, &client.spare, client.from, &tried, None) {
         if let Ok((mut backend, _permit)) = exchange.connect().await {
             exchange.upgrade();
-            if let Some(tls) = target.tls.as_ref().filter(|_| listener.protocol == Protocol::Terminate) {
+            if listener.protocol == Protocol::Terminate
+                && let Some(tls) = &target.tls
+            {
                 let config = crate::tls::client(tls, listener.identity.as_deref(), None)?;
                 backend = crate::tls::connect(config, tls, &target.service, backend).await?;
             }
@@ -152,25 +175,24 @@ async fn serve_http(stream: Box<dyn PodStream>, client: Client, is_http2: bool) 
     if is_http2 {
         return serve_http2(stream, Arc::new(client)).await;
     }
-    // In a task of its own, no poll passes through the futures of the proxy and of the handshake.
+    // A task of its own saves CPU, since its polls do not pass through the futures of the proxy and of the handshake.
+    // The set aborts the task if this future is dropped.
     let mut task = JoinSet::new();
     task.spawn(serve_http1(stream, Arc::new(client)));
-    task.join_next().await.unwrap_or(Ok(Ok(())))?
+    match task.join_next().await {
+        Some(joined) => joined?,
+        None => Ok(()),
+    }
 }
 
-async fn serve_http1(mut stream: Box<dyn PodStream>, client: Arc<Client>) -> io::Result<()> {
-    let silence = client.gateway.limits.silence;
-    let Some(unread) = crate::http1::serve(&mut stream, silence, |request| handle(&client, request)).await? else {
-        return Ok(());
-    };
+async fn serve_http1(stream: Box<dyn PodStream>, client: Arc<Client>) -> io::Result<()> {
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(silence).max_buf_size(MAX_HEAD_BYTES as usize);
+    builder.timer(TokioTimer::new()).header_read_timeout(client.gateway.limits.silence);
+    builder.max_header_size(MAX_HEAD_BYTES).max_buf_size(MAX_HEAD_BYTES);
     // Copying a small message costs less than a vectored write.
     builder.writev(false);
-    let (reader, writer) = tokio::io::split(stream);
-    let rest = TokioIo::new(tokio::io::join(io::Cursor::new(unread).chain(reader), writer));
-    let connection = builder.serve_connection(rest, service_fn(|request| receive(client.clone(), request)));
-    Box::pin(connection.with_upgrades()).await.map_err(io::Error::other)?;
+    let service = service_fn(|request| handle(client.clone(), request));
+    builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.map_err(io::Error::other)?;
     let Some(tunnel) = client.tunnel.lock().take() else { return Ok(()) };
     tunnel.await
 }
@@ -179,26 +201,40 @@ async fn serve_http2(stream: Box<dyn PodStream>, client: Arc<Client>) -> io::Res
     let silence = client.gateway.limits.silence;
     let service = {
         let client = client.clone();
-        service_fn(move |request| receive(client.clone(), request))
+        service_fn(move |request| handle(client.clone(), request))
     };
     let mut builder = http2::Builder::new(Streams(silence));
     builder.timer(TokioTimer::new()).keep_alive_interval(silence);
-    builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD_BYTES);
+    builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD_BYTES as u32);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
-    let mut retired = client.gateway.retired.clone();
-    let idle = async || {
-        tokio::time::sleep(silence).await;
-        !client.was_used.swap(false, Ordering::Relaxed) && Arc::strong_count(&client) <= 2
-    };
     tokio::select! {
         result = &mut connection => return result.map_err(io::Error::other),
-        () = async { while !idle().await {} } => {}
-        _ = async { retired.wait_for(|is_retired| *is_retired).await.is_ok() } => {}
+        () = until_idle(&client) => {}
+        () = until_retired(&client.gateway) => {}
     }
     // Requests in flight go on, and the client sends further ones on a new connection.
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         result = connection => result.map_err(io::Error::other),
-        () = async { while !idle().await {} } => Ok(()),
+        () = until_idle(&client) => Ok(()),
     }
+}
+
+/// Waits until a connection with HTTP/2 has no request in flight, and has begun none for the limit of silence.
+async fn until_idle(client: &Arc<Client>) {
+    loop {
+        tokio::time::sleep(client.gateway.limits.silence).await;
+        let was_used = client.was_used.swap(false, Ordering::Relaxed);
+        // `serve_http2` and its service hold one reference each. Every other one belongs to a request.
+        let has_requests = Arc::strong_count(client) > 2;
+        if !was_used && !has_requests {
+            return;
+        }
+    }
+}
+
+/// Waits until the proxy retires or has ended.
+async fn until_retired(gateway: &Gateway) {
+    let mut retired = gateway.retired.clone();
+    let _has_ended = retired.wait_for(|is_retired| *is_retired).await.is_err();
 }

@@ -1,7 +1,7 @@
 //! The body of a response. It is streamed, and its end returns the connection to its pool.
 
-use crate::failure::Failure;
-use crate::pool::{Lent, Source};
+use crate::failure::{Failure, with_cause};
+use crate::pool::Lent;
 use crate::record::Record;
 use crate::streams::set_waiting;
 use crate::upload::{Polled, Stall};
@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Its large parts are boxed, since it moves through many futures.
+/// A text of the gateway, or the body of a pod. The large parts are boxed, since the body moves through many futures.
 #[derive(Default)]
 pub(crate) struct ResponseBody {
     pub(crate) text: Option<Bytes>,
@@ -44,9 +44,18 @@ impl ResponseBody {
 
     pub(crate) fn of_backend(lent: Box<Lent>, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
         let mut body = ResponseBody::default();
-        (body.lent, body.silence, body.deadline) = (Some(lent), silence, deadline);
+        body.lent = Some(lent);
+        body.silence = silence;
+        body.deadline = deadline;
         body
     }
+}
+
+/// Returns the time at which a wait for a pod ends: after its `silence` from `since` on, or at the deadline.
+pub(crate) fn end_of_wait(since: Instant, silence: Option<Duration>, deadline: Option<Instant>) -> Option<Instant> {
+    let Some(silence) = silence else { return deadline };
+    let end = since + silence;
+    Some(deadline.map_or(end, |deadline| deadline.min(end)))
 }
 
 impl Body for ResponseBody {
@@ -56,16 +65,14 @@ impl Body for ResponseBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let this = self.get_mut();
         set_waiting(false);
-        let polled = match this.lent.as_mut().map(|lent| &mut lent.source) {
+        let polled = match &mut this.lent {
             None => Poll::Ready(this.text.take().map(|text| Ok(Frame::data(text)))),
             Some(_) if this.deadline.is_some_and(|end| end <= Instant::now()) => {
                 Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())))
             }
-            Some(Source::Http1(connection)) => connection.poll_frame(cx),
-            Some(Source::Http2 { body, .. }) => Pin::new(body).poll_frame(cx).map_err(io::Error::other),
+            Some(lent) => Pin::new(&mut lent.body).poll_frame(cx).map_err(with_cause),
         };
-        let end = || this.silence.map(|silence| Instant::now() + silence).into_iter().chain(this.deadline).min();
-        let frame = ready!(this.stall.limit(polled, cx, end));
+        let frame = ready!(this.stall.limit(polled, cx, || end_of_wait(Instant::now(), this.silence, this.deadline)));
         match (&frame, &mut this.record) {
             (Some(Ok(frame)), Some(record)) => record.bytes += frame.data_ref().map_or(0, Bytes::len) as u64,
             (Some(Err(error)), Some(record)) => record.failure = Some(format!("the response is incomplete: {error}")),
@@ -76,25 +83,25 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match self.lent.as_ref().map(|lent| &lent.source) {
+        match &self.lent {
             None => self.text.is_none(),
-            Some(Source::Http1(connection)) => connection.left() == Some(0),
-            Some(Source::Http2 { body, .. }) => body.is_end_stream(),
+            Some(lent) => lent.body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        match self.lent.as_ref().map(|lent| &lent.source) {
+        match &self.lent {
             None => SizeHint::with_exact(self.text.as_ref().map_or(0, Bytes::len) as u64),
-            Some(Source::Http1(connection)) => connection.left().map(SizeHint::with_exact).unwrap_or_default(),
-            Some(Source::Http2 { body, .. }) => body.size_hint(),
+            Some(lent) => lent.body.size_hint(),
         }
     }
 }
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        self.lent.take().into_iter().for_each(|lent| lent.release());
+        if let Some(lent) = self.lent.take() {
+            lent.release();
+        }
     }
 }
 

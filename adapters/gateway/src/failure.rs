@@ -2,6 +2,16 @@
 
 use http::StatusCode;
 use std::borrow::Cow;
+use std::error::Error as _;
+use std::io;
+
+/// Converts an error of hyper for the access log. The text of hyper alone does not name the cause.
+pub(crate) fn with_cause(error: hyper::Error) -> io::Error {
+    match error.source() {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    }
+}
 
 /// A response of the gateway itself, for a request that it cannot serve.
 #[derive(Clone, Debug)]

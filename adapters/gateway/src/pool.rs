@@ -1,11 +1,7 @@
-//! The idle connections to each endpoint. They close when it drains, and no drain waits for them.
+//! The idle connections to each endpoint. They close when the endpoint drains, and no drain waits for them.
 
-use crate::http1;
-use crate::upload::{RequestBody, copy_of};
-use http::{Request, Response};
+use crate::sender::Sender;
 use hyper::body::Incoming;
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
@@ -19,13 +15,6 @@ use tokio::sync::Semaphore;
 /// A connection closes after one to two of these periods without a request. Most servers close theirs after five seconds
 /// or more, and a request that meets that moment fails unless it can be repeated.
 const IDLE_PERIOD: Duration = Duration::from_secs(2);
-/// The interval of pings, which find the connections of HTTP/2 whose pods have vanished.
-const PING_INTERVAL: Duration = Duration::from_secs(300);
-
-/// The streams of one connection. Servers admit at least this many (RFC 9113, 6.5.2).
-const MAX_STREAMS: u32 = 100;
-/// The bytes that wait for a slow client. The connection has room for those of all streams, so none blocks another.
-const STREAM_WINDOW: u32 = 512 * 1024;
 
 /// The kind of the connections in a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,57 +24,24 @@ pub(crate) struct Transport {
     pub(crate) identity: Option<Arc<KeyPair>>,
 }
 
-pub(crate) enum Sender {
-    Http1(Box<http1::Connection>),
-    /// Each stream has a reference to it.
-    Http2(Arc<http2::SendRequest<RequestBody>>),
+/// A connection that waits in a pool.
+struct Idle {
+    sender: Sender,
+    /// True if the connection has had a request in the current [`IDLE_PERIOD`].
+    was_used: bool,
 }
 
-/// The body of a pod's response.
-pub(crate) enum Source {
-    Http1(Box<http1::Connection>),
-    Http2 { body: Incoming, _connection: Arc<http2::SendRequest<RequestBody>> },
-}
-
-/// The failure of a request.
-pub(crate) struct Unanswered {
-    pub(crate) error: io::Error,
-    /// True if no pod has seen it, and it still has its body.
-    pub(crate) is_unsent: bool,
-}
-
-impl Sender {
-    /// Takes the body of a request, and returns the response once its head has arrived.
-    pub(crate) async fn send(self, request: &mut Request<RequestBody>) -> Result<Response<Source>, Unanswered> {
-        match self {
-            Sender::Http1(mut connection) => match connection.send(request).await {
-                Ok(head) => Ok(head.map(|()| Source::Http1(connection))),
-                Err(error) => Err(Unanswered { error, is_unsent: false }),
-            },
-            Sender::Http2(connection) => {
-                let body = std::mem::take(request.body_mut());
-                match Box::pin(http2::SendRequest::clone(&connection).try_send_request(copy_of(request, body))).await {
-                    Ok(response) => Ok(response.map(|body| Source::Http2 { body, _connection: connection })),
-                    Err(mut error) => Err(Unanswered {
-                        is_unsent: error.take_message().map(|unsent| *request = unsent).is_some(),
-                        error: io::Error::other(error.into_error()),
-                    }),
-                }
-            }
-        }
-    }
-}
-
+/// The connections of one kind to one endpoint.
 pub(crate) struct Pool {
     endpoint: EndpointHandle,
     transport: Transport,
     config: Option<Arc<ClientConfig>>,
-    /// The connections, each with whether it was used in this period. The last one is used first.
-    idle: Mutex<Vec<(Sender, bool)>>,
+    /// The last connection is used first, so that the others can expire.
+    idle: Mutex<Vec<Idle>>,
 }
 
 /// The pools by the ID of their endpoint.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Pools(Arc<Mutex<BTreeMap<usize, Vec<Arc<Pool>>>>>);
 
 impl std::fmt::Debug for Pools {
@@ -95,71 +51,73 @@ impl std::fmt::Debug for Pools {
 }
 
 impl Pools {
+    /// Returns the pool for an endpoint and a kind of connection. It creates the pool if there is none.
     pub(crate) fn get(&self, endpoint: EndpointHandle, transport: &Transport) -> io::Result<Arc<Pool>> {
         let id = endpoint.id();
-        if let Some(pool) = self.0.lock().get(&id).into_iter().flatten().find(|pool| pool.transport == *transport) {
+        if let Some(pools) = self.0.lock().get(&id)
+            && let Some(pool) = pools.iter().find(|pool| pool.transport == *transport)
+        {
             return Ok(pool.clone());
         }
-        let protocol = if transport.is_http2 { "h2" } else { "http/1.1" };
-        let config =
-            transport.tls.as_ref().map(|tls| crate::tls::client(tls, transport.identity.as_deref(), Some(protocol)));
-        let pool = Arc::new(Pool {
-            endpoint,
-            transport: transport.clone(),
-            config: config.transpose()?,
-            idle: Mutex::default(),
-        });
+        let pool = Arc::new(Pool::new(endpoint, transport.clone())?);
         self.0.lock().entry(id).or_default().push(pool.clone());
-        let all = self.0.clone();
-        let swept = pool.clone();
-        tokio::spawn(async move {
-            swept.sweep().await;
-            swept.idle.lock().clear();
-            let mut all = all.lock();
-            let others: Vec<_> =
-                all.remove(&id).into_iter().flatten().filter(|pool| !Arc::ptr_eq(pool, &swept)).collect();
-            all.extend((!others.is_empty()).then_some((id, others)));
-        });
+        tokio::spawn(self.clone().maintain(pool.clone()));
         Ok(pool)
+    }
+
+    /// Closes the expired connections of a pool. Removes the pool once its endpoint drains or nothing uses it.
+    async fn maintain(self, pool: Arc<Pool>) {
+        while tokio::time::timeout(IDLE_PERIOD, pool.endpoint.draining()).await.is_err() {
+            let mut idle = pool.idle.lock();
+            idle.retain_mut(|connection| std::mem::take(&mut connection.was_used));
+            // The map and this task hold one reference each. Every other one belongs to a request.
+            if idle.is_empty() && Arc::strong_count(&pool) <= 2 {
+                break;
+            }
+        }
+        pool.idle.lock().clear();
+        let id = pool.endpoint.id();
+        let mut all = self.0.lock();
+        if let Some(pools) = all.get_mut(&id) {
+            pools.retain(|other| !Arc::ptr_eq(other, &pool));
+            if pools.is_empty() {
+                all.remove(&id);
+            }
+        }
     }
 }
 
 impl Pool {
-    /// Closes idle connections, until the endpoint drains or the pool is unused.
-    async fn sweep(self: &Arc<Self>) {
-        while tokio::time::timeout(IDLE_PERIOD, self.endpoint.draining()).await.is_err() {
-            let mut idle = self.idle.lock();
-            idle.retain_mut(|(_, was_used)| std::mem::take(was_used));
-            if idle.is_empty() && Arc::strong_count(self) <= 2 {
-                return;
-            }
-        }
+    fn new(endpoint: EndpointHandle, transport: Transport) -> io::Result<Self> {
+        let protocol = if transport.is_http2 { "h2" } else { "http/1.1" };
+        let config = match &transport.tls {
+            Some(tls) => Some(crate::tls::client(tls, transport.identity.as_deref(), Some(protocol))?),
+            None => None,
+        };
+        Ok(Pool { endpoint, transport, config, idle: Mutex::default() })
     }
 
-    /// Returns a connection that can take a request.
+    /// Returns a connection that can take a request. One with HTTP/2 also stays in the pool, for other requests.
     pub(crate) fn take(&self) -> Option<Sender> {
         let mut idle = self.idle.lock();
-        if !self.transport.is_http2 {
-            // Those that their pod has closed give back their descriptors.
-            while let Some((Sender::Http1(mut connection), _)) = idle.pop() {
-                if connection.is_idle() {
-                    return Some(Sender::Http1(connection));
-                }
+        let Some(index) = idle.iter().rposition(|connection| connection.sender.is_ready()) else {
+            // The caller now opens a connection. With a pod that closes after each response, the list would only grow.
+            idle.retain(|connection| !connection.sender.is_closed());
+            return None;
+        };
+        match idle[index].sender.share() {
+            Some(shared) => {
+                idle[index].was_used = true;
+                Some(shared)
             }
+            None => Some(idle.remove(index).sender),
         }
-        idle.iter_mut().rev().find_map(|(sender, was_used)| match sender {
-            Sender::Http2(shared) if !shared.is_closed() && Arc::strong_count(shared) <= MAX_STREAMS as usize => {
-                *was_used = true;
-                Some(Sender::Http2(shared.clone()))
-            }
-            Sender::Http1(_) | Sender::Http2(_) => None,
-        })
     }
 
     /// Keeps a connection for further requests.
     fn put(&self, sender: Sender) {
         if !self.endpoint.is_draining() {
-            self.idle.lock().push((sender, true));
+            self.idle.lock().push(Idle { sender, was_used: true });
         }
     }
 
@@ -170,46 +128,43 @@ impl Pool {
         exchange: &Exchange,
         service: &ServiceRef,
     ) -> io::Result<Sender> {
-        let full = |_| io::Error::other("the gateway has too many connections");
-        let share = descriptors.clone().try_acquire_owned().map_err(full)?;
-        let (mut stream, permit) = exchange.connect().await?;
-        if let Some((config, tls)) = self.config.clone().zip(self.transport.tls.as_ref()) {
-            stream = crate::tls::connect(config, tls, service, stream).await?;
+        let Ok(of_gateway) = descriptors.clone().try_acquire_owned() else {
+            return Err(io::Error::other("the gateway has too many connections"));
+        };
+        let (mut stream, of_proxy) = exchange.connect().await?;
+        if let Some(config) = &self.config
+            && let Some(tls) = &self.transport.tls
+        {
+            stream = crate::tls::connect(config.clone(), tls, service, stream).await?;
         }
-        let permits = [share, permit];
-        if !self.transport.is_http2 {
-            return Ok(Sender::Http1(Box::new(http1::Connection::new(stream, permits))));
+        let permits = [of_gateway, of_proxy];
+        let sender = if self.transport.is_http2 {
+            Sender::http2(stream, permits).await?
+        } else {
+            Sender::http1(stream, permits).await?
+        };
+        if let Some(shared) = sender.share() {
+            self.put(shared);
         }
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
-        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(STREAM_WINDOW * MAX_STREAMS);
-        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        tokio::spawn(async move { drop((connection.await, permits)) });
-        let sender = Arc::new(sender);
-        self.put(Sender::Http2(sender.clone()));
-        Ok(Sender::Http2(sender))
+        Ok(sender)
     }
 }
 
-/// The connection of a response, and its place in the count of the endpoint.
+/// The body of a pod's response, with the connection that it occupies.
 pub(crate) struct Lent {
+    pub(crate) body: Incoming,
+    /// Counts the request at its endpoint, so that a drain waits for it.
     pub(crate) exchange: Exchange,
     pub(crate) pool: Arc<Pool>,
-    pub(crate) source: Source,
+    pub(crate) sender: Sender,
 }
 
 impl Lent {
-    /// Returns the connection to its pool, if its response is complete.
+    /// Returns a connection with HTTP/1 to its pool. If the response is incomplete, hyper closes the connection, which
+    /// then never becomes ready for another request.
     pub(crate) fn release(self) {
-        let Source::Http1(mut connection) = self.source else { return };
-        if connection.is_complete() {
-            self.pool.put(Sender::Http1(connection));
-        } else if connection.left() == Some(0)
-            && connection.is_sending()
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            // A pod may respond first, and read the body afterwards.
-            runtime.spawn(async move { connection.finish().await });
+        if matches!(self.sender, Sender::Http1(_)) {
+            self.pool.put(self.sender);
         }
     }
 }

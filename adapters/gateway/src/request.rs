@@ -5,8 +5,8 @@ use crate::client::{Client, Tunnel};
 use crate::download::ResponseBody;
 use crate::failure::Failure;
 use crate::filters::{self, Context, Reroute, Rerouted, headers};
-use crate::pool::{Lent, Source};
 use crate::record::{Counters, Record};
+use crate::sender;
 use crate::upload::RequestBody;
 use crate::upstream::{Destination, chance, pick};
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, ORIGIN, SET_COOKIE};
@@ -14,54 +14,53 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use std::borrow::Cow;
 use std::convert::Infallible;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_application::gateway::{
-    Backend, Canary, Filter, Found, PathMatch, Protocol, Query, ServiceRef, Table, path,
+    Backend, Canary, Cookie, Filter, Found, Listener, PathMatch, Protocol, Query, ServiceRef, Table, path,
 };
+use steersman_network::proxy::EndpointHandle;
 
 /// The length of a host name, with a port.
 const MAX_HOST_BYTES: usize = 260;
 
-/// Returns whether a request is a stream of gRPC. That may be idle for hours, and pings find its client if it has vanished.
+/// Returns whether a request is a stream of gRPC. Such a stream may be idle for hours, so it has no limit of silence.
+/// Pings find out whether its client has vanished.
 fn is_stream<B>(request: &Request<B>) -> bool {
     request.version() >= Version::HTTP_2
         && request.headers().get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Responds to a request that hyper has read.
-pub(crate) async fn receive(
+/// Responds to a request of a client.
+pub(crate) async fn handle(
     client: Arc<Client>,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
-    let silence = (!is_stream(&request)).then_some(client.gateway.limits.silence);
-    Ok(handle(&client, request.map(|body| RequestBody::of_client(body, silence))).await)
-}
-
-/// Responds to a request of a client.
-pub(crate) async fn handle(client: &Arc<Client>, mut request: Request<RequestBody>) -> Response<ResponseBody> {
     client.was_used.store(true, Ordering::Relaxed);
     let is_http1 = request.version() < Version::HTTP_2;
-    // Each stream may hold a connection to a backend.
-    let seat = (!is_http1).then(|| client.gateway.seat(client.from, 0));
-    let is_refused = matches!(seat, Some(None));
-    let connection =
-        seat.map_or_else(|| client.clone() as _, |seat| Arc::new((client.clone(), seat)) as Arc<dyn Send + Sync>);
-    let mut record = Box::new(Record::begin(&client.gateway.recorder, connection, &request));
     let is_head = request.method() == Method::HEAD;
+    let is_stream = is_stream(&request);
+    let silence = if is_stream { None } else { Some(client.gateway.limits.silence) };
+    let mut request = request.map(|body| RequestBody::of_client(body, silence));
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
+
+    // Each stream of HTTP/2 may hold a connection to a backend, so it counts like a connection of its client.
+    let seat = if is_http1 { None } else { client.gateway.seat(client.from, 0) };
+    let is_refused = !is_http1 && seat.is_none();
+    let connection: Arc<dyn Send + Sync> = match seat {
+        Some(seat) => Arc::new((client.clone(), seat)),
+        None => client.clone(),
+    };
+    let mut record = Box::new(Record::begin(&client.gateway.recorder, connection, &request));
     record.note("client", &client.from);
     record.note("scheme", &client.scheme());
-    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
-    let is_stream = is_stream(&request);
-    let mut response = match is_refused {
-        true => {
-            Failure::new(StatusCode::TOO_MANY_REQUESTS, "this address has too many requests in flight").into_response()
-        }
-        false => route(client, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response),
+
+    let mut response = if is_refused {
+        Failure::new(StatusCode::TOO_MANY_REQUESTS, "this address has too many requests in flight").into_response()
+    } else {
+        route(&client, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response)
     };
     if is_head && !is_http1 {
         response.body_mut().text = None;
@@ -72,7 +71,8 @@ pub(crate) async fn handle(client: &Arc<Client>, mut request: Request<RequestBod
             None => response = Failure::of_backend("it has switched protocols unasked").into_response(),
         }
     }
-    // Closing an idle connection could lose a request in transit. So the client leaves after its next one.
+    // A retired gateway does not close idle connections, which could lose a request in transit. It tells each client
+    // to leave after the next response.
     if is_http1 && *client.gateway.retired.borrow() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -81,76 +81,143 @@ pub(crate) async fn handle(client: &Arc<Client>, mut request: Request<RequestBod
     record.failure = response.body_mut().failure.take();
     response.body_mut().record = Some(record);
     response.body_mut().may_stall = is_stream;
-    response
+    Ok(response)
 }
 
 /// Returns the relay between a client and a backend that have switched protocols.
 fn tunnel(client: OnUpgrade, response: &mut Response<ResponseBody>) -> Option<Tunnel> {
-    let Lent { exchange, source: Source::Http1(mut backend), .. } = *response.body_mut().lent.take()? else {
-        return None;
-    };
+    let pod = response.extensions_mut().remove::<OnUpgrade>()?;
+    let exchange = response.body_mut().lent.take()?.exchange;
     exchange.upgrade();
     Some(Box::pin(async move {
         let _counted = exchange;
-        backend.relay(TokioIo::new(client.await.map_err(io::Error::other)?)).await
+        sender::relay(client, pod).await
     }))
 }
 
-/// Returns the host of a request. It moves to its header, and the URI keeps only path and query.
+fn invalid_host() -> Failure {
+    Failure::new(StatusCode::BAD_REQUEST, "the request needs one valid host")
+}
+
+/// Returns the host of a request. Afterwards the host is in the header `host`, and the URI has only path and query.
 fn take_authority(request: &mut Request<RequestBody>) -> Result<Authority, Failure> {
-    let invalid = || Failure::new(StatusCode::BAD_REQUEST, "the request needs one valid host");
     let mut named = request.headers().get_all(HOST).iter();
     let header = named.next();
     let is_in_header = header.is_some() && request.uri().authority().is_none();
     let authority = match (request.uri().authority(), header, named.next()) {
         (Some(authority), _, None) => authority.clone(),
-        (None, Some(host), None) => Authority::try_from(host.as_bytes()).map_err(|_| invalid())?,
+        (None, Some(host), None) => Authority::try_from(host.as_bytes()).map_err(|_| invalid_host())?,
         (None, None, _) if request.version() == Version::HTTP_10 => Authority::from_static("localhost"),
-        _ => return Err(invalid()),
+        _ => return Err(invalid_host()),
     };
     let port = &authority.as_str()[authority.host().len().min(authority.as_str().len())..];
-    if authority.as_str().contains('@')
-        || authority.as_str().len() > MAX_HOST_BYTES
-        || port.len() > 1 && authority.port().is_none()
-    {
-        return Err(invalid());
+    let has_invalid_port = port.len() > 1 && authority.port().is_none();
+    if authority.as_str().contains('@') || authority.as_str().len() > MAX_HOST_BYTES || has_invalid_port {
+        return Err(invalid_host());
     }
     if !is_in_header {
-        request.headers_mut().insert(HOST, authority.as_str().try_into().map_err(|_| invalid())?);
+        request.headers_mut().insert(HOST, authority.as_str().try_into().map_err(|_| invalid_host())?);
         *request.uri_mut() = request.uri().path_and_query().cloned().map(Into::into).unwrap_or_default();
     }
     Ok(authority)
 }
 
-/// Returns the response to a challenge of ACME for a pending order.
-fn challenge(table: &Table<Counters>, at: &ServiceRef, host: &str, path: &str) -> Option<Response<ResponseBody>> {
-    let token = path
-        .strip_prefix(CHALLENGES)
-        .filter(|it| it.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it)))?;
-    Some(ResponseBody::text(StatusCode::OK, table.key_authorization(at, host, token)?))
+/// Returns the text that answers a challenge of ACME, if the path is that of a pending order.
+fn challenge(table: &Table<Counters>, at: &ServiceRef, host: &str, path: &str) -> Option<String> {
+    let token = path.strip_prefix(CHALLENGES)?;
+    if !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_') {
+        return None;
+    }
+    table.key_authorization(at, host, token)
 }
 
-/// Returns whether a rule is for this one challenge, as those of other clients of ACME are.
+/// Returns whether a rule matches the path of just this challenge. Other clients of ACME create such rules.
 fn is_solver(found: &Found<Counters>, uri: &http::Uri) -> bool {
     matches!(&found.matched().path, PathMatch::Exact(own) | PathMatch::Prefix(own) if own == uri.path())
 }
 
+fn header_text<'a>(all: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    all.get(name)?.to_str().ok()
+}
+
+/// Returns whether a canary gets a request. Its condition decides first, then its header, its cookie and its share.
 fn goes_to_canary(canary: &Canary, all: &HeaderMap) -> bool {
-    let header = |name: &str| all.get(name).and_then(|value| value.to_str().ok());
-    let choices = [
-        canary.header.as_ref().and_then(|name| header(name)),
-        canary.cookie.as_ref().and_then(|name| headers::cookie(all, name)),
-    ];
-    let choice = choices.into_iter().flatten().find(|value| matches!(*value, "always" | "never"));
-    canary.condition.as_ref().is_some_and(|condition| condition.holds(header))
-        || choice.map_or_else(|| chance(canary.share), |value| value == "always")
+    if canary.condition.as_ref().is_some_and(|condition| condition.holds(|name: &str| header_text(all, name))) {
+        return true;
+    }
+    let by_header = canary.header.as_ref().and_then(|name| header_text(all, name));
+    let by_cookie = canary.cookie.as_ref().and_then(|name| headers::cookie(all, name));
+    for choice in [by_header, by_cookie] {
+        match choice {
+            Some("always") => return true,
+            Some("never") => return false,
+            Some(_) | None => {}
+        }
+    }
+    chance(canary.share)
+}
+
+/// What the table says about a request.
+enum Selection {
+    /// The request is a challenge of ACME, which the gateway answers with this text.
+    Challenge(String),
+    Rule {
+        listener: Arc<Listener>,
+        found: Found<Counters>,
+        /// The rule whose backends get this request in place of those of `found`.
+        canary: Option<Found<Counters>>,
+    },
+}
+
+fn not_found() -> Failure {
+    Failure::new(StatusCode::NOT_FOUND, "no route has this host and path")
+}
+
+/// Looks a request up in the table, by its canonical host and path.
+fn select(
+    client: &Client,
+    request: &Request<RequestBody>,
+    host: &str,
+    path: &[u8],
+    is_from_client: bool,
+) -> Result<Selection, Failure> {
+    let table = client.gateway.table.read();
+    let listener = table.listener(&client.at, host).ok_or_else(not_found)?;
+    let fits_connection = match &client.secured_by {
+        Some(id) => *id == listener.id,
+        None => listener.protocol == Protocol::Http,
+    };
+    if is_from_client && !fits_connection {
+        return Err(Failure::new(StatusCode::MISDIRECTED_REQUEST, "this host needs a connection of its own"));
+    }
+    let uri = request.uri();
+    let query = Query {
+        host,
+        path,
+        method: request.method().as_str(),
+        query: uri.query().unwrap_or_default(),
+        header: &|name: &str| request.headers().get(name).map(HeaderValue::as_bytes),
+    };
+    let found = table.find(listener, &query);
+    if let Some(text) = challenge(&table, &client.at, host, uri.path())
+        && !found.as_ref().is_some_and(|(found, _)| is_solver(found, uri))
+    {
+        return Ok(Selection::Challenge(text));
+    }
+    let (found, canary) = found.ok_or_else(not_found)?;
+    if !client.may_ask(&found, host) {
+        return Err(not_found());
+    }
+    let canary =
+        canary.filter(|other| other.rule().canary.as_ref().is_some_and(|it| goes_to_canary(it, request.headers())));
+    Ok(Selection::Rule { listener: listener.clone(), found, canary })
 }
 
 fn reroute<'a>(client: &'a Client, request: &'a mut Request<RequestBody>) -> Rerouted<'a> {
     Box::pin(route(client, request, None))
 }
 
-/// Serves a request by its rule. Without a record, it is one of the gateway itself.
+/// Serves a request by its rule. A request that the gateway has made itself has no record.
 async fn route(
     client: &Client,
     request: &mut Request<RequestBody>,
@@ -170,37 +237,22 @@ async fn route(
         ));
     }
     headers::prepare_request(request, client)?;
-    let (listener, found, canary) = {
-        let not_found = || Failure::new(StatusCode::NOT_FOUND, "no route has this host and path");
-        let table = client.gateway.table.read();
-        let listener = table.listener(&client.at, &host).ok_or_else(not_found)?;
-        let is_own = client.secured_by.as_ref().map_or(listener.protocol == Protocol::Http, |id| *id == listener.id);
-        if !is_own && record.is_some() {
-            return Err(Failure::new(StatusCode::MISDIRECTED_REQUEST, "this host needs a connection of its own"));
-        }
-        let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
-        let method = request.method().as_str();
-        let query = Query { host: &host, path: &path, method, query: uri.query().unwrap_or_default(), header: &header };
-        let found = table.find(listener, &query);
-        if let Some(response) = challenge(&table, &client.at, &host, uri.path())
-            .filter(|_| !found.as_ref().is_some_and(|(it, _)| is_solver(it, &uri)))
-        {
-            return Ok(response);
-        }
-        let (found, canary) = found.filter(|(found, _)| client.may_ask(found, &host)).ok_or_else(not_found)?;
-        (listener.clone(), found, canary)
+    let is_from_client = record.is_some();
+    let (listener, found, canary) = match select(client, request, &host, &path, is_from_client)? {
+        Selection::Challenge(text) => return Ok(ResponseBody::text(StatusCode::OK, text)),
+        Selection::Rule { listener, found, canary } => (listener, found, canary),
     };
-    let canary =
-        canary.filter(|found| found.rule().canary.as_ref().is_some_and(|it| goes_to_canary(it, request.headers())));
     let serving = canary.as_ref().unwrap_or(&found);
-    record.iter_mut().for_each(|record| record.set_route(&serving.route));
+    if let Some(record) = &mut record {
+        record.set_route(&serving.route);
+    }
     let rule = found.rule();
     let backend = pick(&serving.rule().backends);
     let filters =
         found.route.entry.filters.iter().chain(&rule.filters).chain(backend.into_iter().flat_map(|it| &it.filters));
-    let origin =
-        filters.clone().find(|it| matches!(it, Filter::Cors(_))).and_then(|_| request.headers().get(ORIGIN)).cloned();
-    let reroute = record.is_some().then_some::<Reroute>(reroute);
+    let has_cors = filters.clone().any(|filter| matches!(filter, Filter::Cors(_)));
+    let origin = if has_cors { request.headers().get(ORIGIN).cloned() } else { None };
+    let reroute: Option<Reroute> = if is_from_client { Some(reroute) } else { None };
     let context =
         Context { client, listener: &listener, authority: &authority, host: &host, uri: &uri, found: &found, reroute };
     let mut passed = 0;
@@ -214,7 +266,9 @@ async fn route(
         forward(&context, backend, request, record).await
     };
     let mut response = serve.await.unwrap_or_else(Failure::into_response);
-    filters.take(passed).for_each(|filter| filters::finish(filter, origin.as_ref(), response.headers_mut()));
+    for filter in filters.take(passed) {
+        filters::finish(filter, origin.as_ref(), response.headers_mut());
+    }
     Ok(response)
 }
 
@@ -223,7 +277,7 @@ async fn forward(
     context: &Context<'_>,
     backend: Option<&Backend>,
     request: &mut Request<RequestBody>,
-    mut record: Option<&mut Record>,
+    record: Option<&mut Record>,
 ) -> Result<Response<ResponseBody>, Failure> {
     let Context { client, listener, found, .. } = context;
     let rule = found.rule();
@@ -242,14 +296,23 @@ async fn forward(
     let mut response = client.gateway.send(&to, request).await?;
     headers::prepare_response(&mut response);
     if let Some(endpoint) = response.body().lent.as_ref().map(|lent| lent.exchange.endpoint()) {
-        record.iter_mut().for_each(|record| record.note("endpoint", &endpoint.address()));
-        if let Some(cookie) = rule.cookie.as_ref().filter(|_| to.preferred != Some(&*endpoint.pod().0)) {
-            let secure = if client.secured_by.is_some() { "; Secure" } else { "" };
-            let value = format!("{}={}{}{secure}", cookie.name, endpoint.pod(), cookie.attributes);
-            HeaderValue::try_from(value)
-                .into_iter()
-                .for_each(|value| _ = response.headers_mut().append(SET_COOKIE, value));
+        if let Some(record) = record {
+            record.note("endpoint", &endpoint.address());
+        }
+        if let Some(cookie) = &rule.cookie
+            && to.preferred != Some(&*endpoint.pod().0)
+        {
+            set_cookie(response.headers_mut(), cookie, &endpoint, client.secured_by.is_some());
         }
     }
     Ok(response)
+}
+
+/// Adds the cookie that brings a client back to the same pod.
+fn set_cookie(response: &mut HeaderMap, cookie: &Cookie, endpoint: &EndpointHandle, is_secure: bool) {
+    let secure = if is_secure { "; Secure" } else { "" };
+    let text = format!("{}={}{}{secure}", cookie.name, endpoint.pod(), cookie.attributes);
+    if let Ok(value) = HeaderValue::try_from(text) {
+        response.append(SET_COOKIE, value);
+    }
 }

@@ -1,19 +1,20 @@
-//! Sends a request to an endpoint of its backend. It is repeated at another one only if no pod has seen it, or if it has
-//! an idempotent method and no body.
+//! Sends a request to an endpoint of its backend. The request is repeated at another endpoint only if no pod has seen
+//! it, or if it has an idempotent method and no body.
 
-use crate::download::ResponseBody;
+use crate::download::{ResponseBody, end_of_wait};
 use crate::failure::Failure;
 use crate::gateway::Gateway;
-use crate::pool::{Lent, Transport, Unanswered};
-use crate::upload::RequestBody;
-use http::header::HOST;
-use http::uri::{Authority, Scheme};
+use crate::pool::{Lent, Transport};
+use crate::upload::{Progress, RequestBody};
+use http::header::{HOST, UPGRADE};
+use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, StatusCode, Uri, Version};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::gateway::{Backend, KeyPair, ServiceRef, Target, Timeouts};
 use steersman_network::proxy::{EndpointHandle, Exchange, ServiceKey};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -30,7 +31,14 @@ pub(crate) fn chance([numerator, denominator]: [u32; 2]) -> bool {
 pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
     let total: u64 = backends.iter().map(|backend| u64::from(backend.weight)).sum();
     let mut left = fastrand::u64(..total.max(1));
-    backends.iter().find(|backend| left.checked_sub(backend.weight.into()).map(|rest| left = rest).is_none())
+    for backend in backends {
+        let weight = u64::from(backend.weight);
+        if left < weight {
+            return Some(backend);
+        }
+        left -= weight;
+    }
+    None
 }
 
 /// Values that the requests of one connection reuse, to avoid allocations.
@@ -59,11 +67,58 @@ fn convert(request: &mut Request<RequestBody>, transport: &Transport) -> Option<
         parts.authority = Some(Authority::try_from(request.headers_mut().remove(HOST)?.as_bytes()).ok()?);
         parts.scheme = Some(if transport.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP });
         *request.uri_mut() = Uri::from_parts(parts).ok()?;
+    } else if request.uri().authority().is_some() || request.uri().path().is_empty() {
+        // hyper sends the URI as it is, and a filter may have made one with a host or without a path.
+        let target = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
+        *request.uri_mut() = target.parse().ok()?;
     }
     Some(())
 }
 
+/// The wait for the head of a response.
+struct Wait {
+    start: Instant,
+    silence: Option<Duration>,
+    deadline: Option<Instant>,
+    /// The state of the request's body, if it has one.
+    upload: Option<Arc<Mutex<Progress>>>,
+}
+
+impl Wait {
+    /// Returns the time at which the wait ends. The silence of a pod counts from the last part that the client has sent.
+    fn end(&self) -> Option<Instant> {
+        let since = self.upload.as_ref().map_or(self.start, |upload| upload.lock().last);
+        end_of_wait(since, self.silence, self.deadline)
+    }
+
+    /// Waits until the time is up, and returns the failure of the side that was too slow.
+    async fn expired(&self, mut timer: Pin<&mut Sleep>) -> Failure {
+        loop {
+            let Some(planned) = self.end() else { return std::future::pending().await };
+            // A timer that an earlier request has set may fire first. Leaving it alone saves most requests a reset.
+            if timer.deadline() > planned || timer.is_elapsed() {
+                timer.as_mut().reset(planned);
+            }
+            timer.as_mut().await;
+            if self.end().is_some_and(|end| end <= timer.deadline()) {
+                break;
+            }
+        }
+        if self.upload.as_ref().is_some_and(|upload| upload.lock().is_stalled) {
+            Failure::stalled()
+        } else {
+            Failure::new(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond in time")
+        }
+    }
+
+    /// Returns the failure of the client's body, if that has ended the request.
+    fn failure_of_upload(&self) -> Option<Failure> {
+        self.upload.as_ref()?.lock().failure.clone()
+    }
+}
+
 impl Gateway {
+    /// Chooses an endpoint that was not `tried`, and counts a request at it.
     pub(crate) fn exchange(
         &self,
         to: &ServiceRef,
@@ -86,47 +141,28 @@ impl Gateway {
     ) -> Result<Response<ResponseBody>, Failure> {
         let start = Instant::now();
         let deadline = to.timeouts.total.map(|total| start + total);
-        let upload = request.body().progress();
-        // The silence begins when the client has sent its last part.
-        let end = || {
-            let last = upload.as_ref().map_or(start, |upload| upload.lock().last);
-            to.timeouts.silence.map(|silence| last + silence).into_iter().chain(deadline).min()
-        };
+        let wait = Wait { start, silence: to.timeouts.silence, deadline, upload: request.body().progress() };
         let mut timer = to.spare.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
-        let expired = async {
-            while let Some(planned) = end() {
-                // An earlier deadline stays until it expires, which saves a reset for most requests.
-                if timer.deadline() > planned || timer.is_elapsed() {
-                    timer.as_mut().reset(planned);
-                }
-                timer.as_mut().await;
-                if end().is_some_and(|end| end <= timer.deadline()) {
-                    return;
-                }
-            }
-            std::future::pending().await
-        };
         let result = tokio::select! {
             biased;
             result = self.attempt(to, request) => result,
-            () = expired => Err(match upload.as_ref().is_some_and(|upload| upload.lock().is_stalled) {
-                true => Failure::stalled(),
-                false => Failure::new(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond in time"),
-            }),
+            failure = wait.expired(timer.as_mut()) => Err(failure),
         };
         *to.spare.timer.lock() = Some(timer);
-        let response =
-            result.map_err(|failure| upload.as_ref().and_then(|it| it.lock().failure.clone()).unwrap_or(failure))?;
-        Ok(response.map(|lent| ResponseBody::of_backend(lent, to.timeouts.silence, deadline)))
+        match result {
+            Ok(response) => Ok(response.map(|lent| ResponseBody::of_backend(lent, wait.silence, deadline))),
+            Err(failure) => Err(wait.failure_of_upload().unwrap_or(failure)),
+        }
     }
 
+    /// Tries endpoints until one responds.
     async fn attempt(
         &self,
         to: &Destination<'_>,
         request: &mut Request<RequestBody>,
     ) -> Result<Response<Box<Lent>>, Failure> {
         let Target { service, is_http2, tls } = to.target;
-        let is_http2 = *is_http2 && !request.headers().contains_key(http::header::UPGRADE);
+        let is_http2 = *is_http2 && !request.headers().contains_key(UPGRADE);
         let transport = Transport { is_http2, tls: tls.clone(), identity: tls.as_ref().and(to.identity).cloned() };
         convert(request, &transport).ok_or(Failure::new(StatusCode::BAD_REQUEST, "the host is invalid"))?;
         let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
@@ -136,19 +172,28 @@ impl Gateway {
             let Some(exchange) = self.exchange(service, to.spare, to.client, &tried, to.preferred) else { break };
             let pool = self.pools.get(exchange.endpoint(), &transport).map_err(Failure::of_backend)?;
             let pooled = if attempt == 0 { pool.take() } else { None };
-            // A pod may close an idle connection at any time, and is no worse for it.
-            tried.extend(pooled.is_none().then(|| exchange.endpoint()));
             let opened = match pooled {
+                // A pod may close an idle connection at any time. If this one fails, the pod does not count as tried.
                 Some(sender) => Ok(sender),
-                None => Box::pin(pool.open(&self.descriptors, &exchange, service)).await,
-            };
-            let Ok(sender) = opened.map_err(|error| failure = Failure::of_backend(error)) else { continue };
-            match sender.send(request).await {
-                Ok(response) => return Ok(response.map(|source| Box::new(Lent { exchange, pool, source }))),
-                Err(Unanswered { error, is_unsent }) if is_unsent || is_repeatable => {
-                    failure = Failure::of_backend(error)
+                None => {
+                    tried.push(exchange.endpoint());
+                    Box::pin(pool.open(&self.descriptors, &exchange, service)).await
                 }
-                Err(Unanswered { error, .. }) => return Err(Failure::of_backend(error)),
+            };
+            let mut sender = match opened {
+                Ok(sender) => sender,
+                Err(error) => {
+                    failure = Failure::of_backend(error);
+                    continue;
+                }
+            };
+            let unanswered = match sender.send(request).await {
+                Ok(response) => return Ok(response.map(|body| Box::new(Lent { body, exchange, pool, sender }))),
+                Err(unanswered) => unanswered,
+            };
+            failure = Failure::of_backend(unanswered.error);
+            if !unanswered.is_unsent && !is_repeatable {
+                break;
             }
         }
         Err(failure)

@@ -1,4 +1,4 @@
-//! Clients that send bad or slow requests.
+//! Clients that send bad, slow or pipelined requests, and clients that leave.
 
 use crate::{OK, SHORT, Site, get, read_until, response, within};
 use http_body_util::{BodyExt as _, Empty};
@@ -120,4 +120,43 @@ async fn a_body_past_the_limit_is_refused() {
     assert_eq!(site.status(&chunked("5\r\nabcde\r\n")).await, 413);
     assert_eq!(site.status(&chunked("x\r\n")).await, 400);
     assert_eq!(site.status(&chunked("4\r\nabcd\r\n0\r\n\r\n")).await, 200);
+}
+
+#[tokio::test]
+async fn pipelined_requests_are_served_in_order_however_their_bytes_arrive() {
+    let site = Site::with_pods(33, &[2]).await;
+    let upload = "POST /2 HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n";
+    let all = [&get("/0"), &get("/1"), upload, &get("/3")].concat();
+    for part_bytes in [1, 7, all.len()] {
+        site.seen.lock().clear();
+        let mut stream = site.send("").await;
+        stream.set_nodelay(true).unwrap();
+        for part in all.as_bytes().chunks(part_bytes) {
+            stream.write_all(part).await.unwrap();
+            tokio::task::yield_now().await;
+        }
+        for _ in 0..4 {
+            assert!(response(&mut stream).await.ends_with("ok"));
+        }
+        let targets: Vec<String> = site.heads().iter().map(|head| head.split(' ').nth(1).unwrap().into()).collect();
+        assert_eq!(targets, ["/0", "/1", "/2", "/3"]);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_leaves_ends_its_request() {
+    let site = Site::with_pods(34, &[2]).await;
+    for path in ["/hang", "/half"] {
+        site.seen.lock().clear();
+        let stream = site.send(&get(path)).await;
+        let arrival = async {
+            while site.heads().is_empty() {
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+        };
+        within(arrival).await;
+        drop(stream);
+        within(site.proxy.drain(&"2".into()).idle()).await;
+        site.proxy.endpoint_up(&"2".into());
+    }
 }

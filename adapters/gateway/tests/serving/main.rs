@@ -4,7 +4,7 @@
 
 mod backends;
 mod clients;
-mod plain;
+mod framing;
 
 use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddrV4};
