@@ -90,11 +90,3 @@ pub(crate) fn refusal(first: &Ipv4Packet<&[u8]>, reason: Icmpv4DstUnreachable) -
         reset.fill_checksum(&first.dst_addr().into(), &first.src_addr().into());
     })
 }
-
-/// Returns a valid packet with another hop limit.
-pub(crate) fn with_hop_limit(packet: &[u8], limit: u8) -> Vec<u8> {
-    let mut changed = Ipv4Packet::new_unchecked(packet.to_vec());
-    changed.set_hop_limit(limit);
-    changed.fill_checksum();
-    changed.into_inner()
-}

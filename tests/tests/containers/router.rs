@@ -121,8 +121,8 @@ fn the_kernel_allows_what_the_policies_do() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_connection_that_does_not_wait_for_its_server_is_reset_if_that_is_closed_or_forbidden() {
-    let lan = Lan::new("reached", 2);
+fn a_connection_to_the_outside_is_accepted_only_when_its_server_has_accepted() {
+    let lan = Lan::new("outside", 2);
     let dir = tempfile::tempdir().unwrap();
     let runtime =
         lan.on(0, || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
@@ -140,29 +140,27 @@ fn a_connection_that_does_not_wait_for_its_server_is_reset_if_that_is_closed_or_
     // The pod has a cable to the host too, but not to this address.
     let outside = Ipv4Addr::new(198, 51, 100, 1);
     lan.on(0, || Netlink::routing().unwrap().add_address(LOOPBACK, outside, 32).unwrap());
-    let connect = |to| lan.on(1, || TcpStream::connect_timeout(&to, Duration::from_millis(500)));
-    for is_forbidden in [false, true] {
-        // On a slow machine, the router may have forgotten the first connection before the second.
-        eventually(TIMEOUT, "a connection is accepted at once", || {
-            router.isolate(address(1), Isolation::default()).unwrap();
-            let listener = lan.on(0, || TcpListener::bind((outside, 0)).unwrap());
-            let to = listener.local_addr().unwrap();
-            let _served =
-                [connect(to), connect(to)].into_iter().collect::<io::Result<Vec<_>>>().map_err(|it| it.to_string())?;
-            let _accepted = [(); 2].map(|()| listener.accept().unwrap());
-            let listener = is_forbidden.then_some(listener);
-            router.isolate(address(1), Isolation { ingress: None, egress: is_forbidden.then(Vec::new) }).unwrap();
-            let failure = connect(to).and_then(|mut stream| stream.read(&mut [0])).unwrap_err();
-            if failure.kind() != io::ErrorKind::ConnectionReset {
-                return Err(failure.to_string());
-            }
-            let usual = if is_forbidden { io::ErrorKind::TimedOut } else { io::ErrorKind::ConnectionRefused };
-            eventually(TIMEOUT, "connections wait again", || match connect(to) {
-                Err(error) if error.kind() == usual => Ok(()),
-                other => Err(format!("{other:?}")),
-            });
-            listener.iter().for_each(|it| assert!(it.set_nonblocking(true).and_then(|()| it.accept()).is_err()));
-            Ok(())
-        });
+    let connect = |to, limit| lan.on(1, || TcpStream::connect_timeout(&to, limit));
+    let listen = || lan.on(0, || TcpListener::bind((outside, 0)).unwrap());
+
+    // Each round connects again right after a connection that has succeeded.
+    for _ in 0..10 {
+        let listener = listen();
+        let to = listener.local_addr().unwrap();
+        let _client = connect(to, TIMEOUT).unwrap();
+        let _server = listener.accept().unwrap();
+        // Unlike a drop, this also ends the copy in a child that a parallel test has just forked.
+        rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
+        assert_eq!(connect(to, TIMEOUT).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
+
+    // A new policy applies to the very next connection, which reaches no server.
+    let listener = listen();
+    let to = listener.local_addr().unwrap();
+    let _client = connect(to, TIMEOUT).unwrap();
+    let _server = listener.accept().unwrap();
+    router.isolate(address(1), Isolation { ingress: None, egress: Some(Vec::new()) }).unwrap();
+    assert_eq!(connect(to, Duration::from_millis(500)).unwrap_err().kind(), io::ErrorKind::TimedOut);
+    listener.set_nonblocking(true).unwrap();
+    assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
 }

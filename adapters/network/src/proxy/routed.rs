@@ -3,8 +3,7 @@
 //!
 //! The first packet of a TCP connection waits here until its destination has accepted. So a `connect`
 //! in a pod fails if the real one does, which scripts that wait for a port rely on. The packet then
-//! goes back to the router, whose kernel accepts the connection. For a moment afterwards, it accepts those of
-//! that pod to the same server outside at once: see [`REACHED`].
+//! goes back to the router, whose kernel accepts the connection.
 
 use super::connection::{dial, relay_to, serve_dialed};
 use super::port::Port;
@@ -13,7 +12,7 @@ use super::server::Proxy;
 use super::spec::Protocol;
 use super::udp::Session;
 use crate::packets::{self, Flow};
-use crate::router::{REACHED, Router};
+use crate::router::Router;
 use smoltcp::wire::{Icmpv4DstUnreachable as Unreachable, IpProtocol, Ipv4Packet, TcpPacket, UdpPacket};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::{BTreeMap, HashMap};
@@ -96,11 +95,7 @@ impl Proxy {
                 }
                 accepted = router.listener.accept() => match accepted {
                     Ok((client, SocketAddr::V4(from))) => if let Ok(SocketAddr::V4(to)) = client.local_addr() {
-                        let flow = Flow { from, to };
-                        match handshakes.remove(&flow) {
-                            Some(waiting) if !waiting.is_closed() => drop(waiting.send(client)),
-                            _ => drop(tasks.spawn(self.clone().relay_accepted(router.clone(), flow, client))),
-                        }
+                        hand_over(client, handshakes.remove(&Flow { from, to }));
                     },
                     Ok(_) | Err(_) => tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await,
                 },
@@ -173,12 +168,12 @@ impl Proxy {
     ) -> Flow {
         let from = *flow.from.ip();
         let refuse = |reason| router.out.send(&packets::refusal(&Ipv4Packet::new_unchecked(&first), reason));
-        let accept = async |first: &[u8]| {
+        let accept = async || {
             // The packet would reach the listener of the successor, which gets the client's next one instead.
             if *self.shared.retired.borrow() {
                 return None;
             }
-            router.out.send(first);
+            router.out.send(&first);
             timeout(HANDSHAKE_TIMEOUT, client).await.ok()?.ok()
         };
         // Without descriptors, the client's retransmission tries again.
@@ -190,13 +185,13 @@ impl Proxy {
             Destination::Service(port) if port.is_handled() && !router.allows(from, flow.to, Protocol::Tcp.into()) => {}
             // Clients on the host get a response that explains a failure.
             Destination::Service(port) if port.is_handled() || port.is_http() && from.is_loopback() => {
-                if let Some(client) = accept(&first).await {
+                if let Some(client) = accept().await {
                     serve_dialed(client, from, &port, None).await;
                 }
             }
             Destination::Service(port) => match dial(&port, from).await {
                 Ok(endpoint) => {
-                    if let Some(client) = accept(&first).await {
+                    if let Some(client) = accept().await {
                         serve_dialed(client, from, &port, Some(endpoint)).await;
                     }
                 }
@@ -208,9 +203,7 @@ impl Proxy {
             Destination::Outside(to) => match TcpStream::connect(to).await.map_err(|error| error.kind()) {
                 Ok(server) => {
                     keep_alive(&SockRef::from(&server));
-                    // Loopback has the process pods, whose clients rely on a refusal to try the next one.
-                    let hop_limit = if to.ip().is_loopback() { 64 } else { REACHED };
-                    if let Some(client) = accept(&packets::with_hop_limit(&first, hop_limit)).await {
+                    if let Some(client) = accept().await {
                         relay_to(client, server).await;
                     }
                 }
@@ -218,20 +211,6 @@ impl Proxy {
                 Err(io::ErrorKind::HostUnreachable | io::ErrorKind::TimedOut) => refuse(Unreachable::HostUnreachable),
                 Err(_) => refuse(Unreachable::PortUnreachable),
             },
-        }
-        flow
-    }
-
-    /// Relays a connection that the router has accepted without waiting for its server, or resets it.
-    async fn relay_accepted(self: Arc<Self>, router: Arc<Router>, flow: Flow, client: TcpStream) -> Flow {
-        if let Some(_permit) = self.shared.budget.try_take(2)
-            && let Destination::Outside(to) = self.destination(&router, Protocol::Tcp, flow)
-            && let Ok(server) = TcpStream::connect(to).await
-        {
-            keep_alive(&SockRef::from(&server));
-            relay_to(client, server).await;
-        } else {
-            let _closed = client.set_zero_linger();
         }
         flow
     }
@@ -266,6 +245,18 @@ impl Proxy {
             router.out.send(&packets::datagram_rejection(flow));
         }
         flow
+    }
+}
+
+/// Gives an accepted connection to the task that has connected to its server. If that task has given up, the
+/// connection is reset, so that the client does not take its end for an empty response.
+fn hand_over(client: TcpStream, waiting: Option<oneshot::Sender<TcpStream>>) {
+    let unclaimed = match waiting {
+        Some(waiting) => waiting.send(client).err(),
+        None => Some(client),
+    };
+    if let Some(client) = unclaimed {
+        let _already_closed = client.set_zero_linger();
     }
 }
 

@@ -11,7 +11,6 @@ pub(super) enum Field {
     Source,
     Destination,
     Protocol,
-    HopLimit,
     Port,
     TcpFlags,
     InputName,
@@ -78,7 +77,6 @@ impl Rule {
         let (name, data) = match field {
             Field::Source => payload(1, 12, 4),
             Field::Destination => payload(1, 16, 4),
-            Field::HopLimit => payload(1, 8, 1),
             Field::Port => payload(2, 2, 2),
             Field::TcpFlags => payload(2, 13, 1),
             Field::InputName => keyed("meta", 6),
@@ -120,11 +118,6 @@ impl Rule {
     /// Tests for a key of a set. Before Linux 6.5, the kernel refuses this for a map.
     pub(super) fn occurs_in(self, set: &str) -> Self {
         self.push("lookup", &numbers(&[[2, FIRST]]).text(1, set))
-    }
-
-    /// Adds the loaded key to a set, or renews it there. If the set is full, the rule ends.
-    pub(super) fn remember_in(self, set: &str) -> Self {
-        self.push("dynset", &numbers(&[[3, 1], [4, FIRST]]).text(1, set))
     }
 
     /// Loads the value of a map. Without one, the rule does not match.

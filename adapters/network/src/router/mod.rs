@@ -29,7 +29,6 @@ pub use holder::{Held, Holder, SOCKET};
 use host_ranges::HostRanges;
 pub use mesh::Mesh;
 use parking_lot::{Mutex, RwLock};
-pub(crate) use rules::REACHED;
 pub use services::{RoutedPort, Withdrawal, load_connection_tracking};
 use socket2::Socket;
 use std::collections::{BTreeMap, BTreeSet};

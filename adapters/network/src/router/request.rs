@@ -63,7 +63,6 @@ impl fmt::Display for Request<'_> {
 fn describe(item: &Item) -> String {
     match item {
         Item::Map { name, .. } => format!("the nftables map {name}"),
-        Item::Recent { name, .. } => format!("the nftables set {name}"),
         Item::Addresses { name, .. } => format!("the nftables set {name}"),
         Item::Chain { name, .. } => format!("the nftables chain {name}"),
         Item::Element { map, .. } => format!("an element of the nftables map {map}"),

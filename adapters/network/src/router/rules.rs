@@ -1,8 +1,7 @@
 //! The rules of a router, as pure functions. `nsenter -t PID -n nft list ruleset` shows the result.
 
 use super::expression::Field::{
-    Destination, FlowDirection, FlowMark, FlowState, HopLimit, InputName, OutputName, Port, Protocol, Random, Source,
-    TcpFlags,
+    Destination, FlowDirection, FlowMark, FlowState, InputName, OutputName, Port, Protocol, Random, Source, TcpFlags,
 };
 use super::expression::Verdict::{Accept, Drop, Jump, Return};
 use super::expression::{Field, Rule, value};
@@ -17,12 +16,6 @@ use steersman_domain::network_policy::{self, Isolation};
 pub(super) const LOCAL: u8 = 1;
 /// Mark of connections from the host, and the number of the routing table of their responses.
 pub(super) const HOST: u8 = 2;
-
-/// The hop limit by which the relay marks a SYN whose server outside has accepted. No forwarded packet has it.
-pub(crate) const REACHED: u8 = 255;
-/// Time for which further connections of that pod to that server do not wait for it. That spares busy clients a round
-/// trip through the relay. If the server has just closed, they are reset, like those in its backlog.
-const REACHED_MILLIS: u64 = 100;
 
 const ADDRESS: u32 = 7;
 const PROTOCOL: u32 = 12;
@@ -66,10 +59,8 @@ pub(super) fn base(relay: u16, cluster: ClusterCidr) -> BTreeSet<Item> {
     let policy = [when(Source).dispatch("egress"), when(Destination).dispatch("ingress")];
     let chain = |name, hook, rules: &[Rule]| Item::Hooked { name, hook, rules: rules.to_vec() };
     let map = |name, keys, values| Item::Map { name, keys, values };
-    let ends = |rule: Rule| rule.load(Source).load(Destination).load(Port);
     let steer = [
         responses.clone(),
-        ends(first_from_relay().load(HopLimit).is(&[REACHED])).remember_in("reached"),
         deliver(first_from_relay()),
         // Packets outside of a connection would skip NAT.
         state(INVALID).then(Drop),
@@ -78,7 +69,6 @@ pub(super) fn base(relay: u16, cluster: ClusterCidr) -> BTreeSet<Item> {
         range(Rule::default()).is(&containers).load(Destination).mask(&[0, 0, 0, 255]).differs(&[0; 4]).then(Accept),
         // The first packet goes to the device `out`, and comes back once the relay has connected.
         deliver(tcp_flags(Rule::default(), SYN | ACK).differs(&[SYN])),
-        deliver(ends(when(Protocol).is(&[6])).occurs_in("reached")),
     ];
     let forward = [
         tcp_flags(when(OutputName).is(b"mesh\0"), SYN)
@@ -110,7 +100,6 @@ pub(super) fn base(relay: u16, cluster: ClusterCidr) -> BTreeSet<Item> {
         map("ingress", &[ADDRESS], &[]),
         map("hairpin", &[ADDRESS, ADDRESS], &[ADDRESS]),
         map("node", &[NUMBER], &[ADDRESS]),
-        Item::Recent { name: "reached", keys: &[ADDRESS, ADDRESS, PORT], millis: REACHED_MILLIS },
         chain("raw", ("filter", 0, -300), &raw),
         chain("destination", ("nat", 0, -100), &[when(Destination).load(Protocol).load(Port).dispatch("services")]),
         chain("steer", ("filter", 0, -50), &steer),

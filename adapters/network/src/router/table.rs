@@ -11,8 +11,6 @@ use steersman_domain::network_policy::AddressSet;
 
 /// Size of one transaction. An unprivileged socket takes no more than about 200 kB.
 const MAX_BATCH_BYTES: usize = 128 * 1024;
-/// Keys of an [`Item::Recent`], with the expired ones that the kernel removes once a second.
-const MAX_RECENT: u32 = 16 * 1024;
 const NFTABLES: u16 = 10 << 8;
 const APPEND: u16 = 0x800;
 
@@ -27,12 +25,6 @@ pub(super) enum Item {
         name: &'static str,
         keys: &'static [u32],
         values: &'static [u32],
-    },
-    /// A set that rules fill. It forgets a key after that many milliseconds.
-    Recent {
-        name: &'static str,
-        keys: &'static [u32],
-        millis: u64,
     },
     Addresses {
         name: String,
@@ -223,12 +215,6 @@ impl<'a> Batch<'a> {
                 };
                 self.push(meaning, 9, CREATE, &map)
             }
-            Item::Recent { name, keys, millis } => {
-                // The flags say that its keys expire, and that packets add them.
-                let set = self.named(2, name).big(3, 0x30).big(4, concatenated(keys)).big(5, length(keys)).big(10, 1);
-                let size = Body::default().big(1, MAX_RECENT);
-                self.push(meaning, 9, CREATE, &set.nested(9, &size).bytes(11, &millis.to_be_bytes()))
-            }
             Item::Addresses { name, addresses } => {
                 self.push(meaning, 9, CREATE, &self.named(2, name).big(3, 4).big(4, 7).big(5, 4).big(10, 1))?;
                 for range in addresses.ranges() {
@@ -258,7 +244,7 @@ impl<'a> Batch<'a> {
 
     fn remove(&mut self, item: &'a Item) -> io::Result<()> {
         let (operation, body) = match item {
-            Item::Map { name, .. } | Item::Recent { name, .. } => (11, self.named(2, name)),
+            Item::Map { name, .. } => (11, self.named(2, name)),
             Item::Addresses { name, .. } => (11, self.named(2, name)),
             Item::Chain { name, .. } => (5, self.named(3, name)),
             Item::Element { map, key, .. } => (14, self.element(map, key, Body::default())),
