@@ -2,6 +2,7 @@
 //!
 //! The shim forks. The child sets up the container's process step by step, and reports the first
 //! failure.
+#![expect(unsafe_code, reason = "the child forks again, and closes the descriptors of the shim")]
 
 use super::isolation::{self, Entry};
 use super::mounts;
@@ -12,6 +13,7 @@ use crate::process::sys::{exec, namespaces, seccomp, signals};
 use crate::process::wire::{Failure, Launch};
 use rustix::process::{Resource, Rlimit, Signal, WaitOptions};
 use rustix::thread::CapabilitySet;
+use std::convert::Infallible;
 use std::ffi::{CString, OsStr};
 use std::fs::File;
 use std::io::{self, Write};
@@ -60,9 +62,13 @@ pub(super) fn start(program: Program<'_>) -> Result<Process, Failure> {
     let has_inner_terminal = program.entry.is_some() && program.stdio.terminal.is_some();
     let created = (!has_inner_terminal).then(|| stdio::create(program.stdio)).transpose();
     let (ends, child_ends) = step("standard streams", created)?.unzip();
-    let started = reports::fork(|report| match prepare_process(&program, child_ends, report) {
-        Ok(()) => run(&program, &command),
-        Err(failure) => failure,
+    let started = reports::fork(|report| {
+        // SAFETY: this is the child of a fork, which has one thread. It goes on with `run`, which uses
+        // no descriptor. If that returns, `reports::fork` only writes to `report` and exits at once.
+        match unsafe { prepare_process(&program, child_ends, report) } {
+            Ok(()) => run(&program, &command),
+            Err(failure) => failure,
+        }
     })?;
     let ends = ends.map(Ok).or_else(|| started.terminal.map(ParentEnds::of_terminal));
     let ends = step("standard streams", ends.unwrap_or_else(|| Err(io::Error::other("the process ended early"))))?;
@@ -72,22 +78,36 @@ pub(super) fn start(program: Program<'_>) -> Result<Process, Failure> {
 /// Starts a process that only collects orphans, as the first of a PID namespace. Returns its ID and
 /// that namespace.
 pub(super) fn start_pause(program: &Program<'_>) -> Result<(u32, OwnedFd), Failure> {
-    let pause = |report: &OwnedFd| -> Result<std::convert::Infallible, Failure> {
-        let (_, ends) = step("standard streams", stdio::create(StdioKind { stdin: true, terminal: None }))?;
-        let shared_memory = enter_pod(program, report)?;
-        let namespace = step("PID namespace", File::open("/proc/self/ns/pid"))?;
-        step("PID namespace", reports::send(report, &Report::Namespace, Some(namespace.as_fd())))?;
-        drop(namespace);
-        finish_process(program, Some(ends), shared_memory, report)?;
-        step("signals", signals::block_all())?;
-        step("report", rustix::net::shutdown(report, rustix::net::Shutdown::Both))?;
-        loop {
-            signals::next();
-            while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
-        }
-    };
-    let started = reports::fork(|report| pause(report).map_or_else(|failure| failure, |never| match never {}))?;
+    let started = reports::fork(|report| {
+        // SAFETY: this is the child of a fork, which has one thread. After a failure, `reports::fork`
+        // only writes to `report` and exits at once.
+        let Err(failure) = unsafe { pause(program, report) };
+        failure
+    })?;
     Ok((started.pid, step("PID namespace", started.namespace.ok_or("the process ended early"))?))
+}
+
+/// Turns the child into the process that collects orphans. Returns only on failure.
+///
+/// # Safety
+///
+/// The conditions of both [`enter_pod`] and [`finish_process`] must hold.
+unsafe fn pause(program: &Program<'_>, report: &OwnedFd) -> Result<Infallible, Failure> {
+    let (_, ends) = step("standard streams", stdio::create(StdioKind { stdin: true, terminal: None }))?;
+    // SAFETY: the caller guarantees a single thread, and this function starts no other one.
+    let shared_memory = unsafe { enter_pod(program, report) }?;
+    let namespace = step("PID namespace", File::open("/proc/self/ns/pid"))?;
+    step("PID namespace", reports::send(report, &Report::Namespace, Some(namespace.as_fd())))?;
+    drop(namespace);
+    // SAFETY: this function keeps no descriptor of its own, and uses only `report` from here on. The
+    // caller guarantees the same.
+    unsafe { finish_process(program, Some(ends), shared_memory, report) }?;
+    step("signals", signals::block_all())?;
+    step("report", rustix::net::shutdown(report, rustix::net::Shutdown::Both))?;
+    loop {
+        signals::next();
+        while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
+    }
 }
 
 /// Arguments as C strings, allocated before the fork.
@@ -131,15 +151,26 @@ fn step<T, E: std::fmt::Display>(context: &str, result: Result<T, E>) -> Result<
     result.map_err(|error| Failure::Unavailable(format!("cannot prepare the process: {context}: {error}")))
 }
 
-/// Runs in the child.
-fn prepare_process(program: &Program<'_>, ends: Option<ChildEnds>, report: &OwnedFd) -> Result<(), Failure> {
-    let shared_memory = enter_pod(program, report)?;
-    finish_process(program, ends, shared_memory, report)
+/// Turns the child into the process of a container, up to the exec.
+///
+/// # Safety
+///
+/// The conditions of both [`enter_pod`] and [`finish_process`] must hold.
+unsafe fn prepare_process(program: &Program<'_>, ends: Option<ChildEnds>, report: &OwnedFd) -> Result<(), Failure> {
+    // SAFETY: the caller guarantees the conditions of both functions.
+    unsafe {
+        let shared_memory = enter_pod(program, report)?;
+        finish_process(program, ends, shared_memory, report)
+    }
 }
 
 /// Joins the cgroups and, in a pod with images, the namespaces. There it returns in another process,
 /// with the result of [`Entry::enter`].
-fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
+///
+/// # Safety
+///
+/// The process must have a single thread, and must start no other one afterwards.
+unsafe fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
     oom::set_container_score(program.launch.oom_score);
     for mut file in &program.procs_files {
         step("control group", file.write_all(b"0"))?;
@@ -147,7 +178,9 @@ fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>,
     let Some(entry) = &program.entry else { return Ok(None) };
     let shared_memory = step("namespaces", entry.enter())?;
     let (turn, waiting) = step("fork", rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).map(|(r, w)| (w, r)))?;
-    if let exec::Fork::Parent { child } = step("fork", namespaces::fork_sibling())? {
+    // SAFETY: the caller guarantees a single thread, and nothing above starts another one.
+    let forked = unsafe { namespaces::fork_sibling() };
+    if let exec::Fork::Parent { child } = step("fork", forked)? {
         let _parent_gone = reports::send(report, &Report::Forked(child), None);
         exec::exit_now(0)
     }
@@ -157,7 +190,14 @@ fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>,
     Ok(shared_memory)
 }
 
-fn finish_process(
+/// Gives the process its root, streams, limits and credentials. In an image, it closes all descriptors
+/// from 3 on but `report`.
+///
+/// # Safety
+///
+/// The process must have a single thread. Whatever the result, the caller must afterwards neither use
+/// nor drop a descriptor other than `report`. That includes those in `program`.
+unsafe fn finish_process(
     program: &Program<'_>,
     ends: Option<ChildEnds>,
     shared_memory: Option<OwnedFd>,
@@ -192,7 +232,9 @@ fn finish_process(
     }
     if let Some(image) = &launch.image {
         // Paths of the image could otherwise lead to the host, through `/proc/self/fd`.
-        step("descriptors", namespaces::close_all_but(report.as_fd()))?;
+        // SAFETY: `ends` and `shared_memory` were consumed above, and the steps below use no descriptor
+        // of `program`. The caller guarantees the same for the rest of the process.
+        step("descriptors", unsafe { namespaces::close_all_but(report.as_fd()) })?;
         step("seccomp", isolation::confine(image, launch.credentials.capabilities))?;
     }
     enter_directory(program)?;

@@ -52,9 +52,18 @@ pub fn init() {
 /// Runs the shim. `args` are the arguments that the runtime adds to [`super::ProcessConfig::shim`]:
 /// `run DIRECTORY`, `router DIRECTORY`, `template DIRECTORY`, `task JSON` or `probe`.
 ///
-/// The program must have a single thread. With `run`, returns in the started process once the
+/// Call it first in `main`, before the program starts a thread or opens a file: it closes the
+/// descriptors that the program has inherited. With `run`, returns in the started process once the
 /// shim runs detached from it.
+#[expect(unsafe_code, reason = "only the start of the process knows that no descriptor is in use")]
 pub fn shim_main(args: Vec<OsString>) -> ExitCode {
+    // These processes live long, and must not keep the files of the host program open.
+    if args.first().is_some_and(|role| role == "run" || role == "router" || role == "template") {
+        // SAFETY: this runs first in `main`, so the program has one thread and no value owns a
+        // descriptor yet. Even a value that was created before `init` is never used or dropped,
+        // since `init` ends the process without returning.
+        unsafe { exec::close_from_3() };
+    }
     let mut args = args.into_iter();
     let result = match (args.next().as_ref().and_then(|a| a.to_str()), args.next()) {
         (Some("run"), Some(dir)) => start::detach(Path::new(&dir), start::run),

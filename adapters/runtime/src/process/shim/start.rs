@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 
 /// Forks a detached process, and waits until it reports that its socket is ready.
 pub(super) fn detach(dir: &Path, run: fn(&Path, fs::File) -> !) -> io::Result<()> {
-    exec::close_from_3();
     let dir = fs::canonicalize(dir)?;
     let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     match exec::fork()? {

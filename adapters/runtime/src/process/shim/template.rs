@@ -21,7 +21,6 @@ const NAME_MAX: usize = 255;
 
 /// Forks a shim for each request, until the agent closes its socket.
 pub(super) fn run(pods: &Path) -> io::Result<()> {
-    exec::close_from_3();
     let prepared = isolation::restart_read_only();
     rustix::thread::set_name(c"steer-template")?;
     signals::set_automatic_reaping(true);

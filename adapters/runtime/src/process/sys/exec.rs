@@ -68,10 +68,14 @@ pub(in crate::process) fn close_from_3_on_exec() {
     }
 }
 
-/// Closes all descriptors from 3 on, which the host program may have leaked to its children. Call
-/// it at the start of a process, before it opens any.
-pub(in crate::process) fn close_from_3() {
-    // SAFETY: the caller owns no descriptor yet, so none in use is closed.
+/// Closes all descriptors from 3 on, which the host program may have leaked to its children.
+///
+/// # Safety
+///
+/// No value that owns or borrows one of these descriptors may be used or dropped afterwards, on any
+/// thread. Its number may by then belong to another file.
+pub(in crate::process) unsafe fn close_from_3() {
+    // SAFETY: the caller guarantees that none of the descriptors is still in use.
     let done = unsafe { libc::syscall(libc::SYS_close_range, 3_u32, u32::MAX, 0_u32) };
     if done != 0 {
         // Kernels before 5.9 lack the call. The descriptors stay open here, and exec closes them
@@ -82,13 +86,13 @@ pub(in crate::process) fn close_from_3() {
 
 /// Enters a new mount namespace, a copy of the current one.
 pub(in crate::process) fn new_mount_namespace() -> io::Result<()> {
-    // SAFETY: the process has one thread and shares no memory. Only its view of mounts changes.
+    // SAFETY: the call affects neither memory nor descriptors. Only the view of mounts changes.
     if unsafe { libc::unshare(libc::CLONE_NEWNS) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Enters a new UTS namespace with this host name.
 pub(in crate::process) fn new_host_name(name: &str) -> io::Result<()> {
-    // SAFETY: the process has one thread. Only its host name changes, in a namespace of its own.
+    // SAFETY: the call affects neither memory nor descriptors.
     if unsafe { libc::unshare(libc::CLONE_NEWUTS) } != 0 {
         return Err(io::Error::last_os_error());
     }

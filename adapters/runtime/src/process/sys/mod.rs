@@ -1,4 +1,5 @@
-//! System calls without a safe interface. All `unsafe` code of the crate is in this module.
+//! System calls without a safe interface. Most get one here. Those whose safety depends on the state of
+//! the whole process are `unsafe fn`, and the shim says at each call why that state holds.
 
 pub(super) mod exec;
 pub(super) mod namespaces;

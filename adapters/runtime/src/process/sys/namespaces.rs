@@ -17,24 +17,33 @@ pub(in crate::process) fn unshare(flags: UnshareFlags) -> io::Result<()> {
     Ok(unsafe { rustix::thread::unshare_unsafe(flags - UnshareFlags::FILES) }?)
 }
 
-/// Forks a process that has the same parent as the caller. Call it only in the child of a
-/// [`fork`](super::exec::fork), which has one thread.
-pub(in crate::process) fn fork_sibling() -> io::Result<Fork> {
+/// Forks a process that has the same parent as the caller.
+///
+/// # Safety
+///
+/// The calling process must have a single thread, as the child of a [`fork`](super::exec::fork) has.
+/// The new process would otherwise inherit locks and half-changed data of threads that it lacks. It
+/// must not start a thread either, since the C library keeps the thread ID of the caller.
+pub(in crate::process) unsafe fn fork_sibling() -> io::Result<Fork> {
     let flags = libc::c_long::from(libc::CLONE_PARENT | libc::SIGCHLD);
-    // SAFETY: without a stack and shared memory this is a fork, and no other thread holds a lock.
-    // The C library keeps the old thread ID, which only matters for locks between threads.
+    // SAFETY: without a stack and shared memory this is a fork. The caller guarantees that neither
+    // process has another thread.
     Ok(match check(unsafe { libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize) })? {
         0 => Fork::Child,
         child => Fork::Parent { child: child as u32 },
     })
 }
 
-/// Closes all descriptors from 3 on but one. The caller must leave the process by exec or
-/// [`exit_now`](super::exec::exit_now), and neither use nor drop their owners before.
-pub(in crate::process) fn close_all_but(kept: BorrowedFd<'_>) -> io::Result<()> {
+/// Closes all descriptors from 3 on but one.
+///
+/// # Safety
+///
+/// No value that owns or borrows one of the closed descriptors may be used or dropped afterwards, on
+/// any thread. So the process has to end by exec or by [`exit_now`](super::exec::exit_now).
+pub(in crate::process) unsafe fn close_all_but(kept: BorrowedFd<'_>) -> io::Result<()> {
     let kept = kept.as_raw_fd().cast_unsigned();
     for (first, last) in [(3, kept.saturating_sub(1)), (kept + 1, u32::MAX)].into_iter().filter(|(a, b)| a <= b) {
-        // SAFETY: the owners of the descriptors are never used again.
+        // SAFETY: the caller guarantees that none of the descriptors is still in use.
         check(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0_u32) })?;
     }
     Ok(())
