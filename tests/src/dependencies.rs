@@ -6,8 +6,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Allowed workspace dependencies of each crate. `steersman-tests`, `steersman-simulator` and
-/// `xtask` may use any and are not listed.
+/// Allowed workspace dependencies of each crate, except for those in [`UNRESTRICTED`].
 const ALLOWED: &[(&str, &[&str])] = &[
     ("steersman-domain", &[]),
     ("steersman-application", &["steersman-domain"]),
@@ -83,7 +82,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Test and build crates, which may use any crate.
-const UNRESTRICTED: &[&str] = &["steersman-tests", "steersman-simulator", "xtask"];
+const UNRESTRICTED: &[&str] = &["steersman-tests", "steersman-system-tests", "steersman-simulator", "xtask"];
 
 /// Crates that the domain must not use, not even indirectly: an executor would allow I/O and time.
 const FORBIDDEN_IN_DOMAIN: &[&str] = &["tokio", "async-std", "smol", "hyper", "rustix", "libc"];

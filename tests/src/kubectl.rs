@@ -402,7 +402,7 @@ pub fn binaries() -> &'static [PathBuf] {
                 .into_iter()
                 .collect(),
         };
-        assert!(!given.is_empty(), "there is no kubectl: run `cargo xtask test`, which fetches one");
+        assert!(!given.is_empty(), "there is no kubectl: run `cargo xtask test --all`, which fetches one");
         given
     })
 }

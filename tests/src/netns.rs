@@ -38,8 +38,8 @@ pub fn nft(args: &[&str]) -> String {
     let mut command = Command::new(root.join("usr/sbin/nft"));
     set_library_path(&mut command, &root);
     let output = command.args(args).stdin(Stdio::null()).output();
-    let output =
-        output.unwrap_or_else(|error| panic!("there is no `nft` ({error}): run `cargo xtask test`, which fetches it"));
+    let output = output
+        .unwrap_or_else(|error| panic!("there is no `nft` ({error}): run `cargo xtask test --all`, which fetches it"));
     assert!(output.status.success(), "nft {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

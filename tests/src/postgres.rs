@@ -64,7 +64,7 @@ impl Postgres {
     #[must_use]
     pub fn start() -> Self {
         let given = PathBuf::from(std::env::var_os("STEERSMAN_POSTGRES").unwrap_or_else(|| "/".into()));
-        assert!(programs(&given).is_some(), "there is no PostgreSQL: run `cargo xtask test`, which fetches it");
+        assert!(programs(&given).is_some(), "there is no PostgreSQL: run `cargo xtask test --all`, which fetches it");
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut root = given.clone();
         if is_root() {

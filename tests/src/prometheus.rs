@@ -22,7 +22,7 @@ pub fn program(name: &str) -> PathBuf {
     let given =
         std::env::var_os("STEERSMAN_PROMETHEUS").unwrap_or_else(|| std::env::var_os("PATH").unwrap_or_default());
     let found = std::env::split_paths(&given).map(|dir| dir.join(name)).find(|file| file.is_file());
-    found.unwrap_or_else(|| panic!("there is no {name}: run `cargo xtask test`, which fetches it"))
+    found.unwrap_or_else(|| panic!("there is no {name}: run `cargo xtask test --all`, which fetches it"))
 }
 
 /// A running Prometheus with its own directory. Dropping it stops it.

@@ -47,7 +47,8 @@ pub fn tuple_parameters(files: &[File]) -> Vec<String> {
         let error = |name| format!("{}: `{name}` takes a tuple: use plain arguments or a struct", file.path);
         found.0.into_iter().map(error).collect::<Vec<_>>()
     };
-    sources(files).flat_map(in_file).collect()
+    // Parsing is slow without optimization, and most files cannot have such a parameter.
+    sources(files).filter(|file| file.text.contains(": (")).flat_map(in_file).collect()
 }
 
 /// Names of the functions that take a tuple.
@@ -90,7 +91,8 @@ pub fn tuple_bindings(files: &[File]) -> Vec<String> {
         let error = |name| format!("{}: `{name}` has a `let (a, b) = (x, y)`: bind one value per statement", file.path);
         found.functions.into_iter().map(error).collect::<Vec<_>>()
     };
-    sources(files).flat_map(in_file).collect()
+    // Parsing is slow without optimization, and most files cannot have such a statement.
+    sources(files).filter(|file| file.text.contains("let (")).flat_map(in_file).collect()
 }
 
 #[derive(Default)]

@@ -37,6 +37,9 @@ const UNSAFE_DIR: &str = "adapters/runtime";
 /// The one exception: implementations of `Send` and `Sync` that the compiler verifies.
 const MARKER_TRAITS: &str = "domain/src/auto_traits.rs";
 
+/// The attributes that may keep a test from running. CI runs these tests all the same: as root, on optimised libraries.
+const REASONS_TO_IGNORE: [&str; 2] = [r#"#[ignore = "needs root"]"#, r#"#[cfg_attr(not(optimised), ignore = "slow")]"#];
+
 /// A text file in the tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct File {
@@ -114,7 +117,7 @@ pub fn stray_unsafe(files: &[File]) -> Vec<String> {
         .collect()
 }
 
-/// Returns tests that are ignored for any reason except a need for root, and documentation examples
+/// Returns tests that are ignored although they neither need root nor are slow, and documentation examples
 /// that are not compiled.
 #[must_use]
 pub fn skipped_tests(files: &[File]) -> Vec<String> {
@@ -122,7 +125,8 @@ pub fn skipped_tests(files: &[File]) -> Vec<String> {
     for file in rust(files) {
         let code = code_only(&file.text);
         for (number, (written, code)) in file.text.lines().zip(code.lines()).enumerate() {
-            let ignored = code.contains("#[ignore") && !written.contains("#[ignore = \"needs root\"]");
+            let has_attribute = code.contains("#[ignore") || (code.contains("#[cfg_attr(") && code.contains(" ignore"));
+            let ignored = has_attribute && !REASONS_TO_IGNORE.contains(&written.trim());
             let comment = written.trim_start();
             let uncompiled = (comment.starts_with("///") || comment.starts_with("//!"))
                 && comment.trim_start_matches(['/', '!', ' ']).starts_with("```ignore");

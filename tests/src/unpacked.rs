@@ -1,4 +1,4 @@
-//! Programs of Debian packages, as provided by `cargo xtask test`: installed, or unpacked in a
+//! Programs of Debian packages, as provided by `cargo xtask test --all`: installed, or unpacked in a
 //! directory with their libraries.
 
 use std::path::Path;
@@ -25,7 +25,8 @@ pub fn set_library_path(command: &mut Command, root: &Path) {
 /// When the variable is not set.
 #[must_use]
 pub fn program(variable: &str, name: &str) -> Command {
-    let root = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test`"));
+    let root =
+        std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test --all`"));
     let mut command = Command::new(Path::new(&root).join("usr/bin").join(name));
     set_library_path(&mut command, Path::new(&root));
     command

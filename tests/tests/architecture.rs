@@ -76,7 +76,7 @@ fn unsafe_is_used_only_in_the_runtime() {
 }
 
 #[test]
-fn only_tests_that_need_root_are_ignored() {
+fn only_tests_that_ci_runs_are_ignored() {
     assert_none(&tree::skipped_tests(files()));
 }
 

@@ -1,5 +1,5 @@
 //! Tests that many seeds pass, that each produces a different run, and that injected bugs are
-//! detected. `cargo xtask test` builds this with optimization, without which it is slow.
+//! detected. `cargo xtask test --suite simulator` builds this with optimization, without which it is slow.
 
 use std::time::{Duration, Instant};
 use steersman_simulator::{Bug, Plan, Report, run_parallel, simulate};

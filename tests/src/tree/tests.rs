@@ -74,6 +74,8 @@ fn a_test_that_never_runs_is_found() {
     assert_eq!(left_out("#[test]\n#[ignore]\nfn f() {}"), 1);
     assert_eq!(left_out("#[ignore = \"flaky\"]"), 1);
     assert_eq!(left_out("#[ignore = \"needs root\"]"), 0);
+    assert_eq!(left_out("#[cfg_attr(not(optimised), ignore = \"slow\")]"), 0);
+    assert_eq!(left_out("#[cfg_attr(unix, ignore = \"slow\")]"), 1);
     assert_eq!(left_out("/// ```ignore\n/// x\n/// ```"), 1);
     assert_eq!(left_out("//! ```ignore"), 1);
     assert_eq!(left_out("/// ```no_run"), 0);

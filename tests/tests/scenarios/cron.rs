@@ -61,6 +61,7 @@ async fn stops(env: &TestEnv) {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn every_scheduled_time_gets_a_job_and_the_history_is_limited() {
     let history = check(
         setup(),
@@ -83,6 +84,7 @@ fn every_scheduled_time_gets_a_job_and_the_history_is_limited() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn a_schedule_follows_its_time_zone() {
     let history = check(
         setup(),
@@ -138,6 +140,7 @@ fn overlapping_runs_follow_the_concurrency_policy() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn missed_schedules_run_at_most_once() {
     for (deadline, wanted) in [(Value::Null, 1), (json!(30), 0)] {
         let history = check(
@@ -198,6 +201,7 @@ fn controllers_that_die_after_every_write_make_each_job_once() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn an_interval_counts_from_the_previous_run() {
     let history = check(
         setup(),

@@ -249,6 +249,7 @@ fn report(named: &Diagnosis, whole: &Diagnosis) -> String {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn each_failure_of_the_catalogue_is_named() {
     let mut cases = 0;
     let mut unexplained = Vec::new();

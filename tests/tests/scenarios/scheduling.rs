@@ -98,6 +98,7 @@ fn host_ports_are_given_once_per_node() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn a_thousand_pods_come_up_on_a_hundred_nodes() {
     check(
         Setup { nodes: 100, ..Setup::default() },

@@ -6,7 +6,7 @@
 //! intended change,
 //!
 //! ```text
-//! REWRITE=1 cargo test -p steersman-tests --test scenarios scripts
+//! REWRITE=1 cargo test -p steersman-tests --test scenarios scripts -- --include-ignored
 //! ```
 //!
 //! updates the traces, for review in the diff. `RUN=rollout.txt` runs one script. The directives:
@@ -266,6 +266,7 @@ fn fault(cluster: &SimulatedCluster, directive: &str, args: &mut Args<'_>) -> Ou
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn scripts_match_their_golden_traces() {
     let mut scripts = 0;
     datadriven::walk(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"), |file| {

@@ -25,7 +25,8 @@ fn each_seed(test: &str, mut play: impl FnMut(u64)) {
     for seed in (0..SEEDS).filter(|seed| one.is_none_or(|one| one == *seed)) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(seed))) {
             eprintln!(
-                "seed {seed} fails; to repeat it: {SEED}={seed} cargo test -p steersman-tests --test scenarios {test}"
+                "seed {seed} fails; to repeat it: \
+                 {SEED}={seed} cargo test -p steersman-tests --test scenarios {test} -- --include-ignored"
             );
             resume_unwind(panic);
         }
@@ -76,6 +77,7 @@ fn play(seed: u64) -> History {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn a_seed_gives_the_same_trace_twice_and_no_seed_breaks_a_rule() {
     let began = Instant::now();
     let mut hashes: BTreeSet<TraceHash> = BTreeSet::new();
@@ -125,6 +127,7 @@ fn the_seed_alone_chooses_the_interleaving() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn virtual_time_skips_idle_periods() {
     let setup = Setup { life: bad_crashes, ..Setup::default() };
     let mut simulation = setup.builder().start().expect("it starts");

@@ -6,6 +6,7 @@ use steersman_tests::tree::root;
 use steersman_tests::variations::requests;
 
 #[tokio::test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 async fn verdicts_differ_only_where_that_is_known() {
     let env =
         TestEnv::with_api("", |api| api.strict(true).node_admission(false).service_account_admission(false)).await;

@@ -4,10 +4,10 @@
 use crate::binaries::build_steer;
 use crate::kubectl::on_path;
 use crate::run::{Steps, capture, root, run, target_dir};
+use crate::test_tools::Environment;
 use crate::tools::tools_dir;
 use crate::{conda, go, python};
 use anyhow::{Context, Result, bail};
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -70,30 +70,32 @@ impl Tool {
     }
 }
 
-/// Fetches what the suite `clients` needs, and returns its variables.
+/// Fetches the libraries that the suite `clients` needs, and returns their variables.
 ///
 /// # Errors
-/// When a tool or a library is not available.
-pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
+/// When a library is not available.
+pub(crate) fn libraries() -> Result<Environment> {
     // In parallel, since each download also waits for its registry.
-    let (tools, kopf, node) = std::thread::scope(|scope| {
+    let (kopf, node) = std::thread::scope(|scope| {
         let kopf = scope.spawn(python_libraries);
-        let node = scope.spawn(|| node_libraries("client-node", &format!("{EXAMPLES}/node")));
-        (programs(), kopf.join(), node.join())
+        let node = node_libraries("client-node", &format!("{EXAMPLES}/node"));
+        (kopf.join(), node)
     });
-    let (Ok(kopf), Ok(node)) = (kopf, node) else { bail!("a download has panicked") };
+    let Ok(kopf) = kopf else { bail!("a download has panicked") };
     let kopf = kopf.context("the operator in Python needs python3 3.11 or newer, with pip")?;
     let node = node.context("the operator in JavaScript needs node 18 or newer, with npm")?;
     Ok(vec![
-        ("STEERSMAN_CLIENT_TOOLS", tools?.into()),
         ("STEERSMAN_KOPF", kopf.into()),
         ("STEERSMAN_NODE_MODULES", node.into()),
-        ("STEERSMAN_OIDC_MODULES", node_libraries("oidc", "tests/tests/clients/oidc")?.into()),
+        ("STEERSMAN_OIDC_MODULES", node_libraries("oidc", "tests/system/tests/clients/oidc")?.into()),
     ])
 }
 
-/// Returns a directory with links to the chosen programs, so that none hides another.
-fn programs() -> Result<PathBuf> {
+/// Returns a directory with links to Helm, Kustomize and OpenSSL, so that none hides another.
+///
+/// # Errors
+/// When a program is not available.
+pub(crate) fn programs() -> Result<PathBuf> {
     let dir = empty_dir(tools_dir()?.join("clients"))?;
     for tool in [HELM, KUSTOMIZE, OPENSSL] {
         let program = tool.dir()?.join(tool.program);

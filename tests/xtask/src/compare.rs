@@ -1,7 +1,7 @@
 //! `compare`: sends the same requests to `steer` and to a real kube-apiserver. See `tests/compare`
 //! for the requests and the comparison.
 
-use crate::binaries::{build_steer, cargo_suite};
+use crate::binaries::{Profile, build_steer};
 use crate::conda;
 use crate::kubectl::on_path;
 use crate::run::run;
@@ -37,5 +37,5 @@ pub(crate) fn compare(files: &[&str]) -> Result<()> {
     if !is_all {
         return Ok(());
     }
-    run(cargo_suite(&["test", "--quiet", "--test", "wire", "lives"])?.env("STEERSMAN_RECORD_LIVES", programs))
+    run(Profile::Suite.cargo(&["test", "--quiet", "--test", "wire", "lives"])?.env("STEERSMAN_RECORD_LIVES", programs))
 }

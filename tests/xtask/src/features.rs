@@ -27,17 +27,14 @@ const SELECTION: [&str; 7] = [
         steersman-raft/testing,steersman-raft/tls",
 ];
 
-/// Lints every combination, or only each feature alone. Other steps have none and all.
+/// Lints every combination.
 ///
 /// # Errors
 /// When a combination has an error or a warning.
-pub(crate) fn check(is_thorough: bool) -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     let features = library_features()?;
     // `redis` includes `postgres`.
-    let is_wanted = |it: &Vec<&str>| match is_thorough {
-        true => it.contains(&"postgres") || !it.contains(&"redis"),
-        false => it.len() == 1,
-    };
+    let is_wanted = |it: &Vec<&str>| it.contains(&"postgres") || !it.contains(&"redis");
     for combination in combinations(&features).into_iter().filter(is_wanted) {
         run(&mut clippy(&combination, "human")?).with_context(|| format!("features = {combination:?}"))?;
     }

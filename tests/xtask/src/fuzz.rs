@@ -1,6 +1,6 @@
 //! `fuzz`: repeats the tests whose names begin with `fuzz_`, with new seeds. See `domain/src/testing/fuzz.rs`.
 
-use crate::binaries::build_tests;
+use crate::binaries::Profile;
 use crate::run::capture;
 use anyhow::{Context, Result, bail, ensure};
 use std::process::Command;
@@ -17,7 +17,7 @@ pub(crate) fn fuzz(options: &[&str]) -> Result<()> {
         _ => bail!("the only option is --seconds N"),
     });
     let first = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs() * 1000;
-    for binary in build_tests(&["--tests"])? {
+    for binary in Profile::Suite.build_tests(&["--tests"])? {
         let listed = capture(Command::new(&binary.program).args(["--list", "::fuzz_"]))?;
         for test in listed.lines().filter_map(|line| line.strip_suffix(": test")) {
             let started = Instant::now();

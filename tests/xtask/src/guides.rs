@@ -1,7 +1,7 @@
 //! Checks each program of the guides with the dependency lines that precede it in its guide.
 //!
 //! A crate of its own for each guide would compile the workspace again. So rustc gets the results of
-//! the step `features` instead: `steersman` with exactly the features of its line, and no crate that has
+//! [`clippy`] instead: `steersman` with exactly the features of its line, and no crate that has
 //! no line. Other crates have their features in the workspace, which must include those of their lines.
 
 use crate::features::clippy;

@@ -1,7 +1,7 @@
 //! `kubernetes`: runs the mirror and the library against a real Kubernetes. This module provides the programs, and
 //! `tests/conformance/mirror.py` does the rest.
 
-use crate::binaries::{build_steer, build_tests};
+use crate::binaries::{Profile, build_steer};
 use crate::run::{root, run, target_dir};
 use anyhow::{Context, Result};
 use std::process::{Command, Stdio};
@@ -14,7 +14,8 @@ pub(crate) fn kubernetes(options: &[&str]) -> Result<()> {
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = [crate::compare::kubernetes()?].into_iter().chain(std::env::split_paths(&installed));
     let steer = build_steer(&[])?;
-    let library = build_tests(&["--test", "embedding"])?.pop().context("cargo built no tests of the library")?;
+    let library =
+        Profile::Suite.build_tests(&["--test", "embedding"])?.pop().context("cargo built no tests of the library")?;
     let mut tests = Command::new("python3");
     tests.arg(root()?.join("tests/conformance/mirror.py")).arg("--library").arg(library.program);
     tests.arg("--output").arg(target_dir()?.join("kubernetes")).arg("--steer").arg(steer);

@@ -37,9 +37,13 @@ mod schema;
 mod semver_report;
 mod simulate;
 mod site;
-mod suite;
+mod stopwatch;
+mod suites;
 mod tally;
 mod targets;
+mod test;
+mod test_options;
+mod test_tools;
 mod tools;
 mod verify;
 mod vm;
@@ -49,12 +53,15 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  verify [--all]    format, lints, features, documentation, licences, crate archives, field tables: reads only. --all
-                    adds every combination of features, macOS, and a build of each archive
+  verify [--all] [--install-packages]
+                    format, lints, the programs of the guides, documentation, licences, crate archives, field tables:
+                    reads only. --all adds every combination of features, macOS, and a build of each archive
   fix               generate the field tables, format, and apply automatic lint fixes
-  test [--filter NAME]
-                    fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
-  build             only build `steer` and the tests
+  test [--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages]
+                    run the first tier of tests, which needs only Rust and a C compiler. The second tier needs Debian 12,
+                    and downloads the tools of its suites. --all runs both tiers. No package is installed without
+                    --install-packages
+  build             only build `steer` and the tests of both tiers, with optimised libraries
   clients           run the example operators in Go and Java against `steer envtest-assets`
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
@@ -91,16 +98,12 @@ usage: cargo xtask TASK
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
-    let provided = if matches!(argv[..], ["test" | "verify", ..]) { prerequisites::provide() } else { Ok(()) };
     let outcome = match argv.as_slice() {
-        _ if provided.is_err() => provided,
-        ["verify"] => verify::verify(false),
-        ["verify", "--all"] => verify::verify(true),
+        ["verify", options @ ..] => verify::verify(options),
         ["site"] => site::site(),
         ["pictures"] => pictures::pictures(),
         ["fix"] => verify::fix(),
-        ["test"] => suite::test(None),
-        ["test", "--filter", name] => suite::test(Some(name)),
+        ["test", options @ ..] => test::test(options),
         ["build"] => binaries::build_steer(&["--tests"]).map(drop),
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),

@@ -2,10 +2,10 @@
 //!
 //! Output is only captured on request, so that users see the original messages of each tool.
 
+use crate::stopwatch::Stopwatch;
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 /// Returns the root of the workspace, based on the location of this crate.
 ///
@@ -88,12 +88,12 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// Runs a step and prints its result and duration on one line.
+    /// Runs a step and prints its result and its times on one line.
     pub(crate) fn step(&mut self, name: &str, work: impl FnOnce() -> Result<()>) {
-        let start = Instant::now();
+        let stopwatch = Stopwatch::start();
         println!("-- {name}");
         match work() {
-            Ok(()) => println!("   {name}: ok ({:.1} s)", start.elapsed().as_secs_f64()),
+            Ok(()) => println!("   {name}: ok ({})", stopwatch.stop()),
             Err(error) => {
                 println!("   {name}: FAILED: {error:#}");
                 self.failed.push(name.to_owned());

@@ -2,8 +2,8 @@
 //!
 //! The book has the layout of the repository, so that links to the README, to examples and to source files work in both.
 
-use crate::conda;
 use crate::run::{root, run, target_dir};
+use crate::tools;
 use anyhow::{Context, Result, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -93,7 +93,7 @@ fn broken_links(pages: &BTreeMap<PathBuf, String>, exists: impl Fn(&Path) -> boo
 /// # Errors
 /// When mdBook is not available, or a link is broken, such as one to a page that `docs/SUMMARY.md` lacks.
 pub(crate) fn site() -> Result<()> {
-    let mdbook = conda::programs("mdbook", &["mdbook=0.5"])?.join("mdbook");
+    let mdbook = tools::mdbook()?;
     let dir = target_dir()?.join("site");
     run(Command::new("rm").arg("-rf").arg(&dir))?;
     let pages = stage(&root()?, &dir.join("src"))?;

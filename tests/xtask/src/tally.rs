@@ -4,7 +4,7 @@
 //! has not changed since Rust 1.0. Other failures (a crashed binary, a failed build) appear in the
 //! exit status of the suite and count as one failure.
 
-use std::time::Duration;
+use crate::stopwatch::Cost;
 
 /// Totals of all test binaries in a run.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -21,8 +21,8 @@ pub(crate) struct Tally {
     pub(crate) is_in_report: bool,
     /// Ignored tests with their reasons, in order.
     pub(crate) ignored: Vec<String>,
-    /// Duration of each suite, in order.
-    pub(crate) times: Vec<(String, Duration)>,
+    /// Time of each step and suite, in order.
+    pub(crate) costs: Vec<(String, Cost)>,
     /// Number of failures before the current suite.
     pub(crate) failed_before: u64,
 }
@@ -63,13 +63,14 @@ impl Tally {
 
     /// Ends a suite. If it failed without a failed test, the build failed or the binary crashed,
     /// which counts as one failure.
-    pub(crate) fn end(&mut self, suite: &str, time: Duration, succeeded: bool) {
+    pub(crate) fn end(&mut self, suite: &str, cost: Cost, succeeded: bool) {
         if !succeeded && self.failed == self.failed_before {
             self.failed += 1;
             self.failures.push(format!("{suite}: it did not build, or died (see above)"));
         }
-        (self.failed_before, self.is_in_report) = (self.failed, false);
-        self.times.push((suite.to_owned(), time));
+        self.failed_before = self.failed;
+        self.is_in_report = false;
+        self.costs.push((suite.to_owned(), cost));
     }
 
     /// Returns the last line of a run.
@@ -117,10 +118,10 @@ mod tests {
             ("", false, "15 passed, 3 failed"),
         ] {
             lines.lines().for_each(|line| tally.read(line));
-            tally.end("suite", Duration::from_secs(1), succeeded);
+            tally.end("suite", Cost::default(), succeeded);
             assert_eq!(tally.summary(), summary);
         }
-        assert_eq!(tally.times.len(), 4);
+        assert_eq!(tally.costs.len(), 4);
     }
 
     #[test]

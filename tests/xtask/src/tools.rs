@@ -12,6 +12,8 @@ const CARGO_DENY: [&str; 2] = ["0.19.", "0.20."];
 const CARGO_DENY_FALLBACK: &str = "0.20.2";
 /// The version of cargo-machete.
 const MACHETE: &str = "0.9.1";
+/// The version of mdBook.
+const MDBOOK: &str = "0.5.2";
 /// The version of cargo-semver-checks. Each reads the documentation of some toolchains only.
 const SEMVER_CHECKS: &str = "0.51.0";
 
@@ -50,20 +52,33 @@ pub(crate) fn cargo_deny() -> Result<PathBuf> {
     build_tool("cargo-deny", CARGO_DENY_FALLBACK)
 }
 
-/// Returns the cargo-machete of conda-forge, else one that is built once in `target/tools`.
+/// Returns cargo-machete.
 ///
 /// # Errors
 /// When a required build fails.
 pub(crate) fn cargo_machete() -> Result<PathBuf> {
-    let cached = tools_dir()?.join("bin/cargo-machete");
+    download_or_build("cargo-machete", MACHETE)
+}
+
+/// Returns mdBook.
+///
+/// # Errors
+/// When a required build fails.
+pub(crate) fn mdbook() -> Result<PathBuf> {
+    download_or_build("mdbook", MDBOOK)
+}
+
+/// Returns a program of conda-forge, else the one of crates.io, which is built once in `target/tools`.
+fn download_or_build(name: &str, version: &str) -> Result<PathBuf> {
+    let cached = tools_dir()?.join("bin").join(name);
     if cached.is_file() {
         return Ok(cached);
     }
-    match conda::programs("cargo-machete", &[&format!("cargo-machete={MACHETE}")]) {
-        Ok(bin) => Ok(bin.join("cargo-machete")),
+    match conda::programs(name, &[&format!("{name}={version}")]) {
+        Ok(bin) => Ok(bin.join(name)),
         Err(error) => {
-            println!("   conda-forge's cargo-machete is not available: {error:#}");
-            build_tool("cargo-machete", MACHETE)
+            println!("   conda-forge's {name} is not available: {error:#}");
+            build_tool(name, version)
         }
     }
 }

@@ -1,19 +1,25 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::run::{Steps, cargo, run};
-use crate::{features, guides, python, schema, tools};
-use anyhow::Result;
+use crate::{features, guides, prerequisites, python, schema, tools};
+use anyhow::{Result, bail};
 
 /// Checks formatting, lints, the library's features, the programs of the guides, the documentation and its site, the
 /// licences, bans and sources of all dependencies, that each is used, and that the generated field tables are current.
-/// `is_thorough` adds what compiles the library many more times.
+/// `--all` adds what compiles the library many more times.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
 ///
 /// # Errors
 /// Names the failed steps; all steps run.
-pub(crate) fn verify(is_thorough: bool) -> Result<()> {
+pub(crate) fn verify(options: &[&str]) -> Result<()> {
+    if let Some(unknown) = options.iter().find(|option| !["--all", "--install-packages"].contains(option)) {
+        bail!("verify has no option {unknown}: use --all or --install-packages");
+    }
+    let is_thorough = options.contains(&"--all");
+    prerequisites::require(&prerequisites::VERIFY, options.contains(&"--install-packages"))?;
+
     let mut steps = Steps::default();
     steps.step("lock file", || {
         run(cargo(&["metadata", "--locked", "--format-version", "1"])?.stdout(std::process::Stdio::null()))
@@ -22,7 +28,10 @@ pub(crate) fn verify(is_thorough: bool) -> Result<()> {
     steps.step("lints", || {
         run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "--deny", "warnings"])?)
     });
-    steps.step("combinations of features", || features::check(is_thorough));
+    // Otherwise only the combinations that the guides name are linted.
+    if is_thorough {
+        steps.step("combinations of features", features::check);
+    }
     steps.step("programs of the guides", guides::check);
     // The embeddable crate alone, with only those features of its dependencies that it asks for.
     steps.step("small crate", || {
@@ -42,7 +51,9 @@ pub(crate) fn verify(is_thorough: bool) -> Result<()> {
     }
     steps.step("site", crate::site::site);
     steps.step("documentation", || {
-        run(cargo(&["doc", "--quiet", "--workspace", "--no-deps"])?.env("RUSTDOCFLAGS", "--deny warnings"))
+        // With the examples, cargo selects the features of the tests, and reuses the dependencies of the step `lints`.
+        let mut doc = cargo(&["doc", "--quiet", "--workspace", "--no-deps", "--lib", "--bins", "--examples"])?;
+        run(doc.env("RUSTDOCFLAGS", "--deny warnings"))
     });
     steps.step("licences, bans and sources", || {
         let deny = tools::cargo_deny()?;

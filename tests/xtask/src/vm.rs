@@ -1,7 +1,7 @@
 //! `vm`: runs `steer` and the tests of the process runtime on the kernels that Debian ships, with cgroups v2, in an
 //! emulated [`machine`]. The host's own kernel is usually newer than those of users.
 
-use crate::binaries;
+use crate::binaries::{self, Profile};
 use crate::machine::{self, Boot, Kernel, Machine};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ fn run(kernel: Kernel, files: &[(PathBuf, String)], script: &str) -> Result<()> 
 
 fn build_runtime_tests() -> Result<PathBuf> {
     println!("-- building the tests of the process runtime");
-    let tests = binaries::build_tests(&["--test", "process"])?.pop();
+    let tests = Profile::Suite.build_tests(&["--test", "process"])?.pop();
     Ok(tests.context("cargo built no tests of the process runtime")?.program)
 }
 

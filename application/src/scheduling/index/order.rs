@@ -376,6 +376,7 @@ mod tests {
         }
 
         #[test]
+        #[cfg_attr(not(optimised), ignore = "slow")]
         fn search_matches_a_linear_scan(
             start in proptest::collection::vec((0_u64..50, 0_i64..20, 0_i64..20), 0..3000),
             changes in proptest::collection::vec((0_usize..3500, 0_u64..50, 0_i64..20, 0_i64..20), 0..3000),

@@ -164,6 +164,7 @@ proptest! {
     }
 
     #[test]
+    #[cfg_attr(not(optimised), ignore = "slow")]
     fn matches_the_reference_on_large_clusters(
         start in 65_usize..260,
         templates in templates(),

@@ -75,6 +75,7 @@ fn heartbeats_are_rare_without_faults_or_autoscalers() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn a_run_is_a_function_of_its_seed() {
     let output = |script: &Script| {
         let (report, result) = run_and_report(script);
@@ -176,6 +177,7 @@ fn pods_of_a_failed_node_count_as_lost_immediately() {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn runs_stop_at_the_time_limit_or_when_not_converging() {
     let (report, _) = run_and_report(&Script { span: Some(Duration::from_secs(600)), ..script() });
     assert_eq!((report.simulated_seconds, report.unfinished), (600.0, false));

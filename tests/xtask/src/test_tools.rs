@@ -1,0 +1,101 @@
+//! The tools of the second tier of tests. Each is downloaded once to `target/tools`, and none is installed.
+
+use crate::kubectl::{kubectls, version};
+use crate::packages::{depends, programs, with_libraries};
+use crate::postgres::postgres;
+use crate::{clients, npm, python};
+use anyhow::{Context, Result};
+use std::ffi::OsString;
+
+/// The accessibility checker.
+const AXE: &str = "axe-core@4.14.1";
+
+/// The variables that tell the tests where their tools are.
+pub(crate) type Environment = Vec<(&'static str, OsString)>;
+
+/// Something that a suite needs besides Rust.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TestTool {
+    Axe,
+    Chromium,
+    /// The libraries of the example operators, and an OIDC provider.
+    ClientLibraries,
+    /// Helm, Kustomize and OpenSSL.
+    ClientPrograms,
+    Curl,
+    Faketime,
+    /// The programs from which tests build container images.
+    Images,
+    Kubectl,
+    Nftables,
+    /// An ACME server.
+    Pebble,
+    Postgres,
+    Prometheus,
+    /// The dependencies of our Python package.
+    Python,
+}
+
+impl TestTool {
+    /// Downloads the tool unless it is there, and returns its variables.
+    ///
+    /// # Errors
+    /// When the tool is not available.
+    pub(crate) fn fetch(self) -> Result<Environment> {
+        let (variable, value): (_, OsString) = match self {
+            Self::ClientLibraries => return clients::libraries(),
+            Self::Axe => ("STEERSMAN_AXE", npm::files(AXE).context("axe-core needs npm")?.join("axe.min.js").into()),
+            Self::Chromium => ("STEERSMAN_CHROMIUM", package("chromium")?),
+            Self::ClientPrograms => ("STEERSMAN_CLIENT_TOOLS", clients::programs()?.into()),
+            Self::Curl => ("STEERSMAN_CURL", package("curl")?),
+            Self::Faketime => ("STEERSMAN_FAKETIME", faketime()?),
+            Self::Images => ("STEERSMAN_IMAGE_PACKAGES", image_packages()?),
+            Self::Kubectl => ("STEERSMAN_KUBECTLS", kubectl_paths()?),
+            Self::Nftables => ("STEERSMAN_NFTABLES", package("nftables")?),
+            Self::Pebble => ("STEERSMAN_PEBBLE", package("pebble")?),
+            Self::Postgres => ("STEERSMAN_POSTGRES", postgres().with_context(|| unavailable("postgresql"))?.into()),
+            Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
+            Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML needs pip")?.into()),
+        };
+        Ok(vec![(variable, value)])
+    }
+}
+
+fn unavailable(package: &str) -> String {
+    format!("Debian's package `{package}` is not available: put it where `apt-get download` finds it")
+}
+
+/// Returns the directory that has a package of Debian and its libraries.
+fn package(name: &str) -> Result<OsString> {
+    Ok(with_libraries(name).with_context(|| unavailable(name))?.into())
+}
+
+fn faketime() -> Result<OsString> {
+    let dir = programs("libfaketime", &["libfaketime.so.1"]).with_context(|| unavailable("libfaketime"))?;
+    Ok(dir.join("libfaketime.so.1").into())
+}
+
+fn prometheus() -> Result<OsString> {
+    Ok(programs("prometheus", &["prometheus", "promtool"]).with_context(|| unavailable("prometheus"))?.into())
+}
+
+fn kubectl_paths() -> Result<OsString> {
+    let kubectls = kubectls()?;
+    for kubectl in &kubectls {
+        println!("   kubectl {} at {}", version(kubectl)?, kubectl.display());
+    }
+    std::env::join_paths(&kubectls).context("a path to kubectl holds a colon")
+}
+
+/// Returns the directories with the programs from which tests build container images.
+fn image_packages() -> Result<OsString> {
+    let mut names = ["busybox-static", "nginx", "redis-tools", "uidmap"].map(str::to_owned).to_vec();
+    for name in depends(&["python3"])? {
+        if name.starts_with("python3.") {
+            names.push(format!("{name}-minimal"));
+        }
+    }
+    let mut roots = names.iter().map(|name| package(name)).collect::<Result<Vec<_>>>()?;
+    roots.push(postgres().with_context(|| unavailable("postgresql"))?.into());
+    Ok(std::env::join_paths(roots)?)
+}
