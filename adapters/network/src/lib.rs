@@ -9,6 +9,9 @@
 //! Nothing here reads the API. `facade/src/network` turns Services and EndpointSlices into the specs
 //! of the proxy and the zone of the name server. To support a further field of a Service, add it to
 //! the spec in `proxy/spec.rs`, fill it in there, and test it in `proxy/tests`.
+//!
+//! The other adapters also find here what their own requests share: the HTTP client ([`outbound`]), the verification
+//! of servers ([`tls`]), and the rules for [`retries`].
 
 #![warn(missing_docs)]
 
@@ -19,10 +22,12 @@ pub mod health;
 pub mod host_routes;
 pub mod links;
 pub mod netlink;
+pub mod outbound;
 pub mod packets;
 pub mod pod_sockets;
 pub mod port_stream;
 pub mod proxy;
+pub mod retries;
 pub mod router;
 pub mod tls;
 

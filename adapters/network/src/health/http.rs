@@ -2,14 +2,15 @@
 //! another host counts as success, as in Kubernetes. Only the head of a response is read.
 
 use super::connect;
+use crate::outbound::{Client, Dial, Error};
+use crate::tls::{self, Trust};
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Uri, header};
-use http_body_util::Empty;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_domain::Str;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 
 /// Maximum number of redirects.
 const MAX_REDIRECTS: usize = 10;
@@ -91,49 +92,48 @@ async fn send_request(
     path: &str,
     headers: &[(Str, Str)],
 ) -> Result<(u16, Option<String>), String> {
-    let stream = connect(ip, host, port).await?;
     let name = if host.is_empty() { ip.to_string() } else { host.to_owned() };
-    let mut request = Request::get(path)
+    let invalid_path = |error: http::Error| format!("invalid path {path:?}: {error}");
+    let url = Uri::builder().scheme(if tls { "https" } else { "http" }).authority(format!("{ip}:{port}"));
+    let mut request = Request::get(url.path_and_query(path).build().map_err(invalid_path)?)
         .header(header::HOST, format!("{name}:{port}"))
         .header(header::USER_AGENT, concat!("steersman/", env!("CARGO_PKG_VERSION")))
         .header(header::ACCEPT, "*/*")
         .header(header::CONNECTION, "close")
-        .body(Empty::<bytes::Bytes>::new())
-        .map_err(|error| format!("invalid path {path:?}: {error}"))?;
+        .body(Bytes::new())
+        .map_err(invalid_path)?;
     for (name, value) in headers {
         let name = HeaderName::try_from(name.as_str()).map_err(|error| format!("header {name:?}: {error}"))?;
         let value = HeaderValue::try_from(value.as_str()).map_err(|error| format!("header {name}: {error}"))?;
         request.headers_mut().insert(name, value);
     }
-    if !tls {
-        return exchange(stream, request).await;
-    }
-    let server = ServerName::try_from(name).map_err(|error| error.to_string())?;
-    // Probes accept any certificate, as in Kubernetes.
-    let config = crate::tls::client(crate::tls::Trust::Any).with_no_client_auth();
-    let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(server, stream).await;
-    exchange(stream.map_err(|error| format!("TLS handshake at port {port} failed: {error}"))?, request).await
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Empty<bytes::Bytes>>,
-) -> Result<(u16, Option<String>), String> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    let mut pending = std::pin::pin!(sender.send_request(request));
-    let mut connection = std::pin::pin!(connection);
-    let response = tokio::select! {
-        biased;
-        response = &mut pending => response,
-        ended = &mut connection => match ended {
-            Ok(()) => pending.await,
-            Err(error) => Err(error),
-        },
-    };
-    let response = response.map_err(|error| format!("HTTP request failed: {error}"))?;
+    // Probes accept any certificate, as in Kubernetes. They never use a proxy.
+    let client = Client::builder(|| Ok(Arc::new(tls::client(Trust::Any).with_no_client_auth())))
+        .server_name(name)
+        .dial(Target { ip, host: host.to_owned(), port })
+        .build();
+    // A kept connection would hide that the pod accepts no new ones.
+    let response = client.send_on_new_connection(request).await.map_err(|error| match error {
+        Error::Configuration(reason) | Error::Dial { reason, .. } => reason,
+        Error::Handshake(error) => format!("TLS handshake at port {port} failed: {error}"),
+        error => format!("HTTP request failed: {error}"),
+    })?;
     let location = response.headers().get(header::LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
     Ok((response.status().as_u16(), location))
+}
+
+/// The server of a probe. Its addresses are checked, and a container is reached from inside its network.
+struct Target {
+    ip: Ipv4Addr,
+    host: String,
+    port: u16,
+}
+
+#[async_trait::async_trait]
+impl Dial for Target {
+    async fn dial(&self) -> io::Result<TcpStream> {
+        connect(self.ip, &self.host, self.port).await.map_err(io::Error::other)
+    }
 }
 
 #[cfg(test)]
@@ -197,6 +197,19 @@ mod tests {
         assert_eq!(probe(&[away]).await.0, Ok(()), "not followed");
         let round = "HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n";
         assert!(probe(&[round; 11]).await.0.unwrap_err().contains("10 redirects"));
+    }
+
+    #[tokio::test]
+    async fn a_failed_connection_names_its_step() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let closed = socket.local_addr().unwrap().port();
+        let error = get(Ipv4Addr::LOCALHOST, "", closed, false, "/", &[]).await.unwrap_err();
+        assert!(error.starts_with(&format!("cannot connect to 127.0.0.1:{closed}: Connection refused")), "{error}");
+
+        let (plain, _) = server(vec!["HTTP/1.1 400 Bad Request\r\n\r\n".into()]).await;
+        let error = get(Ipv4Addr::LOCALHOST, "", plain, true, "/", &[]).await.unwrap_err();
+        assert!(error.starts_with(&format!("TLS handshake at port {plain} failed: ")), "{error}");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::ports::{Image, ImageError, ProgressFn, PullProgress, PullRequest, RegistryCredential};
+use steersman_network::outbound::Proxies;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -51,7 +52,7 @@ impl Pull {
         let mut failure: Option<ImageError> = None;
         for endpoint in Endpoint::all(&self.settings, registry) {
             let certificates = Certificates::find(&self.settings, registry, &endpoint.host);
-            let http = Arc::new(Http::new(certificates, self.settings.timeout));
+            let http = Arc::new(Http::new(certificates, Proxies::from_environment(), self.settings.timeout));
             match self.with_any_account(&http, &endpoint, &protected, present.as_ref()).await {
                 Ok(image) => return Ok(image),
                 Err(error) => {

@@ -2,7 +2,7 @@
 
 use super::auth::Challenge;
 use super::digest::digest_of;
-use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, is_loopback};
+use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin};
 use super::manifest::{ACCEPTED_TYPES, MAX_DOCUMENT_BYTES, printable};
 use super::settings::ImageSettings;
 use base64::Engine as _;
@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 use steersman_domain::ports::{IDENTITY_TOKEN_USER, ImageError, RegistryCredential};
 use steersman_domain::{DEFAULT_REGISTRY, ImageReference, canonical_registry, is_digest};
+use steersman_network::outbound::is_loopback;
 
 /// A request waits this long and this often for a server that throttles it or is in trouble. Longer delays
 /// fail the pull, so that the pod's status shows them.

@@ -1,0 +1,163 @@
+//! The steps of a new connection: TCP, the tunnel of a proxy, and TLS.
+
+use super::connection::{Connection, Stream};
+use super::error::Error;
+use super::proxies::{Proxies, is_tls, port};
+use bytes::Bytes;
+use http::{Request, Uri, header};
+use http_body_util::Empty;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::proxy::matcher::Intercept;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use std::error::Error as _;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tower_service::Service as _;
+
+type TlsSource = Box<dyn Fn() -> Result<Arc<ClientConfig>, Error> + Send + Sync>;
+
+/// A source of TCP connections, for a server that the sockets of the host may not reach.
+#[async_trait::async_trait]
+pub(crate) trait Dial: Send + Sync {
+    async fn dial(&self) -> io::Result<TcpStream>;
+}
+
+/// The settings for the connections of one client.
+pub(super) struct Connector {
+    tls: TlsSource,
+    pub(super) server_name: Option<String>,
+    pub(super) proxies: Proxies,
+    pub(super) dial: Option<Arc<dyn Dial>>,
+    pub(super) dial_timeout: Option<Duration>,
+    pub(super) connect_timeout: Option<Duration>,
+}
+
+impl Connector {
+    pub(super) fn new(tls: TlsSource) -> Self {
+        Connector {
+            tls,
+            server_name: None,
+            proxies: Proxies::default(),
+            dial: None,
+            dial_timeout: None,
+            connect_timeout: None,
+        }
+    }
+
+    async fn connect(&self, url: &Uri, is_pooled: bool) -> Result<Connection, Error> {
+        let proxy = self.proxies.for_url(url);
+        if !is_tls(url) {
+            let stream = self.dial(url, proxy.as_ref()).await?;
+            return Ok(Connection::new(Box::new(stream), proxy.is_some(), is_pooled));
+        }
+        let name = self.server_name(url)?;
+        let tls = TlsConnector::from((self.tls)()?);
+        let stream = self.dial(url, proxy.as_ref()).await?;
+        let stream: Box<dyn Stream> = match &proxy {
+            Some(proxy) => tunnel(stream, proxy, &address(url)).await?,
+            None => Box::new(stream),
+        };
+        let stream = tls.connect(name, stream).await.map_err(|error| Error::Handshake(Arc::new(error)))?;
+        Ok(Connection::new(Box::new(stream), false, is_pooled))
+    }
+
+    fn server_name(&self, url: &Uri) -> Result<ServerName<'static>, Error> {
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = self.server_name.as_deref().unwrap_or(host);
+        ServerName::try_from(name.to_owned()).map_err(|error| Error::Configuration(error.to_string()))
+    }
+
+    /// Opens a TCP connection to the proxy if there is one, and otherwise to the server.
+    async fn dial(&self, url: &Uri, proxy: Option<&Intercept>) -> Result<TcpStream, Error> {
+        let failed = |reason: String| Error::Dial { address: address(url), reason };
+        match (proxy, &self.dial) {
+            (Some(proxy), _) => self.dial_host(proxy.uri()).await.map_err(Error::ProxyUnreachable),
+            (None, Some(own)) => own.dial().await.map_err(|error| failed(error.to_string())),
+            (None, None) => self.dial_host(url).await.map_err(failed),
+        }
+    }
+
+    async fn dial_host(&self, url: &Uri) -> Result<TcpStream, String> {
+        let connecting = configure(HttpConnector::new(), self.dial_timeout).call(url.clone());
+        match connecting.await {
+            Ok(stream) => Ok(stream.into_inner()),
+            // The error itself names only the step. Its source is the error of the system.
+            Err(error) => Err(error.source().map_or_else(|| error.to_string(), ToString::to_string)),
+        }
+    }
+}
+
+/// Sets the options of TCP connections. The resolver is a parameter so that tests can supply addresses.
+pub(super) fn configure<R>(mut tcp: HttpConnector<R>, timeout: Option<Duration>) -> HttpConnector<R> {
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(timeout);
+    tcp
+}
+
+/// Returns the host and the port of a URL.
+fn address(url: &Uri) -> String {
+    format!("{}:{}", url.host().unwrap_or_default(), port(url))
+}
+
+/// Asks a proxy for a tunnel with CONNECT. hyper-util's `Tunnel` would drop the status of a refusal, by which a user
+/// tells a forbidden host from an unreachable one.
+async fn tunnel(stream: TcpStream, proxy: &Intercept, target: &str) -> Result<Box<dyn Stream>, Error> {
+    let mut request = Request::connect(target).header(header::HOST, target);
+    if let Some(account) = proxy.basic_auth() {
+        request = request.header(header::PROXY_AUTHORIZATION, account);
+    }
+    let request = request.body(Empty::<Bytes>::new()).map_err(|error| Error::Configuration(error.to_string()))?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(proxy_failed)?;
+    // The task ends when it has handed over the tunnel, or when the sender and the response are dropped.
+    tokio::spawn(connection.with_upgrades());
+    let response = sender.send_request(request).await.map_err(proxy_failed)?;
+    if !response.status().is_success() {
+        return Err(Error::ProxyRefused(response.status()));
+    }
+    let tunnel = hyper::upgrade::on(response).await.map_err(proxy_failed)?;
+    Ok(Box::new(TokioIo::new(tunnel)))
+}
+
+fn proxy_failed(error: hyper::Error) -> Error {
+    Error::ProxyUnreachable(Error::of_exchange(&error).to_string())
+}
+
+/// A connector in the form that hyper-util's client calls.
+#[derive(Clone)]
+pub(super) struct Service {
+    pub(super) connector: Arc<Connector>,
+    pub(super) is_pooled: bool,
+}
+
+impl tower_service::Service<Uri> for Service {
+    type Response = TokioIo<Connection>;
+    type Error = Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let Service { connector, is_pooled } = self.clone();
+        Box::pin(async move {
+            let connecting = Box::pin(connector.connect(&url, is_pooled));
+            let connection = match connector.connect_timeout {
+                Some(limit) => {
+                    tokio::time::timeout(limit, connecting).await.map_err(|_| Error::ConnectTimeout(limit))?
+                }
+                None => connecting.await,
+            };
+            connection.map(TokioIo::new)
+        })
+    }
+}
