@@ -18,16 +18,15 @@ use bytes::Bytes;
 use connect::Connector;
 pub use discovery::{Discovery, Resource};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Response, StatusCode};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
+use hyper::{HeaderMap, Request, Response, StatusCode};
 pub use kubeconfig::{ContextId, default_state_dir};
 pub use objects::items;
 pub use request::ApiRequest;
 pub(crate) use request::encode;
-use retries::{AttemptError, Retries};
+use retries::{AttemptError, Attempts};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -35,6 +34,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::IdempotencyKey;
+use steersman_network::retries::failover_order;
 pub use target::{Target, resolve, resolve_one};
 pub use websocket::{ChannelReceiver, ChannelSender};
 
@@ -105,7 +105,7 @@ pub fn has_status(error: &anyhow::Error, code: u16) -> bool {
     error.downcast_ref::<StatusError>().is_some_and(|status| status.code == code)
 }
 
-/// A connection to one server of a cluster, opened on first use and kept while idle.
+/// The client of a cluster. It uses one server at a time, connects on first use, and keeps idle connections.
 #[derive(Debug)]
 pub struct Api {
     connectors: Vec<Connector>,
@@ -113,7 +113,6 @@ pub struct Api {
     current_server: AtomicUsize,
     /// Default namespace.
     pub namespace: String,
-    idle: Mutex<Option<SendRequest<Full<Bytes>>>>,
     /// The warnings that were printed; `None` prints none.
     warned: Option<Mutex<BTreeSet<String>>>,
 }
@@ -147,13 +146,7 @@ impl Api {
     }
 
     fn with_connectors(connectors: Vec<Connector>, namespace: String) -> Self {
-        Self {
-            connectors,
-            current_server: AtomicUsize::new(0),
-            namespace,
-            idle: Mutex::default(),
-            warned: Some(Mutex::default()),
-        }
+        Self { connectors, current_server: AtomicUsize::new(0), namespace, warned: Some(Mutex::default()) }
     }
 
     pub(crate) fn without_warnings(self) -> Self {
@@ -172,7 +165,6 @@ impl Api {
     /// Switches to the next server.
     fn switch_server(&self) {
         self.current_server.fetch_add(1, Ordering::Relaxed);
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
     /// Sends a request and returns the response once its headers have arrived.
@@ -180,7 +172,7 @@ impl Api {
     /// # Errors
     /// [`StatusError`] for every error status; else why the server could not be reached.
     pub async fn send(&self, call: ApiRequest) -> anyhow::Result<Response<Incoming>> {
-        Retries::new(self, &call).response().await
+        Attempts::new(self, &call).response().await
     }
 
     /// Sends a request once, with its idempotency key if it has one.
@@ -189,14 +181,12 @@ impl Api {
         call: &ApiRequest,
         key: Option<IdempotencyKey>,
     ) -> Result<Response<Incoming>, AttemptError> {
-        let mut sender = self.sender().await.map_err(AttemptError::NotSent)?;
-        let request = self.build_request(call, key).map_err(AttemptError::NotSent)?;
-        let response = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
-        let timed_out = |_| anyhow::anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
-        let response = response.map_err(timed_out).and_then(|response| Ok(response?));
-        let unreachable = || format!("cannot reach the server at {}", self.server());
-        let response = response.with_context(unreachable).map_err(AttemptError::ResponseLost)?;
-        *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        let mut headers = HeaderMap::new();
+        if let Some(key) = key {
+            let value = key.to_string().parse().expect("the key consists of digits and letters");
+            headers.insert(IdempotencyKey::HEADER, value);
+        }
+        let response = self.send_to_first_reachable(call, &headers).await?;
         self.print_warnings(&response);
         let code = response.status();
         if code.is_client_error() || code.is_server_error() {
@@ -208,55 +198,29 @@ impl Api {
         Ok(response)
     }
 
-    fn build_request(
+    /// Sends a request with further headers to the first server that accepts a connection. That server becomes the
+    /// current one.
+    async fn send_to_first_reachable(
         &self,
         call: &ApiRequest,
-        key: Option<IdempotencyKey>,
-    ) -> anyhow::Result<hyper::Request<Full<Bytes>>> {
-        let connector = self.connector();
-        let mut request = hyper::Request::builder()
-            .method(call.method.clone())
-            .uri(connector.prefix.clone() + &call.target())
-            .header(HOST, &connector.authority)
-            .header(USER_AGENT, concat!("steer/", env!("CARGO_PKG_VERSION")))
-            .header(ACCEPT, call.accept);
-        if let Some(token) = &connector.token {
-            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
-        }
-        if let Some((content_type, _)) = &call.body {
-            request = request.header(CONTENT_TYPE, *content_type);
-        }
-        if let Some(key) = key {
-            request = request.header(IdempotencyKey::HEADER, key.to_string());
-        }
-        Ok(request.body(Full::new(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default()))?)
-    }
-
-    /// Returns the idle connection if it is usable, else a new one to the first reachable server.
-    async fn sender(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-        // The connection task must run once to notice that the last response was read completely.
-        tokio::task::yield_now().await;
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match idle {
-            Some(sender) if sender.is_ready() => Ok(sender),
-            _ => self.connect().await,
-        }
-    }
-
-    async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+        headers: &HeaderMap,
+    ) -> Result<Response<Incoming>, AttemptError> {
         let mut errors = Vec::new();
-        for _ in &self.connectors {
-            match self.connector().connect().await {
-                Ok(sender) => return Ok(sender),
-                Err(error) => errors.push(error.context(format!("cannot reach the server at {}", self.server()))),
+        for index in failover_order(self.current_server.load(Ordering::Relaxed), self.connectors.len()) {
+            let connector = &self.connectors[index];
+            let request = build_request(connector, call, headers).map_err(AttemptError::NotSent)?;
+            match send_to(connector, request).await {
+                Err(AttemptError::NotSent(error)) => errors.push(error),
+                sent => return sent,
             }
-            self.current_server.fetch_add(1, Ordering::Relaxed);
+            self.current_server.store(index + 1, Ordering::Relaxed);
         }
-        let first = errors.swap_remove(0);
-        match errors.as_slice() {
-            [] => Err(first),
-            others => Err(first.context(format!("none of the {} servers is reachable", others.len() + 1))),
+        let count = errors.len();
+        let mut first = errors.swap_remove(0);
+        if count > 1 {
+            first = first.context(format!("none of the {count} servers is reachable"));
         }
+        Err(AttemptError::NotSent(first))
     }
 
     /// Prints the warnings of a response, each distinct text once.
@@ -279,11 +243,11 @@ impl Api {
     /// # Errors
     /// As [`Api::send`], and for a response that is not JSON.
     pub async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
-        let mut retries = Retries::new(self, &call);
+        let mut attempts = Attempts::new(self, &call);
         let body = loop {
-            match read_body(retries.response().await?).await {
+            match read_body(attempts.response().await?).await {
                 Ok(body) => break body,
-                Err(error) => retries.prepare_retry(AttemptError::ResponseLost(error)).await?,
+                Err(error) => attempts.prepare_retry(AttemptError::ResponseLost(error)).await?,
             }
         };
         let not_json = || format!("the response of {} to {} is not JSON", self.server(), call.path);
@@ -308,6 +272,47 @@ impl Api {
     /// As [`Api::send`].
     pub async fn lines(&self, call: ApiRequest) -> anyhow::Result<Lines> {
         Ok(Lines { body: self.send(call).await?.into_body(), buffer: Vec::new(), ended: false })
+    }
+}
+
+fn build_request(connector: &Connector, call: &ApiRequest, headers: &HeaderMap) -> anyhow::Result<Request<Bytes>> {
+    let mut request = Request::builder()
+        .method(call.method.clone())
+        .uri(connector.url(&call.target())?)
+        .header(USER_AGENT, concat!("steer/", env!("CARGO_PKG_VERSION")))
+        .header(ACCEPT, call.accept);
+    if let Some(token) = &connector.token {
+        request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+    }
+    if let Some((content_type, _)) = &call.body {
+        request = request.header(CONTENT_TYPE, *content_type);
+    }
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    Ok(request.body(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default())?)
+}
+
+/// Sends a request to one server, and waits for the headers of the response.
+async fn send_to(connector: &Connector, request: Request<Bytes>) -> Result<Response<Incoming>, AttemptError> {
+    let sending = async {
+        // An upgrade is not repeated, so it must not meet a kept connection that the server has just closed.
+        if request.headers().contains_key(UPGRADE) {
+            connector.client.send_on_new_connection(request).await
+        } else {
+            connector.client.send(request).await
+        }
+    };
+    match tokio::time::timeout(RESPONSE_TIMEOUT, Box::pin(sending)).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) if error.may_be_sent() => {
+            Err(AttemptError::ResponseLost(connector.unreachable(connector.explain(error))))
+        }
+        Ok(Err(error)) => Err(AttemptError::NotSent(connector.unreachable(connector.explain(error)))),
+        Err(_) => {
+            let reason = anyhow::anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
+            Err(AttemptError::ResponseLost(connector.unreachable(reason)))
+        }
     }
 }
 

@@ -1,37 +1,30 @@
-//! Connections: TCP, and TLS with the certificates of a kubeconfig.
+//! The way to each server of a kubeconfig: its address, and TLS with the certificates of the kubeconfig.
 
 use super::kubeconfig::ResolvedConfig;
 use anyhow::{Context as _, bail};
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::Uri;
 use rustls::ClientConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use steersman_network::outbound::{self, Client};
+use steersman_network::retries::CONNECT_TIMEOUT;
 use steersman_network::tls::{self, Trust};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-/// Timeout for a connection and its TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Opens connections to one server.
+/// The client for one server.
 pub(super) struct Connector {
     /// The server's address as the kubeconfig writes it.
     pub(super) server: String,
-    /// `host:port`, for the `Host` header.
-    pub(super) authority: String,
-    /// The path of the address, as behind a proxy for several clusters.
-    pub(super) prefix: String,
     /// Bearer token from the kubeconfig, if it has one.
     pub(super) token: Option<String>,
+    pub(super) client: Client,
+    scheme: &'static str,
+    /// `host:port`, or only the host.
+    authority: String,
     host: String,
-    port: u16,
-    tls: Option<(TlsConnector, ServerName<'static>)>,
+    /// The path of the address, as behind a proxy for several clusters.
+    prefix: String,
 }
 
 impl fmt::Debug for Connector {
@@ -50,47 +43,48 @@ impl Connector {
     }
 
     fn prepare(access: &ResolvedConfig, server: &str) -> anyhow::Result<Self> {
-        let (secure, rest) = match server.split_once("://") {
-            Some(("https", rest)) => (true, rest),
-            Some(("http", rest)) => (false, rest),
+        let (scheme, rest) = match server.split_once("://") {
+            Some(("https", rest)) => ("https", rest),
+            Some(("http", rest)) => ("http", rest),
             _ => bail!("invalid server address {server:?}: write https://HOST:PORT"),
         };
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let prefix = path.trim_end_matches('/').to_owned();
-        let (host, port) = split_port(authority, if secure { 443 } else { 80 })?;
-        let tls = if secure {
-            let name = access.tls_server_name.clone().unwrap_or_else(|| host.clone());
-            let name = ServerName::try_from(name).context("the server name cannot be used in a certificate")?;
-            Some((TlsConnector::from(Arc::new(tls_config(access)?)), name))
-        } else {
-            None
-        };
+        let host = host_of(authority)?;
+        let name = access.tls_server_name.clone().unwrap_or_else(|| host.clone());
+        let mut tls = Err(outbound::Error::Configuration(format!("{server} does not use TLS")));
+        if scheme == "https" {
+            ServerName::try_from(name.as_str()).context("the server name cannot be used in a certificate")?;
+            tls = Ok(Arc::new(tls_config(access)?));
+        }
+        let client = Client::builder(move || tls.clone()).server_name(name).connect_timeout(CONNECT_TIMEOUT).build();
         let authority = authority.to_owned();
-        Ok(Self { server: server.to_owned(), authority, prefix, token: access.token.clone(), host, port, tls })
+        Ok(Self { server: server.to_owned(), token: access.token.clone(), client, scheme, authority, host, prefix })
     }
 
-    /// Opens an HTTP/1.1 connection and spawns the task that drives it.
-    pub(super) async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-        let connecting = async {
-            let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
-            stream.set_nodelay(true)?;
-            match &self.tls {
-                None => handshake(stream).await,
-                Some((tls, name)) => {
-                    let connected = tls.connect(name.clone(), stream).await;
-                    handshake(connected.map_err(|error| explain_tls_error(error, &self.host))?).await
-                }
-            }
-        };
-        match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
-            Ok(connected) => connected,
-            Err(_) => bail!("no connection within {} s", CONNECT_TIMEOUT.as_secs()),
+    /// Returns the URL for a path with its query.
+    pub(super) fn url(&self, target: &str) -> anyhow::Result<Uri> {
+        let url = Uri::builder().scheme(self.scheme).authority(self.authority.as_str());
+        Ok(url.path_and_query(format!("{}{target}", self.prefix)).build()?)
+    }
+
+    /// Returns the error for a request to this server that has no response.
+    pub(super) fn unreachable(&self, reason: anyhow::Error) -> anyhow::Error {
+        reason.context(format!("cannot reach the server at {}", self.server))
+    }
+
+    /// Returns the reason for an error of the client, without the address of the server.
+    pub(super) fn explain(&self, error: outbound::Error) -> anyhow::Error {
+        match error {
+            outbound::Error::Dial { reason, .. } => anyhow::Error::msg(reason),
+            outbound::Error::Handshake(error) => explain_tls_error(&error, &self.host),
+            error => error.into(),
         }
     }
 }
 
 /// Explains a failed TLS handshake and how to fix it.
-fn explain_tls_error(error: std::io::Error, host: &str) -> anyhow::Error {
+fn explain_tls_error(error: &std::io::Error, host: &str) -> anyhow::Error {
     use rustls::{CertificateError, Error};
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     let reason: String = match inner {
@@ -105,25 +99,13 @@ fn explain_tls_error(error: std::io::Error, host: &str) -> anyhow::Error {
         Some(Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
             "the server's certificate has expired, or the clock of this machine is wrong".into()
         }
-        _ => return anyhow::Error::from(error).context("TLS"),
+        _ => return anyhow::Error::msg(error.to_string()).context("TLS"),
     };
     anyhow::Error::msg(reason)
 }
 
-async fn handshake<S>(stream: S) -> anyhow::Result<SendRequest<Full<Bytes>>>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
-{
-    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(async move {
-        // The pending request receives the error.
-        let _ended = connection.with_upgrades().await;
-    });
-    Ok(sender)
-}
-
-/// Splits `host:port`, `[v6]:port` or a host without a port.
-fn split_port(authority: &str, default: u16) -> anyhow::Result<(String, u16)> {
+/// Checks `host:port`, `[v6]:port` or a host without a port, and returns the host.
+fn host_of(authority: &str) -> anyhow::Result<String> {
     let bad = || format!("{authority:?} is not HOST:PORT");
     let (host, port) = match authority.strip_prefix('[').map(|rest| rest.split_once(']').with_context(bad)) {
         Some(bracketed) => {
@@ -133,8 +115,10 @@ fn split_port(authority: &str, default: u16) -> anyhow::Result<(String, u16)> {
         None => authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port))),
     };
     anyhow::ensure!(!host.is_empty(), bad());
-    let port = port.map_or(Ok(default), str::parse).with_context(bad)?;
-    Ok((host.to_owned(), port))
+    if let Some(port) = port {
+        port.parse::<u16>().with_context(bad)?;
+    }
+    Ok(host.to_owned())
 }
 
 fn tls_config(access: &ResolvedConfig) -> anyhow::Result<ClientConfig> {
@@ -167,12 +151,19 @@ mod tests {
 
     #[test]
     fn authorities_are_split() {
-        assert_eq!(split_port("127.0.0.1:6443", 443).expect("good"), ("127.0.0.1".to_owned(), 6443));
-        assert_eq!(split_port("[::1]:6443", 443).expect("good"), ("::1".to_owned(), 6443));
-        assert_eq!(split_port("[::1]", 443).expect("good"), ("::1".to_owned(), 443));
-        assert_eq!(split_port("cluster.example", 443).expect("good"), ("cluster.example".to_owned(), 443));
+        for (authority, host, port) in [
+            ("127.0.0.1:6443", "127.0.0.1", 6443),
+            ("[::1]:6443", "::1", 6443),
+            ("[::1]", "::1", 443),
+            ("cluster.example", "cluster.example", 443),
+        ] {
+            let access = ResolvedConfig { is_insecure: true, ..ResolvedConfig::default() };
+            let connector = Connector::prepare(&access, &format!("https://{authority}")).expect("good");
+            assert_eq!(connector.host, host);
+            assert_eq!(outbound::port(&connector.url("/").expect("a URL")), port);
+        }
         for bad in ["", ":1", "[::1", "a:b", "a:70000"] {
-            assert!(split_port(bad, 1).is_err(), "{bad}");
+            assert!(host_of(bad).is_err(), "{bad}");
         }
     }
 
@@ -181,7 +172,7 @@ mod tests {
         use rustls::{CertificateError, Error};
         let explain = |error: CertificateError| {
             let error = std::io::Error::new(std::io::ErrorKind::InvalidData, Error::InvalidCertificate(error));
-            format!("{:#}", explain_tls_error(error, "10.0.0.7"))
+            format!("{:#}", explain_tls_error(&error, "10.0.0.7"))
         };
         assert!(explain(CertificateError::BadSignature).starts_with("this kubeconfig belongs to another cluster"));
         assert!(explain(CertificateError::NotValidForName).contains("--advertise-address 10.0.0.7"));

@@ -4,18 +4,12 @@ use super::{Api, ApiRequest, StatusError};
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 use std::time::{Duration, Instant};
+use steersman_network::retries::Disconnects;
 
 /// Objects per chunk, as in kubectl.
 const CHUNK_SIZE: &str = "500";
 /// The time that a server may take to end a watch.
 const GRACE: Duration = Duration::from_secs(15);
-/// Maximum consecutive early disconnects without an event before the watch fails.
-const MAX_EARLY_DISCONNECTS: u32 = 5;
-/// Minimum duration of a normal watch. Servers end each watch after some minutes, so a later
-/// disconnect is no error.
-const MIN_WATCH_DURATION: Duration = Duration::from_secs(1);
-/// Delay after an early disconnect, multiplied by their number.
-const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the objects of a list, with the `kind` and `apiVersion` that the server omits from each.
 pub fn items(list: &Value) -> Vec<Value> {
@@ -67,7 +61,7 @@ impl Api {
             revision: revision.to_owned(),
             lines: None,
             opened: Instant::now(),
-            early_disconnects: 0,
+            disconnects: Disconnects::default(),
             length: None,
         }
     }
@@ -108,7 +102,7 @@ pub struct ResumingWatch<'a> {
     revision: String,
     lines: Option<super::Lines>,
     opened: Instant,
-    early_disconnects: u32,
+    disconnects: Disconnects,
     /// The time after which the server is to end each watch.
     length: Option<Duration>,
 }
@@ -139,13 +133,11 @@ impl ResumingWatch<'_> {
                 Ok(Some(line)) => line,
                 disconnect => {
                     self.lines = None;
-                    self.early_disconnects =
-                        if self.opened.elapsed() < MIN_WATCH_DURATION { self.early_disconnects + 1 } else { 0 };
-                    if self.early_disconnects > MAX_EARLY_DISCONNECTS {
+                    let Some(delay) = self.disconnects.record(self.opened.elapsed()) else {
                         disconnect?;
-                        bail!("the server closed the watch {MAX_EARLY_DISCONNECTS} times without an event");
-                    }
-                    tokio::time::sleep(RECONNECT_DELAY * self.early_disconnects).await;
+                        bail!("the server closed the watch {} times without an event", Disconnects::MAX);
+                    };
+                    tokio::time::sleep(delay).await;
                     continue;
                 }
             };
@@ -162,7 +154,7 @@ impl ResumingWatch<'_> {
                 self.revision = revision.to_owned();
             }
             if kind != "BOOKMARK" {
-                self.early_disconnects = 0;
+                self.disconnects.reset();
                 return Ok((kind, object));
             }
         }

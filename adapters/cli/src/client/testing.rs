@@ -1,6 +1,7 @@
 //! A server on real sockets for tests of the client, and clients that connect to it.
 
 use super::*;
+use http_body_util::Full;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;

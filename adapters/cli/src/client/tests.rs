@@ -176,7 +176,7 @@ async fn serve_tls() -> (SocketAddr, String) {
     let own = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::from_pem_slice(own.signing_key.serialize_pem().as_bytes()).expect("a key");
     let chain = vec![CertificateDer::from_pem_slice(own.cert.pem().as_bytes()).expect("a certificate")];
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = steersman_network::tls::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -222,7 +222,7 @@ impl rustls::server::danger::ClientCertVerifier for AnyClient {
         certificate: &rustls_pki_types::CertificateDer<'_>,
         signed: &rustls::DigitallySignedStruct,
     ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = steersman_network::tls::provider().signature_verification_algorithms;
         rustls::crypto::verify_tls12_signature(message, certificate, signed, &algorithms)
     }
 
@@ -232,11 +232,11 @@ impl rustls::server::danger::ClientCertVerifier for AnyClient {
         certificate: &rustls_pki_types::CertificateDer<'_>,
         signed: &rustls::DigitallySignedStruct,
     ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = steersman_network::tls::provider().signature_verification_algorithms;
         rustls::crypto::verify_tls13_signature(message, certificate, signed, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        steersman_network::tls::provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -1,15 +1,16 @@
 //! WebSockets with Kubernetes' channels: the first byte of a message is the number of its channel.
 
-use super::{Api, ApiRequest, RESPONSE_TIMEOUT, StatusError, read_body};
+use super::retries::AttemptError;
+use super::{Api, ApiRequest, StatusError, read_body};
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
-use hyper::StatusCode;
 use hyper::header::{self, HeaderValue};
 use hyper::upgrade::Upgraded;
+use hyper::{HeaderMap, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
@@ -36,19 +37,16 @@ impl Api {
         call: &ApiRequest,
         protocol: &'static str,
     ) -> anyhow::Result<(ChannelSender, ChannelReceiver)> {
-        let mut sender = self.connect().await?;
-        let mut request = self.build_request(call, None)?;
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
-        request.headers_mut().extend([
+        let headers = HeaderMap::from_iter([
             (header::CONNECTION, HeaderValue::from_static("Upgrade")),
             (header::UPGRADE, HeaderValue::from_static("websocket")),
             (header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13")),
             (header::SEC_WEBSOCKET_KEY, HeaderValue::try_from(BASE64_STANDARD.encode(key))?),
             (header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol)),
         ]);
-        let response = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
-        let response = response.with_context(|| format!("no response from {}", self.server()))??;
+        let response = self.send_to_first_reachable(call, &headers).await.map_err(AttemptError::into_error)?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(StatusError::parse(response.status(), &read_body(response).await?).into());
         }

@@ -19,13 +19,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
+use steersman_network::retries::CONNECT_TIMEOUT;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-/// Timeout for connecting.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between pings on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of consecutive failed requests after which the client switches to another server.
@@ -78,7 +77,7 @@ pub(super) fn parse_address(server: &str) -> Result<Server, ClientError> {
 /// Returns a TLS configuration that trusts these roots and presents this client certificate.
 pub(super) fn tls(roots: RootCertStore, identity: Option<&Identity>) -> Result<ClientConfig, ClientError> {
     let fail = |e: &dyn std::fmt::Display| ClientError::Tls(e.to_string());
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(steersman_network::tls::provider())
         .with_safe_default_protocol_versions()
         .map_err(|e| fail(&e))?
         .with_root_certificates(roots);

@@ -137,7 +137,7 @@ async fn redeem_token(
     name: &str,
 ) -> Result<(RemoteConfig, Value), ClientError> {
     let fail = |e: &dyn std::fmt::Display| ClientError::Tls(e.to_string());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = steersman_network::tls::provider();
     let mut tls = connection::tls(RootCertStore::empty(), None)?;
     let verifier = FingerprintVerifier { fingerprint: token.fingerprint.clone(), provider };
     tls.dangerous().set_certificate_verifier(Arc::new(verifier));

@@ -11,6 +11,7 @@ use serde_json::Value;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use steersman_application::client::ApiError;
 use steersman_domain::{Key, Kind};
+use steersman_network::retries::failover_order;
 
 /// Address and TLS name of a server.
 pub(super) type Server = (Authority, ServerName<'static>);
@@ -23,7 +24,7 @@ pub(super) struct ServerPool {
     known: RwLock<KnownServers>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct KnownServers {
     all: Vec<Server>,
     /// Number of configured servers. They are never removed.
@@ -50,9 +51,8 @@ impl ServerPool {
 
     /// Returns all servers, starting with the current one.
     pub(super) fn failover_order(&self) -> Vec<Server> {
-        let mut known = self.known().clone();
-        known.all.rotate_left(known.current);
-        known.all
+        let known = self.known();
+        failover_order(known.current, known.all.len()).map(|index| known.all[index].clone()).collect()
     }
 
     /// Returns the current server.
