@@ -56,7 +56,9 @@ impl Tls {
         let chain = [identity.certificate.as_str(), self.authority.certificate()];
         let chain =
             chain.map(|pem| CertificateDer::from_pem_slice(pem.as_bytes())).into_iter().collect::<Result<_, _>>();
-        let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| fail(&error))?
             .with_no_client_auth()

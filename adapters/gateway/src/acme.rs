@@ -6,10 +6,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{HOST, USER_AGENT};
+use http::header::USER_AGENT;
 use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
 use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient, Identifier, NewAccount,
     NewOrder, OrderStatus, RetryPolicy,
@@ -22,8 +21,8 @@ use steersman_application::client::{ApiError, Client, Part, WriteOptions};
 use steersman_application::gateway::{ENTRY_NAMESPACE, Entry, ISSUED_BY, Source, all_entries};
 use steersman_domain::ports::{Change, Clock};
 use steersman_domain::{Backoff, Event, Key, Kind, Object, ObjectReference, Resource as _, Secret, Stored, Str};
+use steersman_network::outbound::{self, Proxies};
 use steersman_network::tls::{self, Trust};
-use tokio::net::TcpStream;
 
 /// The path of the challenges.
 pub(crate) const CHALLENGES: &str = "/.well-known/acme-challenge/";
@@ -58,31 +57,37 @@ impl AcmeSettings {
     }
 }
 
-/// A client with a connection for each request.
-struct Https(tokio_rustls::TlsConnector);
+/// The client for the authority.
+#[derive(Clone)]
+struct Https(outbound::Client);
+
+impl Https {
+    fn new(trust: Trust, proxies: Proxies) -> Self {
+        let config = Arc::new(tls::client(trust).with_no_client_auth());
+        Https(outbound::Client::builder(move || Ok(config.clone())).proxies(proxies).build())
+    }
+
+    async fn exchange(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, Error> {
+        let (mut head, body) = request.into_parts();
+        if !outbound::is_tls(&head.uri) {
+            return Err("the URL needs https".into());
+        }
+        head.headers.insert(USER_AGENT, HeaderValue::from_static("steersman"));
+        let request = Request::from_parts(head, body.collect().await?.to_bytes());
+        // A request has a nonce, so it could not be repeated if the authority had just closed a kept connection.
+        let (head, body) = self.0.send_on_new_connection(request).await?.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        Ok(Response::from_parts(head, Full::new(body)).into())
+    }
+}
 
 impl HttpClient for Https {
     fn request(
         &self,
-        mut request: Request<BodyWrapper<Bytes>>,
+        request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
-        let connector = self.0.clone();
-        let exchange = async move {
-            let url = std::mem::take(request.uri_mut());
-            let authority =
-                url.authority().filter(|_| url.scheme_str() == Some("https")).ok_or("the URL needs https")?;
-            *request.uri_mut() = url.path_and_query().cloned().map(Into::into).unwrap_or_default();
-            request.headers_mut().insert(HOST, authority.as_str().try_into()?);
-            request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("steersman"));
-            let stream = TcpStream::connect((authority.host(), authority.port_u16().unwrap_or(443))).await?;
-            let stream = connector.connect(authority.host().to_owned().try_into()?, stream).await?;
-            let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-            tokio::spawn(connection);
-            let (head, body) = sender.send_request(request).await?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
-            Ok::<_, Error>(Response::from_parts(head, Full::new(body)).into())
-        };
-        Box::pin(async { exchange.await.map_err(instant_acme::Error::Other) })
+        let client = self.clone();
+        Box::pin(async { client.exchange(request).await.map_err(instant_acme::Error::Other) })
     }
 }
 
@@ -209,8 +214,8 @@ impl Issuer {
     /// authority sets no challenge for a name that the account has proved before.
     async fn account(&self, namespace: &str) -> Result<Account, Error> {
         let AcmeSettings { directory, email } = &self.settings;
-        let config = tls::client(Trust::SystemAnd(Vec::new())).with_no_client_auth();
-        let builder = Account::builder_with_http(Box::new(Https(Arc::new(config).into())));
+        let https = Https::new(Trust::SystemAnd(Vec::new()), Proxies::from_environment());
+        let builder = Account::builder_with_http(Box::new(https));
         let key = Key::new(Kind::Secret, ENTRY_NAMESPACE, &format!("steersman-acme-account.{namespace}"));
         let stored = self
             .secret(&key)
@@ -264,5 +269,35 @@ impl Issuer {
         let private_key = order.finalize().await?;
         let chain = order.poll_certificate(&patience).await?;
         self.store_data(key, "kubernetes.io/tls", &[("tls.crt", chain), ("tls.key", private_key)]).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn the_authority_is_reached_through_the_proxy() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxy = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap().into());
+            }
+            stream.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            head
+        });
+        let proxies = Proxies::from_variables(|name| (name == "HTTPS_PROXY").then(|| address.to_string()));
+        let builder = Account::builder_with_http(Box::new(Https::new(Trust::Only(Vec::new()), proxies)));
+        let new = NewAccount { contact: &[], terms_of_service_agreed: true, only_return_existing: false };
+        let Err(error) = builder.create(&new, "https://acme.test/directory".into(), None).await else {
+            panic!("the proxy refuses the tunnel");
+        };
+        assert!(error.to_string().contains("the proxy responded with 403 Forbidden"), "{error}");
+        assert!(proxy.await.unwrap().starts_with("CONNECT acme.test:443 HTTP/1.1\r\n"));
     }
 }

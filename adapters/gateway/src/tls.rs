@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use steersman_application::gateway::{BackendTls, KeyPair, Listener, Protocol, ServiceRef, Validity, hosts};
 use steersman_domain::{Str, Time};
 use steersman_network::proxy::PodStream;
-use steersman_network::tls::{NameCheck, Trust, certificates, client_checking};
+use steersman_network::tls::{NameCheck, Trust, certificates, client_checking, provider};
 use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
@@ -39,7 +39,7 @@ fn certified(pair: &KeyPair) -> Result<CertifiedKey, String> {
     }
     let key =
         PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).map_err(|_| "tls.key has no unencrypted key in PEM")?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
+    CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => "tls.key is not the key of the first certificate in tls.crt".into(),
         error => format!("{error}; the key must be RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"),
     })
@@ -100,12 +100,12 @@ impl ClientCertVerifier for AnyClient {
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
 fn server_config((pair, authorities, is_http): &ConfigKey) -> Option<Named> {
-    let provider = Arc::new(default_provider());
+    let provider = provider();
     let verifier = match authorities {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(pem) if pem.is_empty() => Arc::new(AnyClient),

@@ -321,7 +321,7 @@ mod tests {
         let serving = tokio::spawn(serve(listener, router.clone(), std::future::pending()));
         router.open(Arc::new(tls), Endless(taken.clone()));
 
-        let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = rustls::ClientConfig::builder_with_provider(steersman_network::tls::provider())
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_root_certificates(roots(authority.certificate()).expect("roots"))

@@ -5,38 +5,45 @@ mod service;
 pub(crate) mod tls;
 
 use crate::auth::pki::Identity;
-use crate::wire::body::Body;
-use http::{HeaderValue, Request, Response, header};
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
-use rustls_pki_types::ServerName;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-use steersman_apiserver::webhook::{ClientConfig, Destination, WebhookClient};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use steersman_apiserver::webhook::{ClientConfig, Destination, WebhookClient, WebhookError};
 use steersman_driver::api::Api;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use steersman_network::outbound::{self, Client, IDLE_TIMEOUT, Proxies};
 
 /// Maximum size of a webhook's response: a batch of large converted objects.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Timeout for connecting to one address, so that there is time to try the next.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a connection with its TLS handshake. No caller waits longer for a response.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a document of an OIDC provider.
 const GET_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections that are kept for one server, as in client-go.
-const MAX_KEPT_CONNECTIONS: usize = 25;
 
-/// The address, name, trusted certificates and client certificate of a connection.
-type PoolKey = (String, String, Option<Arc<[u8]>>, bool);
+/// The certificates of both sides. Requests share connections only if they agree in these.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Credentials {
+    server_name: String,
+    trusted: Option<Arc<[u8]>>,
+    has_identity: bool,
+}
 
-/// The client of one API server.
+struct KeptClient {
+    client: Client,
+    last_used: Instant,
+}
+
+/// The client of one API server for webhooks and aggregated servers. It never uses a proxy.
 #[derive(Default)]
 pub(crate) struct Webhooks {
-    pool: Mutex<BTreeMap<PoolKey, Vec<SendRequest<Body>>>>,
+    clients: Mutex<BTreeMap<Credentials, KeptClient>>,
 }
 
 /// The reason why a request has no usable response.
@@ -58,124 +65,148 @@ impl From<String> for SendError {
 
 #[async_trait::async_trait]
 impl WebhookClient for Webhooks {
-    async fn post(&self, api: &Api, config: &ClientConfig, timeout: Duration, review: &Value) -> Result<Value, String> {
-        let path = format!("{}?timeout={}s", config.path, timeout.as_secs());
-        let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
-        let result = self.exchange(api, config, timeout, request, Body::whole(review.to_string())).await;
-        result.map_err(|reason| format!("Post \"https://{}{path}\": {reason}", config.authority()))
-    }
-}
-
-impl Webhooks {
-    /// Returns the JSON at a URL. `trusted` has certificates as PEM, or is empty for those of the system.
-    pub(crate) async fn get(&self, api: &Api, url: &str, trusted: &str) -> Result<Value, String> {
-        let config =
-            ClientConfig { trusted: Some(trusted.as_bytes().into()), ..ClientConfig::parse(&json!({"url": url}))? };
-        let query = url.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
-        let request = Request::get(format!("{}{query}", config.path));
-        let result = self.exchange(api, &config, GET_TIMEOUT, request, Body::empty()).await;
-        result.map_err(|reason| format!("Get {url:?}: {reason}"))
-    }
-
-    async fn exchange(
+    async fn post(
         &self,
         api: &Api,
         config: &ClientConfig,
         timeout: Duration,
-        request: http::request::Builder,
-        body: Body,
-    ) -> Result<Value, String> {
-        let exchange = async {
-            let request = request.header(header::ACCEPT, "application/json").body(body).map_err(|e| e.to_string())?;
-            let (parts, body) = self.send(api, config, None, request).await.map_err(|e| e.to_string())?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| e.to_string())?.to_bytes();
-            if !parts.status.is_success() {
-                let text: String = String::from_utf8_lossy(&body).trim().chars().take(200).collect();
-                return Err(format!("the server responded with {}: {text:?}", parts.status));
-            }
-            serde_json::from_slice(&body).map_err(|error| format!("the response is not JSON: {error}"))
-        };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err("context deadline exceeded".into()))
+        review: &Value,
+    ) -> Result<Value, WebhookError> {
+        let request = Request::post(config.review_path(timeout))
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT, "application/json")
+            .body(Bytes::from(review.to_string()))
+            .map_err(no_response)?;
+        let exchange = async { read_json(self.send(api, config, None, request).await.map_err(no_response)?).await };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(WebhookError::TimedOut))
     }
+}
 
-    /// Sends a request, whose URI is a path, and returns once the response headers have arrived. If
-    /// a kept connection turns out to be closed before anything was sent, a new one is opened.
+impl Webhooks {
+    /// Sends a request, whose URI is a path, and returns once the response headers have arrived.
     pub(crate) async fn send(
         &self,
         api: &Api,
         config: &ClientConfig,
         identity: Option<&Identity>,
-        mut request: Request<Body>,
+        request: Request<Bytes>,
     ) -> Result<Response<Incoming>, SendError> {
         let addresses = match &config.destination {
             Destination::Host(host) => vec![(host.clone(), config.port)],
             Destination::Service { namespace, name } => service::addresses(api, namespace, name, config.port).await?,
         };
-        // Providers build their links from it, and virtual hosts may not know the default port.
-        let host = HeaderValue::try_from(config.authority().trim_end_matches(":443")).map_err(|e| e.to_string())?;
-        request.headers_mut().insert(header::HOST, host);
-        let mut reason = String::new();
+        let client = self.client(config, identity);
+        let mut first_error = None;
         for (host, port) in addresses {
-            let key = (format!("{host}:{port}"), config.server_name(), config.trusted.clone(), identity.is_some());
-            while let Some(mut kept) = self.take(&key) {
-                match kept.try_send_request(request).await {
-                    Ok(response) => return Ok(self.keep(key, kept, response)),
-                    Err(mut error) => request = error.take_message().ok_or_else(|| error.into_error().to_string())?,
-                }
-            }
-            match connect(config, identity, &host, port).await {
-                Ok(mut sender) => {
-                    let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-                    return Ok(self.keep(key, sender, response));
-                }
-                Err(error) if reason.is_empty() => reason = error,
-                Err(_) => {}
+            let request = addressed(request.clone(), config, &host, port).map_err(|error| error.to_string())?;
+            match client.send(request).await {
+                Ok(response) => return Ok(response),
+                Err(error) if error.may_be_sent() => return Err(error.to_string().into()),
+                Err(error) => first_error = first_error.or(Some(error.to_string())),
             }
         }
-        Err(reason.into())
+        Err(first_error.unwrap_or_default().into())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PoolKey, Vec<SendRequest<Body>>>> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns a kept connection whose last response has been read.
-    fn take(&self, key: &PoolKey) -> Option<SendRequest<Body>> {
-        let mut pool = self.lock();
-        let kept = pool.get_mut(key)?;
-        kept.iter().rposition(SendRequest::is_ready).map(|index| kept.remove(index))
-    }
-
-    fn keep(&self, key: PoolKey, sender: SendRequest<Body>, response: Response<Incoming>) -> Response<Incoming> {
-        let mut pool = self.lock();
-        pool.retain(|_, kept| {
-            kept.retain(|sender| !sender.is_closed());
-            !kept.is_empty()
-        });
-        let kept = pool.entry(key).or_default();
-        if kept.len() < MAX_KEPT_CONNECTIONS {
-            kept.push(sender);
-        }
-        response
+    /// Returns the client for these certificates, and drops the clients whose idle connections have expired.
+    fn client(&self, config: &ClientConfig, identity: Option<&Identity>) -> Client {
+        let credentials = Credentials {
+            server_name: config.server_name(),
+            trusted: config.trusted.clone(),
+            has_identity: identity.is_some(),
+        };
+        let now = Instant::now();
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        clients.retain(|_, kept| now.duration_since(kept.last_used) < IDLE_TIMEOUT);
+        let kept = clients
+            .entry(credentials)
+            .or_insert_with(|| KeptClient { client: client_builder(config, identity).build(), last_used: now });
+        kept.last_used = now;
+        kept.client.clone()
     }
 }
 
-async fn connect(
+/// Returns the JSON at a URL of an OIDC provider. `trusted` has certificates as PEM, or is empty for those of the
+/// system.
+pub(crate) async fn get(url: &str, trusted: &str, proxies: Proxies) -> Result<Value, String> {
+    let config =
+        ClientConfig { trusted: Some(trusted.as_bytes().into()), ..ClientConfig::parse(&json!({"url": url}))? };
+    let query = url.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
+    let client = client_builder(&config, None).proxies(proxies).build();
+    let exchange = async {
+        let request = Request::get(format!("{}{query}", config.path))
+            .header(header::ACCEPT, "application/json")
+            .body(Bytes::new())
+            .and_then(|request| addressed(request, &config, &config.server_name(), config.port))
+            .map_err(no_response)?;
+        read_json(client.send_on_new_connection(request).await.map_err(no_response)?).await
+    };
+    let result = tokio::time::timeout(GET_TIMEOUT, exchange).await.unwrap_or(Err(WebhookError::TimedOut));
+    result.map_err(|error| format!("Get {url:?}: {error}"))
+}
+
+/// The certificates are read for each new connection, so a change of the system's authorities needs no restart.
+fn client_builder(config: &ClientConfig, identity: Option<&Identity>) -> outbound::Builder {
+    let trusted = config.trusted.clone();
+    let identity = identity.cloned();
+    let builder = Client::builder(move || {
+        tls::config(trusted.as_deref(), identity.as_ref()).map(Arc::new).map_err(outbound::Error::Configuration)
+    });
+    builder.server_name(config.server_name()).dial_timeout(DIAL_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
+}
+
+/// Directs a request, whose URI is a path, to one address of a server.
+fn addressed(
+    mut request: Request<Bytes>,
     config: &ClientConfig,
-    identity: Option<&Identity>,
     host: &str,
     port: u16,
-) -> Result<SendRequest<Body>, String> {
-    let name = ServerName::try_from(config.server_name()).map_err(|error| error.to_string())?;
-    let connector = TlsConnector::from(Arc::new(tls::config(config.trusted.as_deref(), identity)?));
-    let stream = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await {
-        Ok(connected) => connected.and_then(|stream| stream.set_nodelay(true).map(|()| stream)),
-        Err(elapsed) => Err(elapsed.into()),
-    };
-    let stream = stream.map_err(|error| format!("dial tcp {host}:{port}: {}", error.to_string().to_lowercase()))?;
-    let stream = connector.connect(name, stream).await.map_err(|error| format!("tls: {}", tls::explain(&error)))?;
-    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    // It ends when the server closes it, or with its sender.
-    tokio::spawn(connection);
-    Ok(sender)
+) -> Result<Request<Bytes>, http::Error> {
+    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
+    *request.uri_mut() = Uri::builder().scheme("https").authority(address).path_and_query(path).build()?;
+    // Providers build their links from it, and virtual hosts may not know the default port.
+    let name = HeaderValue::try_from(config.authority().trim_end_matches(":443"))?;
+    request.headers_mut().insert(header::HOST, name);
+    Ok(request)
+}
+
+async fn read_json(response: Response<Incoming>) -> Result<Value, WebhookError> {
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.map_err(no_response)?.to_bytes();
+    if !status.is_success() {
+        let text = String::from_utf8_lossy(&body).trim().chars().take(200).collect();
+        return Err(WebhookError::Status { status, text });
+    }
+    serde_json::from_slice(&body).map_err(WebhookError::NotJson)
+}
+
+fn no_response(error: impl std::fmt::Display) -> WebhookError {
+    WebhookError::NoResponse(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn an_oidc_provider_is_reached_through_the_proxy() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let proxy = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.expect("a whole head").into());
+            }
+            stream.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").await.expect("the client reads");
+            head
+        });
+        let proxies = Proxies::from_variables(|name| (name == "HTTPS_PROXY").then(|| address.to_string()));
+        let error = get("https://id.test/keys", "", proxies).await.expect_err("the proxy refuses the tunnel");
+        assert_eq!(error, "Get \"https://id.test/keys\": the proxy responded with 403 Forbidden");
+        assert!(proxy.await.expect("no panic").starts_with("CONNECT id.test:443 HTTP/1.1\r\n"));
+    }
 }

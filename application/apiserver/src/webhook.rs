@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::Uri;
+use http::{StatusCode, Uri};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,30 @@ pub trait WebhookClient: Send + Sync {
     /// Posts a review and returns the JSON of the response. `api` has the endpoints of Services.
     ///
     /// # Errors
-    /// The reason, in the words of Go's client where users search for them.
-    async fn post(&self, api: &Api, config: &ClientConfig, timeout: Duration, review: &Value) -> Result<Value, String>;
+    /// When there is no successful response with JSON within the timeout.
+    async fn post(
+        &self,
+        api: &Api,
+        config: &ClientConfig,
+        timeout: Duration,
+        review: &Value,
+    ) -> Result<Value, WebhookError>;
+}
+
+/// The reason why a call has failed, in the words of Go's client where users search for them.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WebhookError {
+    /// The server cannot be found or reached, or its response is incomplete.
+    #[error("{0}")]
+    NoResponse(String),
+    #[error("context deadline exceeded")]
+    TimedOut,
+    /// The response has an error status. `text` is the beginning of its body.
+    #[error("the server responded with {status}: {text:?}")]
+    Status { status: StatusCode, text: String },
+    #[error("the response is not JSON: {0}")]
+    NotJson(serde_json::Error),
 }
 
 /// The location of a server, and the certificates that identify it.
@@ -73,6 +95,16 @@ impl ClientConfig {
             Destination::Host(host) => host.clone(),
             Destination::Service { namespace, name } => format!("{name}.{namespace}.svc"),
         }
+    }
+
+    /// Returns the path and the query for a review. The query tells the server how long its caller waits.
+    pub fn review_path(&self, timeout: Duration) -> String {
+        format!("{}?timeout={}s", self.path, timeout.as_secs())
+    }
+
+    /// Returns the message for a review that has failed. It names the request, as Go's client does.
+    pub(crate) fn describe_failure(&self, timeout: Duration, error: &WebhookError) -> String {
+        format!("Post \"https://{}{}\": {error}", self.authority(), self.review_path(timeout))
     }
 
     pub fn authority(&self) -> String {

@@ -146,7 +146,7 @@ mod tests {
     /// Returns whether a new client with this clock accepts the certificate of the API.
     async fn is_trusted(cluster: &Cluster, clock: Arc<AdjustableClock>) -> bool {
         let authority = cluster.authority().expect("it listens").certificate();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = steersman_network::tls::provider();
         let config = rustls::ClientConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()
             .expect("versions")

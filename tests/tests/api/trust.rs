@@ -26,7 +26,7 @@ fn signed_by(issuer: &Issuer<'_, KeyPair>) -> CertifiedKey<KeyPair> {
 /// Returns whether a handshake in memory succeeds.
 async fn accepts(trust: Trust, server: &CertifiedKey<KeyPair>, name: &'static str) -> bool {
     let key = PrivatePkcs8KeyDer::from(server.signing_key.serialize_der()).into();
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = rustls::ServerConfig::builder_with_provider(steersman_network::tls::provider());
     let config = config.with_safe_default_protocol_versions().expect("supported").with_no_client_auth();
     let config = config.with_single_cert(vec![server.cert.der().clone()], key).expect("a pair");
     let acceptor = TlsAcceptor::from(Arc::new(config));

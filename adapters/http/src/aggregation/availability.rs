@@ -4,6 +4,7 @@ use super::state::{FRONT_PROXY, RemoteApi};
 use crate::service::ApiService;
 use crate::webhook::SendError;
 use crate::wire::body::Body;
+use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Request;
 use serde_json::{Value, json};
@@ -118,7 +119,7 @@ impl ApiService {
         let request = Request::get(format!("/apis/{}/{}", api.group, api.version)).header("accept", "application/json");
         let request =
             request.header("x-remote-user", "system:kube-aggregator").header("x-remote-group", "system:masters");
-        let response = self.send_to(api, request.body(Body::empty()).map_err(|error| error.to_string())?).await?;
+        let response = self.send_to(api, request.body(Bytes::new()).map_err(|error| error.to_string())?).await?;
         if !response.status().is_success() {
             return Err(format!("bad status from {}: {}", api.config.authority(), response.status().as_u16()).into());
         }
@@ -130,7 +131,7 @@ impl ApiService {
     pub(super) async fn send_to(
         &self,
         api: &RemoteApi,
-        request: Request<Body>,
+        request: Request<Bytes>,
     ) -> Result<http::Response<Body>, SendError> {
         let identity = self.aggregator().identity(self.config().authority.as_deref());
         Ok(self.webhooks().send(self.api(), &api.config, identity, request).await?.map(Body::from))

@@ -65,8 +65,7 @@ impl Call<'_> {
         for (name, value) in self.headers.iter().filter(|(name, _)| REQUEST_HEADERS.contains(name)) {
             request = request.header(name, value);
         }
-        let request =
-            request.body(Body::whole(body.read().await?)).map_err(|error| Failure::bad_request(error.to_string()))?;
+        let request = request.body(body.read().await?).map_err(|error| Failure::bad_request(error.to_string()))?;
         let sent = tokio::time::timeout(RESPONSE_TIMEOUT, self.service.send_to(api, request)).await;
         let sent = sent.unwrap_or_else(|elapsed| Err(elapsed.to_string().into()));
         let (parts, body) = sent.map_err(|error| unavailable(error.to_string()))?.into_parts();

@@ -1,13 +1,14 @@
 //! OpenID Connect providers: fetches their keys, and checks their ID tokens.
 
 use crate::auth::jwt::Jwt;
-use crate::webhook::{Webhooks, tls};
+use crate::webhook::{self, tls};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::access::user::{Identity, User};
 use steersman_driver::api::Api;
 use steersman_kubernetes::authentication::Authenticator;
+use steersman_network::outbound::Proxies;
 use tokio::sync::{Mutex, watch};
 
 /// Age at which keys are fetched again, so that a withdrawn one ends.
@@ -70,7 +71,7 @@ impl Provider {
         }
         // Also counts if the client leaves meanwhile.
         *fetched = Some(clock.monotonic());
-        match Box::pin(self.fetch_keys(api)).await {
+        match Box::pin(self.fetch_keys()).await {
             Ok(keys) => drop(self.keys.send_replace(keys)),
             Err(error) => {
                 tracing::warn!(issuer = self.rules.issuer.url, error, "cannot fetch the keys of an OIDC provider")
@@ -79,15 +80,15 @@ impl Provider {
         *fetched = Some(clock.monotonic());
     }
 
-    async fn fetch_keys(&self, api: &Api) -> Result<Arc<[Value]>, String> {
+    async fn fetch_keys(&self) -> Result<Arc<[Value]>, String> {
         let issuer = &self.rules.issuer;
-        let client = Webhooks::default();
-        let discovered = client.get(api, &issuer.discovery_url(), &issuer.certificate_authority).await?;
+        let proxies = Proxies::from_environment();
+        let discovered = webhook::get(&issuer.discovery_url(), &issuer.certificate_authority, proxies.clone()).await?;
         if discovered["issuer"] != *issuer.url {
             return Err(format!("it calls itself {}: use exactly that as its URL", discovered["issuer"]));
         }
         let url = discovered["jwks_uri"].as_str().ok_or("its discovery document has no jwks_uri")?;
-        let set = client.get(api, url, &issuer.certificate_authority).await?;
+        let set = webhook::get(url, &issuer.certificate_authority, proxies).await?;
         Ok(set["keys"].as_array().ok_or_else(|| format!("{url} has no list of keys"))?.as_slice().into())
     }
 }

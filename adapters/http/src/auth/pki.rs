@@ -281,7 +281,7 @@ impl Authority {
     /// If the identity has no certificate, or the key does not match it.
     pub fn serve(&self, identity: &Identity) -> Result<ServerConfig, PkiError> {
         let fail = |e: &dyn std::fmt::Display| invalid("TLS configuration")(e.to_string());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = steersman_network::tls::provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())
             .allow_unauthenticated()
             .build()

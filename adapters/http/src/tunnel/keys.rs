@@ -84,7 +84,7 @@ fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, P
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(identity.certificate.as_bytes()).collect();
     let chain = chain.map_err(|e| fail(&e))?;
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|e| fail(&e))?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = steersman_network::tls::provider();
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).allow_unauthenticated().build();
     let mut server = ServerConfig::builder_with_provider(provider.clone())

@@ -18,8 +18,3 @@ pub(crate) fn config(trusted: Option<&[u8]>, identity: Option<&Identity>) -> Res
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|e| e.to_string())?;
     builder.with_client_auth_cert(tls::certificates(identity.certificate.as_bytes()), key).map_err(|e| e.to_string())
 }
-
-/// Returns the reason for a failed handshake.
-pub(super) fn explain(error: &std::io::Error) -> String {
-    error.get_ref().and_then(|inner| tls::explain(inner.downcast_ref()?)).unwrap_or_else(|| error.to_string())
-}

@@ -85,6 +85,7 @@ impl PeerKeys {
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(invalid)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(invalid)?;
+        #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let server = ServerConfig::builder_with_provider(provider.clone())

@@ -133,7 +133,8 @@ impl Review {
         let has_timed_out = response.is_err() && api.clock().monotonic().saturating_sub(started) >= webhook.timeout;
         let silent_until = if has_timed_out { now_ms() + 1000 * webhook.timeout.as_secs() } else { 0 };
         endpoint.silent_until_ms.store(silent_until, Ordering::Relaxed);
-        let response = response.map_err(|error| format!("failed to call webhook: {error}"))?;
+        let response = response
+            .map_err(|error| format!("failed to call webhook: {}", config.describe_failure(webhook.timeout, &error)))?;
         webhook.verdict(uid.as_str(), &response).map_err(|error| format!("received invalid webhook response: {error}"))
     }
 }

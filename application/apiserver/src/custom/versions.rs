@@ -108,7 +108,8 @@ impl ApiServer {
         let review = json!({"apiVersion": format!("apiextensions.k8s.io/{version}"), "kind": "ConversionReview",
             "request": {"uid": uid, "desiredAPIVersion": api_version, "objects": objects}});
         let config = ClientConfig::parse(&webhook["clientConfig"])?;
-        let mut review = client.post(self.api(), &config, CONVERSION_TIMEOUT, &review).await?;
+        let posted = client.post(self.api(), &config, CONVERSION_TIMEOUT, &review).await;
+        let mut review = posted.map_err(|error| config.describe_failure(CONVERSION_TIMEOUT, &error))?;
         let Some(Value::Object(response)) = review.get_mut("response") else {
             return Err("no response provided".into());
         };

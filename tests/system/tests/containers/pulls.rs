@@ -359,7 +359,7 @@ async fn a_private_authority_must_be_named() {
         let signing_key = rcgen::KeyPair::generate().unwrap();
         rcgen::CertifiedKey { cert: parameters.self_signed(&signing_key).unwrap(), signing_key }
     };
-    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = rustls::ServerConfig::builder_with_provider(steersman_network::tls::provider());
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let key = issued.signing_key.serialize_der().try_into().unwrap();
     let registry =

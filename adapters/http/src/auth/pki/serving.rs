@@ -29,7 +29,7 @@ impl ServingTls {
     /// If a text has no certificate or key, or the key does not match the certificate.
     pub fn new(identity: &Identity, client_authorities: Option<&str>) -> Result<Self, PkiError> {
         let fail = |item: &str, error: &dyn std::fmt::Display| invalid(item)(error.to_string());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = steersman_network::tls::provider();
         let verifier: Arc<dyn ClientCertVerifier> = match client_authorities {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(pem) => {

@@ -46,6 +46,7 @@ fn trusting(authorities: &[u8]) -> ConfigBuilder<ClientConfig, WantsClientCert> 
         roots.add(certificate.expect("a certificate")).expect("a root");
     }
     // Go clients, including kubectl, use this cipher if the processor supports AES.
+    #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
     let mut provider = rustls::crypto::ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
     let builder = ClientConfig::builder_with_provider(Arc::new(provider));

@@ -104,7 +104,7 @@ fn tls_server(dir: &Path, curve: &str, hash: &str, verifies_clients: bool) -> Re
     fs::create_dir_all(dir).unwrap();
     issue(dir, "ca", curve, hash);
     issue(dir, "server", "P-256", hash);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = steersman_network::tls::provider();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(dir.join("ca.crt")).unwrap()).unwrap();
     let clients = match verifies_clients {
