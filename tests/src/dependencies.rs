@@ -17,7 +17,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "steersman-apiserver",
         &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes", "steersman-cel"],
     ),
-    ("steersman-store", &["steersman-domain"]),
+    // The atomic replacement of files, which several adapters share; ADR 0045.
+    ("steersman-files", &[]),
+    ("steersman-store", &["steersman-domain", "steersman-files"]),
     // It replaces a dependency of the Raft library; ADR 0026.
     ("base2histogram", &[]),
     // It replicates the state that all stores serve from; ADR 0022.
@@ -26,7 +28,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It serves the routing table on the endpoints of the proxy; ADR 0041.
     ("steersman-gateway", &["steersman-domain", "steersman-application", "steersman-network"]),
     // Both runtimes probe their pods and forward ports.
-    ("steersman-runtime", &["steersman-domain", "steersman-network"]),
+    ("steersman-runtime", &["steersman-domain", "steersman-files", "steersman-network"]),
     ("steersman-functions", &["steersman-domain", "steersman-network"]),
     // It verifies servers as Go's clients do.
     (
@@ -35,6 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-domain",
             "steersman-application",
             "steersman-diagnosis",
+            "steersman-files",
             "steersman-kubernetes",
             "steersman-network",
         ],
@@ -53,6 +56,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-application",
             "steersman-diagnosis",
             "steersman-driver",
+            "steersman-files",
             "steersman-kubernetes",
             "steersman-network",
         ],
@@ -69,6 +73,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-dashboard",
             "steersman-diagnosis",
             "steersman-driver",
+            "steersman-files",
             "steersman-functions",
             "steersman-gateway",
             "steersman-network",

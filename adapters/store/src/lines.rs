@@ -7,6 +7,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use steersman_files::{Durability, Replacement};
 
 /// Errors that make a journal unusable. The file stays unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -130,12 +131,7 @@ impl LineFile {
     }
 
     fn rewrite(&mut self, text: &[u8]) -> io::Result<()> {
-        let new = self.path.with_extension("new");
-        let mut options = OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(text)?;
-        file.sync_all()?;
-        std::fs::rename(&new, &self.path)?;
+        Replacement::new(&self.path, Durability::Content).temporary(self.path.with_extension("new")).write(text)?;
         self.file = OpenOptions::new().read(true).append(true).open(&self.path)?;
         self.length = text.len() as u64;
         Ok(())

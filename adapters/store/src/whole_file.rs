@@ -2,11 +2,9 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
-
-/// Number of symbolic links that are followed, as by the kernel.
-const MAX_LINKS: usize = 40;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use steersman_files::{Durability, Replacement, follow_links};
 
 /// Writes a file with mode 0600 atomically: temporary file, sync, rename. Only a regular file is
 /// replaced: symbolic links are followed, and pipes and character devices are written to.
@@ -20,26 +18,12 @@ pub fn write_whole<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T
         Ok(kind) if !kind.is_file() => write(&mut OpenOptions::new().write(true).open(path)?),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(_) | Err(_) => {
-            let follow = |link: &PathBuf| Some(link.with_file_name(fs::read_link(link).ok()?));
-            let target = std::iter::successors(Some(path.to_owned()), follow).take(MAX_LINKS + 1).last();
-            replace(target.as_deref().unwrap_or(path), write)
+            let mut new = Replacement::new(&follow_links(path), Durability::Full).begin()?;
+            let written = write(new.file())?;
+            new.commit()?;
+            Ok(written)
         }
     }
-}
-
-fn replace<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
-    // Several servers on a host may write the same file, and `NAME.new` may be the user's.
-    let temp = path.with_added_extension(format!("{}.new", std::process::id()));
-    let _left_by_a_crash = fs::remove_file(&temp);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp)?;
-    let written = write(&mut file).and_then(|written| file.sync_all().map(|()| written));
-    let written = written.and_then(|written| fs::rename(&temp, path).map(|()| written));
-    if written.is_err() {
-        // The disk may be full.
-        let _ignored = fs::remove_file(&temp);
-    }
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    written.and_then(|written| File::open(dir)?.sync_all().map(|()| written))
 }
 
 #[cfg(test)]

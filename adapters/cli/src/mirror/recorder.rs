@@ -15,6 +15,7 @@ use steersman_domain::dynamic::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::ports::{ListQuery, Store};
 use steersman_domain::{Key, Kind, Revision, Stored, Str, Time};
+use steersman_files::{Durability, Replacement};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -225,8 +226,8 @@ impl Recorder {
             coverage.seen = now;
             // Without the file, the next run reports too long a gap. A full disk shows in the followers.
             let times = serde_json::json!([coverage.seen, coverage.gaps, coverage.namespaces]).to_string();
-            let new = self.times.with_extension("new");
-            let _saved = std::fs::write(&new, times).and_then(|()| std::fs::rename(&new, &self.times));
+            let replacement = Replacement::new(&self.times, Durability::Unsynced).with_default_permissions();
+            let _saved = replacement.temporary(self.times.with_extension("new")).write(times.as_bytes());
         }
         self.coverage.send_replace(coverage.clone());
         coverage

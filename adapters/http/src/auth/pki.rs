@@ -19,14 +19,14 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 pub use serving::ServingTls;
 use sha2::{Digest as _, Sha256};
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::ports::Clock;
 use steersman_domain::{Str, Time};
+use steersman_files::{Durability, Replacement};
 use time::{Duration, OffsetDateTime};
 
 /// Validity of the CA certificate, in days.
@@ -111,14 +111,8 @@ impl std::fmt::Debug for Authority {
 /// # Errors
 /// If the file cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), PkiError> {
-    let io = |source| PkiError::Io { path: path.to_owned(), source };
-    let new = path.with_extension("new");
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new).map_err(io)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(io)?;
-    fs::rename(&new, path).map_err(io)?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(io)
+    let replacement = Replacement::new(path, Durability::Full).temporary(path.with_extension("new"));
+    replacement.write(text.as_bytes()).map_err(|source| PkiError::Io { path: path.to_owned(), source })
 }
 
 impl Authority {

@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 use steersman_domain::ImageReference;
 use steersman_domain::ports::{Image, ImageError};
+use steersman_files::{Durability, Replacement};
 
 pub(super) const NAMES: &str = "names";
 pub(super) const BLOBS: &str = "blobs";
@@ -107,8 +108,8 @@ impl Disk {
     }
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
-        let scratch = self.scratch();
-        fs::write(&scratch, bytes).and_then(|()| fs::rename(&scratch, path)).map_err(|error| self.failed(error))
+        let replacement = Replacement::new(path, Durability::Unsynced).temporary(self.scratch());
+        replacement.with_default_permissions().write(bytes).map_err(|error| self.failed(error))
     }
 
     pub(super) fn record_path(&self, name: &str) -> PathBuf {

@@ -5,13 +5,14 @@ use super::cgroup::Cgroups;
 use super::layout;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use steersman_domain::ports::{ContainerRecord, ExitRecord, SandboxOptions, SandboxSpec};
 use steersman_domain::{Str, Time};
+use steersman_files::{Durability, Replacement};
 
 /// `sandbox.json`: the pod, written before each of its shims starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -217,17 +218,9 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
 /// before this returns.
 pub(super) fn write_json<T: Serialize>(path: &Path, value: &T, durable: bool) -> io::Result<()> {
     let bytes = serde_json::to_vec(value).map_err(io::Error::from)?;
+    let durability = if durable { Durability::Full } else { Durability::Unsynced };
     let temporary = path.with_extension("json.tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&bytes)?;
-    if durable {
-        file.sync_all()?;
-    }
-    fs::rename(&temporary, path)?;
-    if durable && let Some(directory) = path.parent() {
-        File::open(directory)?.sync_all()?;
-    }
-    Ok(())
+    Replacement::new(path, durability).temporary(temporary).with_default_permissions().write(&bytes)
 }
 
 #[cfg(test)]

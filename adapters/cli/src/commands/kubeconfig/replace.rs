@@ -7,9 +7,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
-
-/// Number of symbolic links that are followed, as by the kernel.
-const MAX_LINKS: usize = 40;
+use steersman_files::{Durability, Replacement, follow_links};
 
 /// The lock that `kubectl` takes too while it changes the file.
 struct Lock(PathBuf);
@@ -49,9 +47,7 @@ pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<M
         bail!("{} is not a regular file: set KUBECONFIG to the file to merge into", path.display());
     }
     // The target of a link is replaced, not the link. It may be missing.
-    let follow = |link: &PathBuf| Some(link.with_file_name(fs::read_link(link).ok()?));
-    let target = std::iter::successors(Some(path.to_owned()), follow).take(MAX_LINKS + 1).last();
-    let path = target.as_deref().unwrap_or(path);
+    let path = &follow_links(path);
     let dir = path.parent().with_context(|| format!("{} is not a file", path.display()))?;
     let context = || format!("cannot replace {}", path.display());
     if !dir.exists() {
@@ -75,14 +71,13 @@ pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<M
         out::eprintln(format!("note: comments could not be kept: the old file is {}", Path::new(&copy).display()));
     }
     // Readable by its owner alone until it has the mode of the old one.
-    let mut new = tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(dir).with_context(context)?;
-    new.write_all(merged.text.as_bytes()).with_context(context)?;
-    copy_owner(new.as_file(), if old.is_some() { path } else { dir }).with_context(context)?;
+    let mut new = Replacement::new(path, Durability::Content).begin().with_context(context)?;
+    new.file().write_all(merged.text.as_bytes()).with_context(context)?;
+    copy_owner(new.file(), if old.is_some() { path } else { dir }).with_context(context)?;
     if old.is_some() {
-        new.as_file().set_permissions(fs::metadata(path).with_context(context)?.permissions()).with_context(context)?;
+        new.file().set_permissions(fs::metadata(path).with_context(context)?.permissions()).with_context(context)?;
     }
-    new.as_file().sync_all().with_context(context)?;
-    new.persist(path).with_context(context)?;
+    new.commit().with_context(context)?;
     Ok(merged)
 }
 

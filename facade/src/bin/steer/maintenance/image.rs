@@ -12,6 +12,7 @@ use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageStore as _, PullProgress, PullRequest};
 use steersman_cli::local;
 use steersman_cli::out;
+use steersman_files::{Durability, Replacement};
 
 /// The arguments of `image`.
 #[derive(Debug, Subcommand)]
@@ -191,8 +192,7 @@ fn save(store: &LocalImages, names: &[ImageReference], output: &Path) -> anyhow:
         return Ok(store.save(names, File::create(output).with_context(unwritable)?)?);
     }
     // A failure leaves an earlier archive in place.
-    let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(directory).with_context(unwritable)?;
-    store.save(names, &mut file)?;
-    file.persist(output).map(drop).with_context(unwritable)
+    let mut new = Replacement::new(output, Durability::Unsynced).begin().with_context(unwritable)?;
+    store.save(names, new.file())?;
+    new.commit().with_context(unwritable)
 }

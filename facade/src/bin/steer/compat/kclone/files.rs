@@ -4,8 +4,8 @@ use super::database::{self, Database};
 use super::state::State;
 use super::{codec, decisions};
 use anyhow::{Context as _, bail};
-use std::io::Write as _;
 use std::path::Path;
+use steersman_files::{Durability, Replacement};
 
 fn is_database(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("db"))
@@ -30,12 +30,8 @@ fn write(path: &Path, text: &str) -> std::io::Result<()> {
     if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return std::fs::write(&path, text);
     }
-    let mut temp_path = path.clone().into_os_string();
-    temp_path.push(".new");
-    let mut file = std::fs::File::create(&temp_path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(temp_path, path)
+    let replacement = Replacement::new(&path, Durability::Content).temporary(path.with_added_extension("new"));
+    replacement.with_default_permissions().write(text.as_bytes())
 }
 
 /// Reads a saved state of the Python or the Go program.

@@ -13,6 +13,7 @@ use steersman::domain::ports::{StreamOutput, VolumeDirectories as _};
 use steersman_cli::client::{Api, ApiRequest, has_status};
 use steersman_cli::commands::exec::{RESULT, STDOUT, exit_code};
 use steersman_cli::out;
+use steersman_files::{Durability, Replacement};
 use steersman_runtime::Directories;
 
 /// Limits for copying a volume again whose files have changed meanwhile. A mostly idle database
@@ -53,11 +54,13 @@ async fn save(source: &Source, volume: &Volume, archives: &VolumeArchives) -> an
     let started = Instant::now();
     let mut attempts = 0;
     loop {
-        let mut file = tempfile::NamedTempFile::new_in(archives.path())?;
+        // The directory is synced once, after the last volume.
+        let replacement = Replacement::new(&archives.file(&volume.name), Durability::Content);
+        let mut new = replacement.temporary(archives.path().join(".partial")).begin()?;
         let mut progress = Progress::new(volume, "saved");
         let write = |data: &[u8]| {
             progress.add(data.len() as u64);
-            file.write_all(data).with_context(|| format!("writing to {}", archives.path().display()))
+            new.file().write_all(data).with_context(|| format!("writing to {}", archives.path().display()))
         };
         let is_unchanged = match source {
             Source::Running(api) => download(api, volume, write).await?,
@@ -65,8 +68,7 @@ async fn save(source: &Source, volume: &Volume, archives: &VolumeArchives) -> an
         };
         attempts += 1;
         if is_unchanged || attempts == MAX_ATTEMPTS || started.elapsed() > RETRY_PERIOD {
-            file.as_file().sync_all()?;
-            file.persist(archives.file(&volume.name))?;
+            new.commit()?;
             progress.print(match is_unchanged {
                 true => "",
                 false => "; warning: files changed meanwhile and may not fit together: stop its pods, and save again",
