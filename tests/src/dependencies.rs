@@ -62,7 +62,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // A second listener, which forwards to the API; ADR 0029.
-    ("steersman-dashboard", &["steersman-http"]),
+    ("steersman-dashboard", &["steersman-http", "steersman-network"]),
     (
         "steersman",
         &[

@@ -3,10 +3,12 @@
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use steersman_http::pki::Authority;
+use steersman_network::http_server::TlsSource;
 
 /// Interval between certificate renewals. Certificates are valid for a year.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -22,6 +24,12 @@ pub struct Tls {
 impl std::fmt::Debug for Tls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Tls").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+impl TlsSource for Tls {
+    fn server_config(&self) -> io::Result<Arc<ServerConfig>> {
+        self.config().map_err(io::Error::other)
     }
 }
 

@@ -20,6 +20,7 @@ pub mod descriptors;
 pub mod dns;
 pub mod health;
 pub mod host_routes;
+pub mod http_server;
 pub mod links;
 pub mod netlink;
 pub mod outbound;

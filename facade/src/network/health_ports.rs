@@ -1,15 +1,17 @@
 //! The `healthCheckNodePort` of Services, at which a load balancer asks whether this host has endpoints.
 
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
 use std::collections::BTreeMap;
+use std::future::{pending, ready};
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use steersman_network::http_server::{self, Handler, Settings};
 use steersman_network::proxy::ServiceKey;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
-/// Delay after a failed bind or accept. Another network process of this host may have the port.
+/// Delay after a failed bind. Another network process of this host may have the port.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time for one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,36 +46,27 @@ impl HealthPorts {
 }
 
 async fn serve(key: ServiceKey, port: u16, endpoints: watch::Receiver<usize>) {
-    let mut requests = JoinSet::new();
-    loop {
-        if let Ok(listener) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
-            while let Ok((client, _)) = listener.accept().await {
-                requests.spawn(tokio::time::timeout(TIMEOUT, respond(client, key.clone(), *endpoints.borrow())));
-                if requests.len() >= MAX_REQUESTS {
-                    requests.join_next().await;
-                }
-            }
+    let listener = loop {
+        match TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
+            Ok(listener) => break listener,
+            Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
+    };
+    let mut settings = Settings::default();
+    settings.max_connections = MAX_REQUESTS;
+    settings.single_request_timeout = Some(TIMEOUT);
+    settings.suits_scripts = true;
+    let handler = Handler::new(key, move |key, _| ready(respond(&key, *endpoints.borrow())));
+    http_server::serve(listener, settings, handler, pending()).await;
 }
 
-/// Responds to any request as kube-proxy does.
-async fn respond(mut client: TcpStream, key: ServiceKey, endpoints: usize) -> std::io::Result<()> {
-    let mut request = [0; 1024];
-    let _length = client.read(&mut request).await?;
-    let status = if endpoints > 0 { "200 OK" } else { "503 Service Unavailable" };
+/// Returns the response that kube-proxy gives to any request.
+fn respond(key: &ServiceKey, endpoints: usize) -> Response<String> {
     let service = serde_json::json!({"namespace": &*key.namespace, "name": &*key.name});
-    let body =
-        serde_json::json!({"service": service, "localEndpoints": endpoints, "serviceProxyHealthy": true}).to_string();
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nX-Load-Balancing-Endpoint-Weight: {endpoints}\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    client.write_all((head + &body).as_bytes()).await?;
-    client.shutdown().await?;
-    // Closing with unread bytes would reset the connection.
-    while client.read(&mut request).await? > 0 {}
-    Ok(())
+    let body = serde_json::json!({"service": service, "localEndpoints": endpoints, "serviceProxyHealthy": true});
+    let mut response = Response::new(body.to_string());
+    *response.status_mut() = if endpoints > 0 { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response.headers_mut().insert("x-load-balancing-endpoint-weight", HeaderValue::from(endpoints));
+    response
 }

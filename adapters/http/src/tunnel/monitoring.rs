@@ -10,18 +10,16 @@ use crate::wire::error::failure_response;
 use http::request::Parts;
 use http::{Request, Response, header};
 use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
 use steersman_driver::api::logs::{LogRegistry, LogSource as _};
+use steersman_network::http_server::{self, Handler, Settings};
 use steersman_network::proxy::PodStream;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -95,24 +93,23 @@ impl Monitoring {
     /// Responds to one request over HTTP/1.1.
     #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, stream: Box<dyn PodStream>, peer: Option<Peer>) {
-        let service = service_fn(|request: Request<Incoming>| {
-            let (parts, _) = request.into_parts();
-            let this = self.clone();
-            let peer = peer.clone();
-            // Dropped with the connection, which ends the task.
-            let mut task = JoinSet::new();
-            task.spawn_on(async move { this.respond(&parts, peer.as_ref()).await }, &self.runtime);
-            async move {
-                let outcome = task.join_next().await.and_then(Result::ok);
-                let outcome = outcome.unwrap_or_else(|| Err(Failure::internal("the request was aborted")));
-                Ok::<_, Infallible>(outcome.unwrap_or_else(|failure| failure_response(&failure)))
-            }
-        });
-        let mut builder = hyper::server::conn::http1::Builder::new();
-        builder.keep_alive(false).max_buf_size(MAX_HEADER_BYTES);
-        if let Ok(Err(error)) = timeout(REQUEST_TIMEOUT, builder.serve_connection(TokioIo::new(stream), service)).await
-        {
-            tracing::debug!(%error, "a request for a page of the node failed");
+        let mut settings = Settings::default();
+        settings.single_request_timeout = Some(REQUEST_TIMEOUT);
+        settings.max_header_bytes = Some(MAX_HEADER_BYTES);
+        let handler = Handler::new(self, move |this, request| this.respond_in_task(request, peer.clone()));
+        http_server::serve_connection(stream, settings, handler).await;
+    }
+
+    /// Responds in a task of the node's runtime. The task ends with the connection.
+    async fn respond_in_task(self: Arc<Self>, request: Request<Incoming>, peer: Option<Peer>) -> Response<Body> {
+        let (parts, _) = request.into_parts();
+        let runtime = self.runtime.clone();
+        let mut task = JoinSet::new();
+        task.spawn_on(async move { self.respond(&parts, peer.as_ref()).await }, &runtime);
+        match task.join_next().await {
+            Some(Ok(Ok(response))) => response,
+            Some(Ok(Err(failure))) => failure_response(&failure),
+            Some(Err(_)) | None => failure_response(&Failure::internal("the request was aborted")),
         }
     }
 

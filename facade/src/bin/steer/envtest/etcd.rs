@@ -8,17 +8,11 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Response, StatusCode, Uri};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use std::convert::Infallible;
-use std::time::Duration;
+use std::future::{pending, ready};
 use steersman_cli::out;
+use steersman_network::http_server::{self, Handler, Settings};
 use tokio::net::TcpListener;
-
-/// Delay before the next accept when the process has run out of file descriptors.
-const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 const HELP: &str = "\
 Steersman in place of etcd, for envtest. It responds to /health and stores nothing:
@@ -48,7 +42,8 @@ pub(super) fn run(mut flags: Flags) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
         for url in &urls {
             let listener = listen(url).await.with_context(|| format!("cannot listen on {url}"))?;
-            tokio::spawn(serve(listener));
+            let handler = Handler::new((), |(), request| ready(respond(request.uri().path())));
+            tokio::spawn(http_server::serve(listener, Settings::default(), handler, pending()));
         }
         parent.ended_or_signalled(&mut stop).await;
         Ok(())
@@ -64,20 +59,6 @@ async fn listen(url: &str) -> anyhow::Result<TcpListener> {
         host => host,
     };
     Ok(TcpListener::bind((host, url.port_u16().context("the port is missing")?)).await?)
-}
-
-async fn serve(listener: TcpListener) {
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
-            continue;
-        };
-        let service = service_fn(|request: hyper::Request<hyper::body::Incoming>| {
-            std::future::ready(Ok::<_, Infallible>(respond(request.uri().path())))
-        });
-        // The timer enables the default timeout for request headers.
-        tokio::spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service));
-    }
 }
 
 fn respond(path: &str) -> Response<Full<Bytes>> {

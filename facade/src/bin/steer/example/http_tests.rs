@@ -2,6 +2,9 @@
 
 use super::*;
 use std::net::SocketAddr;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,11 +64,13 @@ async fn one_connection_carries_many_requests() {
     let got = exchange(&mut stream, post, "pod-1 v7\n").await;
     assert!(got.starts_with("HTTP/1.1 200 OK\r\n") && got.contains("Content-Length: 9\r\n"), "{got}");
     let got = exchange(&mut stream, "GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n", "ok\n").await;
-    assert!(got.contains("Connection: keep-alive\r\n"), "{got}");
-    let got = exchange(&mut stream, "HEAD / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", "").await;
-    assert!(got.is_empty() || got.contains("Connection: close"), "{got}");
-    let got = got + &read(&mut stream, "\r\n\r\n").await;
-    assert!(got.ends_with("Connection: close\r\n\r\n"), "no body follows a HEAD: {got}");
+    assert!(!got.contains("Connection: close"), "{got}");
+    let chunked = "POST /x HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
+    let got = exchange(&mut stream, chunked, "pod-1 v7\n").await;
+    assert!(got.starts_with("HTTP/1.1 200 OK\r\n"), "{got}");
+    let got = exchange(&mut stream, "HEAD / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", "\0").await;
+    assert!(got.contains("Connection: close\r\n") && got.contains("Content-Length: 9\r\n"), "{got}");
+    assert!(got.ends_with("\r\n\r\n"), "no body follows a HEAD: {got}");
     server.shut_down().await;
 }
 
@@ -79,7 +84,7 @@ async fn the_second_line_is_the_upstreams() {
     assert!(got.ends_with("\r\n\r\nweb-1 v7\napi-1 v7\n"), "{got}");
     api.shut_down().await;
     let got = exchange(&mut connect(web.address).await, ask, "\0").await;
-    assert!(got.starts_with("HTTP/1.1 502 ") && got.contains("\nupstream error: 127.0.0.1:"), "{got}");
+    assert!(got.starts_with("HTTP/1.0 502 ") && got.contains("\nupstream error: 127.0.0.1:"), "{got}");
     web.shut_down().await;
 }
 
@@ -110,10 +115,10 @@ async fn bad_requests_are_refused() {
     let long = format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(MAX_HEADER_BYTES + 4096));
     for (sent, status) in [
         ("nonsense\r\n\r\n", "400"),
-        ("GET / HTTP/2\r\n\r\n", "505"),
+        ("GET / HTTP/2\r\n\r\n", "400"),
         ("GET / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", "400"),
-        ("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "411"),
-        (&long[..MAX_HEADER_BYTES + 1], "431"),
+        ("POST / HTTP/1.1\r\nTransfer-Encoding: gzip\r\n\r\n", "400"),
+        (&long[..MAX_HEADER_BYTES], "431"),
     ] {
         let got = exchange(&mut connect(server.address).await, sent, "\0").await;
         assert!(got.starts_with(&format!("HTTP/1.1 {status} ")), "{:?} got {got:?}", &sent[..15]);
@@ -121,14 +126,24 @@ async fn bad_requests_are_refused() {
     server.shut_down().await;
 }
 
-#[test]
-fn the_connection_header_decides_by_version() {
-    let keep = |head: &str| parse_request(head.as_bytes()).expect("good").keep_alive;
-    assert!(keep("GET / HTTP/1.1\r\n\r\n"));
-    assert!(!keep("GET / HTTP/1.1\r\nconnection: x, Close\r\n\r\n"));
-    assert!(!keep("GET / HTTP/1.0\r\n\r\n"));
-    assert!(keep("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n"));
-    assert_eq!(parse_request(b"GET /a?b HTTP/1.1\r\n\r\n").expect("good").path, "/a");
+#[tokio::test]
+async fn the_connection_header_decides_by_version() {
+    let server = start("pod-1", |_| {}).await;
+    for (request, stays_open) in [
+        ("GET /healthz?query HTTP/1.1\r\n\r\n", true),
+        ("GET /healthz HTTP/1.1\r\nconnection: x, Close\r\n\r\n", false),
+        ("GET /healthz HTTP/1.0\r\n\r\n", false),
+        ("GET /healthz HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", true),
+    ] {
+        let mut stream = connect(server.address).await;
+        assert!(exchange(&mut stream, request, "ok\n").await.ends_with("ok\n"), "{request:?}");
+        if stays_open {
+            assert!(exchange(&mut stream, request, "ok\n").await.ends_with("ok\n"), "{request:?}");
+        } else {
+            assert_eq!(read(&mut stream, "\0").await, "", "{request:?}");
+        }
+    }
+    server.shut_down().await;
 }
 
 #[test]

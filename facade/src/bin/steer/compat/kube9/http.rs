@@ -8,16 +8,12 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
-use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::GracefulShutdown;
 use serde_json::{Map, Value};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_network::http_server::{self, Handler, Settings};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 
 /// Maximum body size in bytes, hundreds of times the size of a pod with all its lists.
 const MAX_BODY: usize = 1 << 20;
@@ -178,46 +174,14 @@ async fn read_body(
 pub(super) async fn serve<S: Send + Sync + 'static>(
     listener: TcpListener,
     endpoint: Arc<Endpoint<S>>,
-    stop: impl Future<Output = ()>,
+    stop: impl Future<Output = ()> + Send + 'static,
 ) {
-    let graceful = GracefulShutdown::new();
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let mut stop = std::pin::pin!(stop);
-    loop {
-        let accept = async {
-            let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-            Ok::<_, std::io::Error>((listener.accept().await?.0, permit))
-        };
-        let (stream, permit) = tokio::select! {
-            biased;
-            () = &mut stop => break,
-            accepted = accept => match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                }
-            },
-        };
-        let _nodelay = stream.set_nodelay(true);
-        let endpoint = endpoint.clone();
-        let service = service_fn(move |request| {
-            let endpoint = endpoint.clone();
-            async move { Ok::<_, Infallible>(endpoint.respond(request).await) }
-        });
-        let mut builder = hyper::server::conn::http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-        let connection = graceful.watch(builder.serve_connection(TokioIo::new(stream), service));
-        tokio::spawn(async move {
-            let _permit = permit;
-            // A client that disconnects is no error.
-            let _ended = connection.await;
-        });
-    }
-    drop(listener);
-    // Connections that are still open now close when the runtime ends.
-    let _ended = tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown()).await;
+    let mut settings = Settings::default();
+    settings.max_connections = MAX_CONNECTIONS;
+    settings.header_timeout = HEAD_TIMEOUT;
+    settings.drain_timeout = Some(DRAIN_TIMEOUT);
+    let handler = Handler::new(endpoint, |endpoint, request| async move { endpoint.respond(request).await });
+    http_server::serve(listener, settings, handler, stop).await;
 }
 
 #[cfg(test)]
