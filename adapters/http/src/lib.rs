@@ -60,6 +60,7 @@ pub use client::{ForeignClient, Transport};
 #[doc(hidden)]
 pub use handlers::diagnosis::reader;
 pub use mount::HttpApi;
+pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
 #[doc(hidden)]
 pub use service::{Mirrored, api_server};

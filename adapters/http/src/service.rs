@@ -1,10 +1,12 @@
 //! State of the API service, and the request that handlers work on.
 
+pub(crate) mod builder;
+mod deprecated;
+
 use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
 use crate::auth::pki::requests::Signer;
-use crate::auth::settings::Authentication;
 use crate::auth::tokens::Tokens;
 use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
@@ -95,7 +97,7 @@ pub(crate) struct Shared {
     server: ApiServer,
     pub(crate) config: ServiceConfig,
     ready: AtomicBool,
-    supervisor: OnceLock<Supervisor>,
+    supervisor: Option<Supervisor>,
     stop: watch::Sender<bool>,
     tokens: Arc<Tokens>,
     queues: FairQueues,
@@ -113,6 +115,35 @@ pub(crate) struct Shared {
     mirrored: OnceLock<Mirrored>,
 }
 
+impl Shared {
+    fn new(server: ApiServer, config: ServiceConfig) -> Self {
+        let api = server.api();
+        let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
+        api.set_token_signer(tokens.clone());
+        let (stop, _) = watch::channel(false);
+        Shared {
+            server,
+            config,
+            ready: AtomicBool::new(true),
+            supervisor: None,
+            stop,
+            tokens,
+            queues: FairQueues::default(),
+            shares: Shares::default(),
+            audit_log: OnceLock::new(),
+            requests: Arc::default(),
+            webhooks: Webhooks::default(),
+            aggregator: Aggregator::default(),
+            node_metrics: NodeMetrics::default(),
+            remote_workers: OnceLock::new(),
+            function_names: OnceLock::new(),
+            local_nodes: OnceLock::new(),
+            dashboard: OnceLock::new(),
+            mirrored: OnceLock::new(),
+        }
+    }
+}
+
 impl std::fmt::Debug for ApiService {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ApiService").field("config", &self.0.config).finish_non_exhaustive()
@@ -128,30 +159,7 @@ impl ApiService {
     /// Creates a service for a server that has further clients.
     #[doc(hidden)]
     pub fn with_server(server: ApiServer, config: ServiceConfig) -> Self {
-        let api = server.api();
-        let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
-        api.set_token_signer(tokens.clone());
-        let (stop, _) = watch::channel(false);
-        ApiService(Arc::new(Shared {
-            server,
-            config,
-            ready: AtomicBool::new(true),
-            supervisor: OnceLock::new(),
-            stop,
-            tokens,
-            queues: FairQueues::default(),
-            shares: Shares::default(),
-            audit_log: OnceLock::new(),
-            requests: Arc::default(),
-            webhooks: Webhooks::default(),
-            aggregator: Aggregator::default(),
-            node_metrics: NodeMetrics::default(),
-            remote_workers: OnceLock::new(),
-            function_names: OnceLock::new(),
-            local_nodes: OnceLock::new(),
-            dashboard: OnceLock::new(),
-            mirrored: OnceLock::new(),
-        }))
+        ApiService(Arc::new(Shared::new(server, config)))
     }
 
     /// Sets the result of `/readyz`.
@@ -163,15 +171,9 @@ impl ApiService {
         self.0.ready.load(Ordering::Acquire) && !*self.0.stop.borrow()
     }
 
-    /// Has `/livez` and `/readyz` fail while a loop of this supervisor does not run. Only the first call counts.
-    #[doc(hidden)]
-    pub fn set_supervisor(&self, supervisor: Supervisor) {
-        self.0.supervisor.get_or_init(|| supervisor);
-    }
-
     /// Returns the reasons why the server is not live.
     pub(crate) fn problems(&self) -> Vec<Arc<str>> {
-        self.0.supervisor.get().map(Supervisor::problems).unwrap_or_default()
+        self.0.supervisor.as_ref().map(Supervisor::problems).unwrap_or_default()
     }
 
     /// Ends all watches and followed logs and fails `/readyz`, so that connections can be closed.
@@ -198,11 +200,6 @@ impl ApiService {
         &self.0.tokens
     }
 
-    /// Sets the providers of identities, and the issuer and keys of tokens. It has no effect after the first token.
-    pub fn set_authentication(&self, settings: Authentication) {
-        self.0.tokens.configure(settings);
-    }
-
     /// Asks the other servers which signatures they accept, and signs accordingly from now on.
     #[doc(hidden)]
     pub async fn agree_on_signatures(&self) {
@@ -215,23 +212,12 @@ impl ApiService {
         }
     }
 
-    /// Limits the requests that run at once; a list counts as ten. Default: 600. One user gets at
-    /// most half, and nodes and servers are not limited.
-    pub fn set_max_requests(&self, requests: usize) {
-        self.0.queues.set_capacity(requests);
-    }
-
     pub(crate) fn queues(&self) -> &FairQueues {
         &self.0.queues
     }
 
     pub(crate) fn shares(&self) -> &Shares {
         &self.0.shares
-    }
-
-    /// Records requests in a log from now on. Later calls have no effect.
-    pub fn set_audit_log(&self, log: Arc<AuditLog>) {
-        self.0.audit_log.get_or_init(|| log);
     }
 
     pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
@@ -254,16 +240,11 @@ impl ApiService {
         &self.0.node_metrics
     }
 
-    /// Sets the functions that pods can run, and the receiver of the pods on joined nodes that accept
-    /// messages. Until then documents may name any function, and those pods get no messages. Later
-    /// calls have no effect.
-    pub fn set_functions(&self, names: FunctionNames, workers: Arc<dyn RemoteWorkers>) {
-        self.0.function_names.get_or_init(|| names);
-        self.0.remote_workers.get_or_init(|| workers);
-    }
-
     /// Sets the nodes that run in this process. No machine can join under their names. Later calls
     /// have no effect.
+    ///
+    /// This is no method of the builder, since servers that share a database settle the names of
+    /// their nodes only after the API has started.
     pub fn set_local_nodes(&self, names: Vec<Str>) {
         self.0.local_nodes.get_or_init(|| names);
     }
@@ -282,13 +263,6 @@ impl ApiService {
 
     pub(crate) fn dashboard(&self) -> &OnceLock<Arc<dyn LinkIssuer>> {
         &self.0.dashboard
-    }
-
-    /// Makes this the read-only API of a copy of another cluster. Later calls have no effect.
-    #[doc(hidden)]
-    pub fn set_mirrored(&self, mirrored: Mirrored) {
-        self.server().rbac().without_defaults();
-        self.0.mirrored.get_or_init(|| mirrored);
     }
 
     pub(crate) fn mirrored(&self) -> Option<&Mirrored> {

@@ -9,19 +9,28 @@ use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiAccess;
 use steersman_domain::Str;
 use steersman_domain::ports::{Member, Task};
-use steersman_http::ApiService;
 use steersman_http::auth::pki::Authority;
+use steersman_http::{ApiService, ApiServiceBuilder};
 
 /// Interval between lookups of the server addresses.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sets the authentication, the audit log and the request limit of a service, and gives its signer to the controllers.
-pub(super) fn with_access_control(service: ApiService, options: &ClusterBuilder, core: &Core) -> ApiService {
-    service.set_authentication(options.api_server.authentication.clone());
-    options.api_server.mirror.iter().for_each(|(source, _)| service.set_mirrored(source.clone()));
-    options.audit_log.iter().for_each(|log| service.set_audit_log(log.clone()));
-    options.max_requests.into_iter().for_each(|requests| service.set_max_requests(requests));
-    core.api.token_signer().into_iter().for_each(|signer| core.api_access.set_signer(signer.clone()));
+/// Completes a service with the settings for requests, and gives its signer to the controllers.
+pub(super) fn build_service(builder: ApiServiceBuilder, options: &ClusterBuilder, core: &Core) -> ApiService {
+    let mut builder = builder.authentication(options.api_server.authentication.clone());
+    if let Some((source, _)) = &options.api_server.mirror {
+        builder = builder.mirrored(source.clone());
+    }
+    if let Some(log) = &options.audit_log {
+        builder = builder.audit_log(log.clone());
+    }
+    if let Some(requests) = options.max_requests {
+        builder = builder.max_requests(requests);
+    }
+    let service = builder.supervisor(core.supervisor.clone()).build();
+    if let Some(signer) = core.api.token_signer() {
+        core.api_access.set_signer(signer.clone());
+    }
     service
 }
 

@@ -2,7 +2,7 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::access::{EndpointPublisher, publish_certificate, with_access_control};
+use super::access::{EndpointPublisher, build_service, publish_certificate};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
 use super::cluster_cidr;
@@ -143,7 +143,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         tokens: options.tokens.clone(),
         ..ServiceConfig::default()
     };
-    let service = with_access_control(functions.api_service(core.server.clone(), config), &options, &core);
+    let service = build_service(functions.api_service(core.server.clone(), config), &options, &core);
     let opened = socket.zip(authority.as_ref()).map(|(socket, authority)| {
         open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });
@@ -203,9 +203,8 @@ fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiSe
     tokio::spawn(core.supervised("endpoints", move |core| access.clone().run(core, service.clone())))
 }
 
-/// Reports the state of the servers in the log, in `/livez` and in `/readyz`.
+/// Reports the state of the servers in the log and in `/readyz`.
 fn watch_servers(cluster: &mut Cluster, core: &Arc<Core>) {
-    cluster.service.set_supervisor(core.supervisor.clone());
     let service = cluster.service.clone();
     let membership = cluster.membership.clone();
     let conditions =

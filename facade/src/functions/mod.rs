@@ -42,7 +42,7 @@ pub use steersman_functions::{
 };
 use steersman_functions::{TaskConfig, TaskRuntime};
 use steersman_http::k4s::FunctionNames;
-use steersman_http::{ApiService, ServiceConfig};
+use steersman_http::{ApiServiceBuilder, ServiceConfig};
 use steersman_network::AddressRange;
 
 /// The context of a running function.
@@ -167,14 +167,13 @@ impl Functions {
         }))
     }
 
-    /// Returns an API service that delivers messages to the functions and knows their names.
-    pub(crate) fn api_service(&self, server: ApiServer, config: ServiceConfig) -> ApiService {
-        let service =
-            ApiService::with_server(server, ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config });
+    /// Returns the builder of an API service that delivers messages to the functions and knows their names.
+    pub(crate) fn api_service(&self, server: ApiServer, config: ServiceConfig) -> ApiServiceBuilder {
+        let config = ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config };
         let registry = self.registry.clone();
+        let names = FunctionNames::new(move || registry.names());
         let workers = JoinedWorkers::new(self.board.clone());
-        service.set_functions(FunctionNames::new(move || registry.names()), Arc::new(workers));
-        service
+        ApiServiceBuilder::with_server(server, config).functions(names, Arc::new(workers))
     }
 
     /// Keeps the switchboard's routes in line with the endpoints of each Service, until the task is

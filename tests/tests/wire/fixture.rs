@@ -14,7 +14,7 @@ use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
 use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_driver::api::logs::LogSource;
 use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, EvictionTimeouts, ServiceCidr};
-use steersman_http::{ApiService, Body, ServiceConfig, TokenTable, User};
+use steersman_http::{ApiService, ApiServiceBuilder, Body, ServiceConfig, TokenTable, User};
 use steersman_store::MemoryStore;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -115,6 +115,19 @@ impl TestEnv {
 
     /// Creates a cluster with a default runtime and other settings.
     pub(crate) async fn with_api(default: &str, configure: impl FnOnce(ApiBuilder) -> ApiBuilder) -> Self {
+        Self::assemble(default, configure, |service| service).await
+    }
+
+    /// Creates a cluster whose service has other settings.
+    pub(crate) async fn with_service(configure: impl FnOnce(ApiServiceBuilder) -> ApiServiceBuilder) -> Self {
+        Self::assemble("process", |api| api.imageless_runtime(None), configure).await
+    }
+
+    async fn assemble(
+        default: &str,
+        configure_api: impl FnOnce(ApiBuilder) -> ApiBuilder,
+        configure_service: impl FnOnce(ApiServiceBuilder) -> ApiServiceBuilder,
+    ) -> Self {
         let store = MemoryStore::new();
         let clock = Arc::new(ManualClock::default());
         let ports = ApiPorts {
@@ -128,11 +141,11 @@ impl TestEnv {
             service_cidr: ServiceCidr::parse("127.64.0.0/20").expect("a range"),
             patience: EvictionTimeouts::default(),
         };
-        let api = Arc::new(configure(Api::builder(ports, config)).build());
+        let api = Arc::new(configure_api(Api::builder(ports, config)).build());
         api.bootstrap().await.expect("the store is there");
         let tokens = TokenTable::with_uids([(TOKEN.to_owned(), User::master("token-bearer"), "1".to_owned())]);
-        let service = ApiService::new(api.clone(), ServiceConfig { tokens, ..ServiceConfig::default() });
-        TestEnv { api, service, store, clock }
+        let service = ApiService::builder(api.clone(), ServiceConfig { tokens, ..ServiceConfig::default() });
+        TestEnv { api, service: configure_service(service).build(), store, clock }
     }
 
     /// Starts an anonymous request.

@@ -26,9 +26,7 @@ fn read<'a>(env: &'a TestEnv, user: &str) -> Option<Pending<'a>> {
 }
 
 async fn cluster(seats: usize) -> TestEnv {
-    let env = TestEnv::new().await;
-    env.service.set_max_requests(seats);
-    env
+    TestEnv::with_service(|service| service.max_requests(seats)).await
 }
 
 #[tokio::test]
