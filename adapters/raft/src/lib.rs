@@ -29,7 +29,8 @@ mod tests;
 mod types;
 
 pub use crate::bootstrap::{create_single_member, read};
-pub use crate::rpc::network::{NoPeers, Peers, Unreachable};
+pub use crate::rpc::errors::Unreachable;
+pub use crate::rpc::network::{NoPeers, Peers};
 pub use crate::rpc::payloads::{GroupRole, GroupStatus, MemberStatus};
 #[cfg(feature = "tls")]
 pub use crate::rpc::tls::{PeerKeys, TlsPeers, serve, serve_connection};

@@ -18,6 +18,7 @@ use crate::log::{Log, LogError};
 use crate::member::clean_stop::CleanStop;
 use crate::member::propose::PendingProposals;
 use crate::member::recovery::Recovery;
+use crate::rpc::errors::NoLeader;
 use crate::rpc::handler::SnapshotReceiver;
 use crate::rpc::messages::RaftRequest;
 use crate::rpc::network::{NetworkFactory, PeerConnection};
@@ -289,7 +290,7 @@ impl Member {
         let work = async {
             for id in self.peers().into_keys() {
                 if id == self.0.settings.id {
-                    self.create_snapshot().await.map_err(unavailable)?;
+                    self.create_snapshot().await.map_err(|error| unavailable(error.to_string()))?;
                 } else {
                     // A member that is down does this later, with its next snapshot.
                     let _ignored =
@@ -302,9 +303,9 @@ impl Member {
     }
 
     /// Creates a snapshot now, even if none is due.
-    pub(crate) async fn create_snapshot(&self) -> Result<(), String> {
+    pub(crate) async fn create_snapshot(&self) -> Result<(), Fatal<Types>> {
         self.0.snapshots.request();
-        self.0.raft.trigger().snapshot().await.map_err(|error| error.to_string())
+        self.0.raft.trigger().snapshot().await
     }
 
     /// Returns a read-only view of this member's state, which follows the log.
@@ -357,12 +358,14 @@ impl Member {
     }
 
     /// Returns the connection to the leader, or `None` if this member is the leader.
-    pub(crate) fn leader(&self) -> Result<Option<PeerConnection>, String> {
+    pub(crate) fn leader(&self) -> Result<Option<PeerConnection>, NoLeader> {
         if let Some(reason) = self.stop_reason() {
-            return Err(reason);
+            return Err(NoLeader::Stopped(reason));
         }
-        let leader =
-            self.with_metrics(|metrics| metrics.current_leader.ok_or_else(|| String::from("no leader elected")))?;
-        Ok(Some(leader).filter(|leader| *leader != self.0.settings.id).map(|leader| self.connection(leader)))
+        match self.with_metrics(|metrics| metrics.current_leader) {
+            None => Err(NoLeader::NotElected),
+            Some(leader) if leader == self.0.settings.id => Ok(None),
+            Some(leader) => Ok(Some(self.connection(leader))),
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! member receives the request.
 
 use crate::member::{Member, MemberError};
+use crate::rpc::errors::RpcError;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::rpc::payloads::Change;
 use crate::runtime::Runtime;
@@ -41,6 +42,11 @@ pub(super) fn is_committed_voter(metrics: &RaftMetrics<Types>, id: MemberId) -> 
     [&metrics.committed_membership_config, &metrics.membership_config]
         .into_iter()
         .all(|members| members.membership().get_joint_config().first().is_none_or(|voters| voters.contains(&id)))
+}
+
+/// Returns the refusal to transfer the leadership to a member.
+fn cannot_lead(member: MemberId, reason: impl std::fmt::Display) -> RaftResponse {
+    RaftResponse::Refused(format!("member {member} cannot become leader now: {reason}"))
 }
 
 impl Member {
@@ -125,10 +131,9 @@ impl Member {
                     last_error = match connection.call(&RaftRequest::Change(change.clone()), timeout).await {
                         Ok(RaftResponse::Done) => return Ok(()),
                         Ok(RaftResponse::Impossible(reason)) => return Err(MemberError::Impossible(reason)),
-                        Ok(RaftResponse::Refused(reason) | RaftResponse::OutcomeUnknown(reason)) | Err(reason) => {
-                            reason
-                        }
+                        Ok(RaftResponse::Refused(reason) | RaftResponse::OutcomeUnknown(reason)) => reason,
                         Ok(_) => "unexpected response".into(),
+                        Err(error) => error.to_string(),
                     };
                 }
                 Runtime::sleep(RETRY_INTERVAL).await;
@@ -172,10 +177,10 @@ impl Member {
             loop {
                 // The old leader may have failed. A retry continues the change that it had begun.
                 let reply = match self.leader() {
-                    Err(reason) => Err(reason),
+                    Err(error) => Err(RpcError::NoLeader(error)),
                     Ok(None) => {
                         let applied = Runtime::timeout(timeout, self.apply_change(change.clone())).await;
-                        applied.map_err(|_| "no quorum, or the new member is still far behind".into())
+                        applied.map_err(|_| RpcError::NotCommitted)
                     }
                     Ok(Some(connection)) => connection.call(&RaftRequest::Change(change.clone()), timeout).await,
                 };
@@ -189,8 +194,8 @@ impl Member {
                         | RaftResponse::OutcomeUnknown(reason),
                     ) => (reason, timeout),
                     Ok(_) => ("unexpected response from the leader".into(), timeout),
-                    Err(reason) if matches!(change, Change::TransferLeader(_)) => (reason, timeout),
-                    Err(reason) => (reason, CHANGE_TIMEOUT),
+                    Err(error) if matches!(change, Change::TransferLeader(_)) => (error.to_string(), timeout),
+                    Err(error) => (error.to_string(), CHANGE_TIMEOUT),
                 };
                 if host.clock().monotonic().saturating_sub(started) >= max_wait {
                     return Err(MemberError::Raft(reason));
@@ -269,12 +274,8 @@ impl Member {
         // the target is checked first.
         match self.connection(to).call(&RaftRequest::CheckCanLead, election).await {
             Ok(RaftResponse::Done) => {}
-            Ok(RaftResponse::Refused(reason)) | Err(reason) => {
-                return RaftResponse::Refused(format!(
-                    "member {to} cannot become leader \
-                now: {reason}"
-                ));
-            }
+            Ok(RaftResponse::Refused(reason)) => return cannot_lead(to, reason),
+            Err(error) => return cannot_lead(to, error),
             Ok(_) => return RaftResponse::Refused(format!("unexpected response from member {to}")),
         }
         if let Err(error) = self.0.raft.trigger().transfer_leader(to).await {

@@ -4,6 +4,7 @@
 use crate::command::{Command, Operation};
 use crate::member::Member;
 use crate::member::batcher::Batcher;
+use crate::rpc::errors::RpcError;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::runtime::Runtime;
 use crate::state_machine::ApplyResult;
@@ -54,8 +55,8 @@ enum ProposalOutcome {
 }
 
 /// Returns the response of a member. A failed RPC has an unknown outcome.
-fn response_or_unknown(result: Result<RaftResponse, String>) -> RaftResponse {
-    result.unwrap_or_else(RaftResponse::OutcomeUnknown)
+fn response_or_unknown(result: Result<RaftResponse, RpcError>) -> RaftResponse {
+    result.unwrap_or_else(|error| RaftResponse::OutcomeUnknown(error.to_string()))
 }
 
 impl Member {
@@ -114,7 +115,7 @@ impl Member {
         let batcher = if bytes < MIN_UNBATCHED_BYTES { commands } else { large };
         loop {
             let reply = match self.leader() {
-                Err(reason) => RaftResponse::Refused(reason),
+                Err(error) => RaftResponse::Refused(error.to_string()),
                 Ok(_) => {
                     let sent = batcher.submit(command.clone(), bytes, |commands| async {
                         match self.leader() {
@@ -127,7 +128,7 @@ impl Member {
                                 let proposed = Runtime::timeout(election * 4, self.propose_as_leader(commands)).await;
                                 proposed.unwrap_or_else(|_| RaftResponse::OutcomeUnknown("no quorum".into()))
                             }
-                            Err(reason) => RaftResponse::Refused(reason),
+                            Err(error) => RaftResponse::Refused(error.to_string()),
                         }
                     });
                     sent.await.unwrap_or_else(|| RaftResponse::OutcomeUnknown("the batch was cancelled".into()))
@@ -212,7 +213,7 @@ impl Member {
                         Ok(Some(leader)) => {
                             response_or_unknown(leader.call(&RaftRequest::ReadIndex, remaining()).await)
                         }
-                        Err(reason) => RaftResponse::Refused(reason),
+                        Err(error) => RaftResponse::Refused(error.to_string()),
                     }
                 });
                 let reason = match response.await {

@@ -21,7 +21,7 @@ impl Member {
             let response = match self.leader() {
                 Ok(Some(leader)) => leader.call(&RaftRequest::Status, timeout).await,
                 Ok(None) => Ok(RaftResponse::Status(self.local_status())),
-                Err(reason) => Err(reason),
+                Err(error) => Err(error.into()),
             };
             match response {
                 Ok(RaftResponse::Status(status)) => status,

@@ -4,6 +4,7 @@
 
 use crate::command::Command;
 use crate::log::MembersText;
+use crate::rpc::errors::DecodeError;
 use crate::types::{Entry, LogId, Vote, log_id};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
@@ -95,56 +96,59 @@ pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     /// Returns the type of a message, and a reader for the rest.
-    pub(crate) fn new(message: &'a [u8]) -> Result<(u8, Self), String> {
+    pub(crate) fn new(message: &'a [u8]) -> Result<(u8, Self), DecodeError> {
         match message {
             [FORMAT, kind, rest @ ..] => Ok((*kind, Reader(rest))),
-            [format, ..] => Err(format!("unsupported message format {format}: this version reads {FORMAT}")),
-            [] => Err("empty message".into()),
+            [format, ..] => Err(DecodeError::Format { found: *format, supported: FORMAT }),
+            [] => Err(DecodeError::Empty),
         }
     }
 
-    fn take(&mut self, length: usize) -> Result<&'a [u8], String> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or("truncated message")?;
+    fn take(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
+        let (taken, rest) = self.0.split_at_checked(length).ok_or(DecodeError::Truncated)?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn byte(&mut self) -> Result<u8, String> {
+    fn byte(&mut self) -> Result<u8, DecodeError> {
         Ok(self.take(1)?[0])
     }
 
-    pub(crate) fn number(&mut self) -> Result<u64, String> {
+    pub(crate) fn number(&mut self) -> Result<u64, DecodeError> {
         let bytes = self.take(8)?;
         Ok(u64::from_le_bytes(bytes.try_into().expect("the slice has eight bytes")))
     }
 
-    pub(crate) fn flag(&mut self) -> Result<bool, String> {
+    pub(crate) fn flag(&mut self) -> Result<bool, DecodeError> {
         Ok(self.byte()? != 0)
     }
 
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], String> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = usize::try_from(self.number()?).unwrap_or(usize::MAX);
         self.take(length)
     }
 
-    pub(crate) fn text(&mut self) -> Result<String, String> {
+    pub(crate) fn text(&mut self) -> Result<String, DecodeError> {
         Ok(String::from_utf8_lossy(self.bytes()?).into_owned())
     }
 
-    pub(crate) fn json<T: DeserializeOwned>(&mut self) -> Result<T, String> {
-        serde_json::from_slice(self.bytes()?).map_err(|error| error.to_string())
+    pub(crate) fn json<T: DeserializeOwned>(&mut self) -> Result<T, DecodeError> {
+        serde_json::from_slice(self.bytes()?).map_err(|error| DecodeError::Payload(error.to_string()))
     }
 
-    pub(crate) fn log_id(&mut self) -> Result<Option<LogId>, String> {
+    pub(crate) fn log_id(&mut self) -> Result<Option<LogId>, DecodeError> {
         Ok(if self.flag()? { Some(log_id(self.number()?, self.number()?)) } else { None })
     }
 
-    pub(crate) fn vote(&mut self) -> Result<Vote, String> {
+    pub(crate) fn vote(&mut self) -> Result<Vote, DecodeError> {
         let leader_id = LeaderId { term: self.number()?, voted_for: self.number()? };
         Ok(Vote { leader_id, committed: self.flag()? })
     }
 
-    pub(crate) fn list<T>(&mut self, each: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
+    pub(crate) fn list<T>(
+        &mut self,
+        each: impl Fn(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
         let count = self.number()?;
         // Capacity is limited by the message's size, so that a peer cannot allocate memory by
         // announcing a count.
@@ -155,25 +159,26 @@ impl<'a> Reader<'a> {
         Ok(list)
     }
 
-    pub(crate) fn command(&mut self) -> Result<Command, String> {
+    pub(crate) fn command(&mut self) -> Result<Command, DecodeError> {
         match self.byte()? {
             COMMAND => Ok(Command::from_peer(self.bytes()?, false)),
             SECRET => {
                 // It is encoded separately for the disk.
                 let command = Command::from_peer(self.bytes()?, true);
-                command.ensure_decoded().map(|()| command)
+                command.ensure_decoded().map_err(DecodeError::Payload)?;
+                Ok(command)
             }
-            kind => Err(format!("unknown entry type {kind}")),
+            kind => Err(DecodeError::EntryType(kind)),
         }
     }
 
-    pub(crate) fn entry(&mut self) -> Result<Entry, String> {
+    pub(crate) fn entry(&mut self) -> Result<Entry, DecodeError> {
         let log_id = log_id(self.number()?, self.number()?);
         let payload = match self.0.first() {
             Some(&BLANK) => self.byte().map(|_| EntryPayload::Blank)?,
             Some(&MEMBERS) => {
                 self.byte()?;
-                EntryPayload::Membership(self.json::<MembersText>()?.read()?)
+                EntryPayload::Membership(self.json::<MembersText>()?.read().map_err(DecodeError::Payload)?)
             }
             _ => EntryPayload::Normal(self.command()?),
         };

@@ -1,6 +1,7 @@
 //! Handler for the RPCs of other members.
 
 use crate::member::Member;
+use crate::rpc::errors::ReceiveError;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::runtime::Runtime;
 use crate::state_machine::SnapshotFile;
@@ -63,9 +64,10 @@ impl Member {
             }
             RaftRequest::Change(change) => self.apply_change(change).await,
             RaftRequest::Status => RaftResponse::Status(self.local_status()),
-            RaftRequest::CreateSnapshot => {
-                self.create_snapshot().await.map_or_else(RaftResponse::Refused, |()| RaftResponse::Done)
-            }
+            RaftRequest::CreateSnapshot => match self.create_snapshot().await {
+                Ok(()) => RaftResponse::Done,
+                Err(error) => RaftResponse::Refused(error.to_string()),
+            },
             RaftRequest::Propose(commands) => self.propose_as_leader(commands).await,
             RaftRequest::ReadIndex => self.read_index().await,
             RaftRequest::Recover(restart) => RaftResponse::Recovered(self.recovery_info(&restart)),
@@ -134,32 +136,33 @@ impl Member {
         meta: SnapshotMeta,
         offset: u64,
         frame: Option<Vec<u8>>,
-    ) -> Result<RaftResponse, String> {
-        const RESEND_ERROR: &str = "the snapshot must be sent from its beginning";
+    ) -> Result<RaftResponse, ReceiveError> {
         if let Err(refusal) = self.wait_to_follow(vote.leader_id.voted_for).await {
             return Ok(refusal);
         }
         if let Some(lost) = self.conflicting_entry(vote.leader_id.term, meta.last_log_id, &[]) {
-            return Err(self.halt(lost));
+            return Err(ReceiveError::Halted(self.halt(lost)));
         }
         let mut incoming = self.0.incoming_snapshot.lock().await;
         if offset == 0 && frame.is_some() {
             let file = self.0.snapshots.temp_file();
             *incoming = Some(SnapshotReceiver { meta: meta.clone(), offset: 0, file, installed: None });
         }
-        let current =
-            incoming.as_mut().filter(|current| current.meta == meta && current.offset >= offset).ok_or(RESEND_ERROR)?;
+        let current = incoming
+            .as_mut()
+            .filter(|current| current.meta == meta && current.offset >= offset)
+            .ok_or(ReceiveError::OutOfOrder)?;
         if let Some(frame) = frame {
             // A retransmitted frame is already stored.
             if current.offset == offset {
                 let length = frame.len() as u64;
-                self.0.snapshots.receive(&current.file, frame).await.map_err(|error| error.to_string())?;
+                self.0.snapshots.receive(&current.file, frame).await?;
                 current.offset += length;
             }
             return Ok(RaftResponse::Done);
         }
         if current.offset != offset {
-            return Err(RESEND_ERROR.into());
+            return Err(ReceiveError::OutOfOrder);
         }
         let installed = current.installed.get_or_insert_with(|| {
             let snapshot = Snapshot { meta, snapshot: current.file.clone() };
@@ -172,7 +175,7 @@ impl Member {
         match Runtime::timeout(self.0.settings.timing.election, done).await {
             Err(_) => Ok(RaftResponse::Busy),
             Ok(Ok(reply)) => Ok(reply.clone().unwrap_or(RaftResponse::Busy)),
-            Ok(Err(_)) => Err(RESEND_ERROR.into()),
+            Ok(Err(_)) => Err(ReceiveError::OutOfOrder),
         }
     }
 

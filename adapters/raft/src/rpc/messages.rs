@@ -3,6 +3,7 @@
 use crate::command::Command;
 use crate::log::MembersText;
 use crate::rpc::codec::{Reader, Writer};
+use crate::rpc::errors::DecodeError;
 use crate::rpc::payloads::{Change, GroupStatus, RecoveryInfo, Restart};
 use crate::types::{Entry, MemberId, SnapshotMeta, StoredMembership, Types, Vote};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
@@ -70,7 +71,7 @@ fn vote_request(kind: u8, request: &VoteRequest<Types>) -> Writer {
     out
 }
 
-fn read_vote_request(message: &mut Reader<'_>) -> Result<VoteRequest<Types>, String> {
+fn read_vote_request(message: &mut Reader<'_>) -> Result<VoteRequest<Types>, DecodeError> {
     let mut request = VoteRequest::new(message.vote()?, message.log_id()?);
     request.leadership_transfer = message.flag()?;
     Ok(request)
@@ -138,7 +139,7 @@ impl RaftRequest {
     }
 
     /// Decodes a request, or returns what is invalid.
-    pub(crate) fn decode(message: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, DecodeError> {
         let (kind, mut message) = Reader::new(message)?;
         let message = &mut message;
         Ok(match kind {
@@ -154,7 +155,8 @@ impl RaftRequest {
                 let vote = message.vote()?;
                 let last_log_id = message.log_id()?;
                 let at = message.log_id()?;
-                let last_membership = StoredMembership::new(at, message.json::<MembersText>()?.read()?);
+                let members = message.json::<MembersText>()?.read().map_err(DecodeError::Payload)?;
+                let last_membership = StoredMembership::new(at, members);
                 let offset = message.number()?;
                 let frame = message.bytes()?;
                 let frame = Some(frame.to_vec()).filter(|frame| !frame.is_empty());
@@ -177,7 +179,7 @@ impl RaftRequest {
             9 => RaftRequest::ReadIndex,
             10 => RaftRequest::CreateSnapshot,
             11 => RaftRequest::Recover(message.json()?),
-            kind => return Err(format!("unknown request type {kind}")),
+            kind => return Err(DecodeError::RequestType(kind)),
         })
     }
 }
@@ -245,7 +247,7 @@ impl RaftResponse {
     }
 
     /// Decodes a response, or returns what is invalid.
-    pub(crate) fn decode(message: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, DecodeError> {
         let (kind, mut message) = Reader::new(message)?;
         let message = &mut message;
         Ok(match kind {
@@ -254,7 +256,7 @@ impl RaftResponse {
                 1 => AppendEntriesResponse::PartialSuccess(message.log_id()?),
                 2 => AppendEntriesResponse::Conflict,
                 3 => AppendEntriesResponse::HigherVote(message.vote()?),
-                other => return Err(format!("{other} is not an AppendEntries result")),
+                other => return Err(DecodeError::AppendResult(other)),
             }),
             1 => RaftResponse::Vote(VoteResponse {
                 vote: message.vote()?,
@@ -271,7 +273,7 @@ impl RaftResponse {
             9 => RaftResponse::Refused(message.text()?),
             10 => RaftResponse::OutcomeUnknown(message.text()?),
             11 => RaftResponse::Recovered(message.json()?),
-            kind => return Err(format!("unknown response type {kind}")),
+            kind => return Err(DecodeError::ResponseType(kind)),
         })
     }
 }
@@ -355,6 +357,6 @@ mod tests {
             let message = reply.encode();
             assert_eq!(RaftResponse::decode(&message).map(|read| read.encode()), Ok(message));
         }
-        assert!(RaftResponse::decode(&[9, 3]).is_err_and(|reason| reason.contains("format 9")));
+        assert!(RaftResponse::decode(&[9, 3]).is_err_and(|error| error.to_string().contains("format 9")));
     }
 }

@@ -1,6 +1,7 @@
 //! Network to other members. Implementations of [`Peers`] define the transport and its
 //! authentication.
 
+use crate::rpc::errors::{RpcError, Unreachable};
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::runtime::Runtime;
 use crate::state_machine::SnapshotFile;
@@ -21,11 +22,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
-
-/// An RPC to a member failed. The member may still have received it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Unreachable(pub String);
 
 /// Transport to the other members.
 ///
@@ -157,17 +153,17 @@ pub(crate) struct PeerConnection {
 
 impl PeerConnection {
     /// Sends an RPC with a timeout.
-    pub(crate) async fn call(&self, request: &RaftRequest, timeout: Duration) -> Result<RaftResponse, String> {
+    pub(crate) async fn call(&self, request: &RaftRequest, timeout: Duration) -> Result<RaftResponse, RpcError> {
         self.send(request.encode(), timeout).await
     }
 
-    async fn send(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, String> {
+    async fn send(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, RpcError> {
         let peer = self.address.lock().clone();
         let call = self.network.peers.call(self.to, &peer, request);
-        let response = Runtime::timeout(timeout, call).await;
-        let response = response.map_err(|_| format!("member {} did not respond within {timeout:?}", self.to))?;
-        let response = response.map_err(|error| error.to_string())?;
-        RaftResponse::decode(&response).map_err(|error| format!("invalid response from member {}: {error}", self.to))
+        let Ok(response) = Runtime::timeout(timeout, call).await else {
+            return Err(RpcError::TimedOut { member: self.to, timeout });
+        };
+        RaftResponse::decode(&response?).map_err(|error| RpcError::InvalidResponse { member: self.to, error })
     }
 
     async fn rpc(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, CannotReach<Types>> {
@@ -177,9 +173,9 @@ impl PeerConnection {
                 | RaftResponse::DiskFull(reason)
                 | RaftResponse::Refused(reason)
                 | RaftResponse::OutcomeUnknown(reason),
-            )
-            | Err(reason) => Err(CannotReach::from_string(reason)),
+            ) => Err(CannotReach::from_string(reason)),
             Ok(reply) => Ok(reply),
+            Err(error) => Err(CannotReach::from_string(error.to_string())),
         }
     }
 

@@ -5,7 +5,8 @@
 mod pool;
 
 use crate::member::Member;
-use crate::rpc::network::{Peers, Unreachable};
+use crate::rpc::errors::Unreachable;
+use crate::rpc::network::Peers;
 use crate::types::{MemberId, Peer};
 use parking_lot::Mutex;
 use pool::Pool;

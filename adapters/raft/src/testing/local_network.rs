@@ -1,7 +1,8 @@
 //! Network between members in one process, without delay.
 
 use crate::member::Member;
-use crate::rpc::network::{Peers, Unreachable};
+use crate::rpc::errors::Unreachable;
+use crate::rpc::network::Peers;
 use crate::types::{MemberId, Peer};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
