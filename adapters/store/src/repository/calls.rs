@@ -1,12 +1,10 @@
 //! Calls from a cluster to the repositories of its host program. That is foreign code, so a panic or a
 //! missing response becomes an error of the one call.
 
+use futures_util::FutureExt as _;
 use std::any::Any;
-use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 use steersman_domain::ports::{Clock, NodeRepository, PodRepository, RepositoryError, RepositoryLock};
 use steersman_domain::{Key, Kind, Object, Revision};
@@ -100,14 +98,12 @@ impl Repositories {
 
     /// Runs a call. It must be an `async` block, since a mock panics before it has returned its future.
     async fn call<T>(&self, call: impl Future<Output = Result<T, RepositoryError>>) -> Result<T, CallError> {
-        let mut call = pin!(call);
-        let caught = poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context))) {
-            Ok(polled) => polled.map_err(CallError::Returned),
-            Err(panic) => Poll::Ready(Err(CallError::Panicked(message_of(&*panic)))),
-        });
         tokio::select! {
             biased;
-            result = caught => result,
+            caught = AssertUnwindSafe(call).catch_unwind() => match caught {
+                Ok(result) => result.map_err(CallError::Returned),
+                Err(panic) => Err(CallError::Panicked(message_of(&*panic))),
+            },
             () = self.clock.sleep(CALL_TIMEOUT) => Err(CallError::TimedOut),
         }
     }
