@@ -21,9 +21,9 @@ const FIRST_GROUPS: &[(&str, &[&str])] = &[
     ("authorization.k8s.io", &["v1"]),
     ("autoscaling", &["v2", "v1"]),
     ("batch", &["v1"]),
-    reported::CUSTOM,
+    (reported::CUSTOM_GROUP, reported::CUSTOM_VERSIONS),
     ("events.k8s.io", &["v1"]),
-    reported::EXTERNAL,
+    (reported::EXTERNAL_GROUP, &[reported::EXTERNAL_VERSION]),
     (metrics::GROUP, &[metrics::VERSION]),
     ("policy", &["v1", "v1beta1"]),
 ];
