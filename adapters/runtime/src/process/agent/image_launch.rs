@@ -48,7 +48,7 @@ pub(super) async fn prepare(
     let layers = &contents.layers;
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
     let account = accounts::account(config.user.as_deref().unwrap_or_default(), &spec.identity, &passwd, &groups);
-    let mut account = account.map_err(RuntimeError::Refused)?;
+    let mut account = account.map_err(|unknown| RuntimeError::Refused(unknown.to_string()))?;
     if options.ignores_image_groups {
         account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
     }
