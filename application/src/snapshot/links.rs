@@ -45,7 +45,7 @@ pub(crate) fn links(key: &Key, object: Option<&Object>) -> BTreeSet<Str> {
 }
 
 /// Returns the items of a list; none for other values.
-pub(crate) fn items(list: &Value) -> &[Value] {
+fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 

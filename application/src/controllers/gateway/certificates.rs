@@ -1,148 +1,222 @@
 //! The certificates of listeners: from Secrets, from the cluster's authority, or to be ordered by ACME.
 
-use super::view::{View, referent, text};
-use crate::gateway::{Entry, ISSUED_BY, KeyPair, Order, Problem, ServiceRef, Source, Validity, hosts};
+use super::api::Reference;
+use super::view::View;
+use crate::gateway::{Certificates, ISSUED_BY, KeyPair, Order, Problem, ServiceRef, Source, Validity, hosts};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 use std::sync::Arc;
 use steersman_domain::{ConfigMap, ObjectMeta, Secret, Str, Time};
+
+/// Some editors begin a file with this character, which parsers of PEM refuse.
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The certificate in a Secret.
 #[derive(Default)]
 pub(super) struct Loaded {
-    /// It is served even after its end, so that clients can name the cause.
+    /// The certificate and its key. An expired certificate is still served, so that clients can name the cause of
+    /// their failure.
     pub(super) pair: Option<Arc<KeyPair>>,
     pub(super) problem: Option<String>,
     validity: Option<Validity>,
 }
 
-/// Returns a value of a Secret as text.
-pub(super) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
-    let text = String::from_utf8(STANDARD.decode(secret.data.get(key)?.as_bytes()).ok()?).ok()?;
-    Some(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// Returns the time at which a third of a certificate's life is left.
-fn renewal(validity: &Validity) -> Time {
-    validity.from.after(validity.until.since(validity.from) * 2 / 3)
-}
-
 impl Loaded {
+    fn unusable(problem: String) -> Self {
+        Loaded { problem: Some(problem), ..Loaded::default() }
+    }
+
     /// Returns the first of these hosts for which the certificate is not valid.
-    pub(super) fn lacks<'a>(&self, wanted: &'a [Str]) -> Option<&'a Str> {
+    pub(super) fn first_uncovered<'a>(&self, wanted: &'a [Str]) -> Option<&'a Str> {
         let names = &self.validity.as_ref()?.names;
         wanted.iter().find(|host| !host.is_empty() && !names.iter().any(|name| hosts::certifies(name, host)))
     }
 }
 
+/// The certificates of the authorities that a list of references names.
+#[derive(Default)]
+pub(super) struct Authorities {
+    /// The certificates of all valid references. The text is empty if no reference is valid.
+    pub(super) pem: String,
+    /// The problem of the last invalid reference.
+    pub(super) problem: Option<Problem>,
+}
+
 impl View<'_> {
+    /// Loads the certificate in a Secret, and asks for another reconciliation at the time when it expires.
     pub(super) fn load_certificate(&mut self, namespace: &str, name: &str) -> Loaded {
-        let failed =
-            |cause: &str| Loaded { problem: Some(format!("Secret {namespace}/{name} {cause}")), ..Loaded::default() };
-        let Some(secret) = self.get::<Secret>(namespace, name) else { return failed("does not exist") };
+        let subject = format!("Secret {namespace}/{name}");
+        let Some(secret) = self.get::<Secret>(namespace, name) else {
+            return Loaded::unusable(format!("{subject} does not exist"));
+        };
         let Some((chain, key)) = secret_text(secret, "tls.crt").zip(secret_text(secret, "tls.key")) else {
-            return failed("needs the keys tls.crt and tls.key, in PEM");
+            return Loaded::unusable(format!("{subject} needs the keys tls.crt and tls.key, in PEM"));
         };
         let pair = Arc::new(KeyPair { chain, key });
-        let validity = match self.certificates.as_ref().map(|it| it.inspect(&pair)).transpose() {
-            Ok(validity) => validity,
-            Err(cause) => return failed(&format!("has no usable certificate: {cause}")),
+        let Some(certificates) = &self.certificates else {
+            // This server has no cryptography with which it could check the certificate.
+            return Loaded { pair: Some(pair), ..Loaded::default() };
         };
-        let end = validity.as_ref().map(|validity| validity.until);
-        end.into_iter().for_each(|end| self.wake_at(end));
-        let expired = end.filter(|end| *end <= self.now);
-        let problem =
-            expired.and_then(|end| failed(&format!("has a certificate that expired at {end}: renew it")).problem);
-        Loaded { pair: Some(pair), problem, validity }
+        let validity = match certificates.inspect(&pair) {
+            Ok(validity) => validity,
+            Err(cause) => return Loaded::unusable(format!("{subject} has no usable certificate: {cause}")),
+        };
+        let end = validity.until;
+        self.wake_at(end);
+        let mut loaded = Loaded { pair: Some(pair), problem: None, validity: Some(validity) };
+        if end <= self.now {
+            loaded.problem = Some(format!("{subject} has a certificate that expired at {end}: renew it"));
+        }
+        loaded
     }
 
-    /// Loads the Secret of a reference in the Gateway API. `reason` is that of a reference that is permitted but invalid.
-    pub(super) fn load_reference(&mut self, from: &Source, reference: &Value, reason: &str) -> Result<Loaded, Problem> {
-        let to = referent(reference, "Secret", &from.namespace);
-        if to.kind != "Secret" || !text(&reference["group"]).is_empty() {
-            return Err(Problem::new(reason, format!("{to} is no Secret of the core group")));
+    /// Loads the certificate that an object of the Gateway API refers to. If the reference names something other than a
+    /// Secret, the problem has the reason `wrong_kind`.
+    pub(super) fn load_reference(
+        &mut self,
+        from: &Source,
+        reference: &Reference,
+        wrong_kind: &str,
+    ) -> Result<Loaded, Problem> {
+        let to = reference.resolve("Secret", &from.namespace);
+        if to.kind != "Secret" || !reference.is_in_core_group() {
+            return Err(Problem::new(wrong_kind, format!("{to} is no Secret of the core group")));
         }
         self.check_grant(from, &to)?;
         Ok(self.load_certificate(&to.namespace, &to.name))
     }
 
-    /// Returns a certificate of the cluster's authority for a name below `localhost`: the last one, until it is due.
+    /// Returns a certificate of the cluster's authority, if the host name is below `localhost`. The certificate in the
+    /// published entry is kept until it is due for renewal.
     pub(super) fn local_certificate(&mut self, host: &str) -> Option<Arc<KeyPair>> {
-        let authority = self.certificates.clone().filter(|_| hosts::is_local(host))?;
-        let old = self.published().and_then(|secret| Entry::decode(secret).ok()).unwrap_or_default();
-        let of_ingress = old.certificates.iter().filter(|it| it.hosts == [host]).flat_map(|it| &it.pair);
-        let of_listeners = old.listeners.iter().filter(|it| it.host == host).flat_map(|it| &it.certificates);
-        let due = |pair: &KeyPair| Some(renewal(&authority.inspect(pair).ok().filter(|it| it.names == [host])?));
-        let current = of_ingress.chain(of_listeners).find(|pair| due(pair).is_some_and(|due| due > self.now));
-        let pair = current.cloned().or_else(|| authority.issue(host).ok().map(Arc::new))?;
-        self.wake_at(due(&pair)?);
-        Some(pair)
+        if !hosts::is_local(host) {
+            return None;
+        }
+        let authority = self.certificates.clone()?;
+        let published = self.published_entry();
+        let of_ingress = published.certificates.iter().filter(|old| old.hosts == [host]).flat_map(|old| &old.pair);
+        let of_listeners = published.listeners.iter().filter(|old| old.host == host).flat_map(|old| &old.certificates);
+        for pair in of_ingress.chain(of_listeners) {
+            if let Some(renewal) = local_renewal_time(authority.as_ref(), pair, host)
+                && renewal > self.now
+            {
+                self.wake_at(renewal);
+                return Some(pair.clone());
+            }
+        }
+        let pair = authority.issue(host).ok()?;
+        self.wake_at(local_renewal_time(authority.as_ref(), &pair, host)?);
+        Some(Arc::new(pair))
     }
 
-    /// Returns the order for a Secret of the reconciled object, if that is missing or was issued by ACME and is due.
-    /// `may_keep` admits further names of the old certificate, which another object with this Secret needs.
-    pub(super) fn order(
+    /// Decides whether to order a certificate by ACME for a Secret of the reconciled object. An order is due if the
+    /// Secret is missing, or if ACME has issued it and its certificate is old or lacks a host name.
+    ///
+    /// Several objects may share a Secret. So an order for an additional name also keeps those names of the present
+    /// certificate that `may_keep` approves.
+    pub(super) fn order_if_due(
         &mut self,
         meta: &ObjectMeta,
         mut order: Order,
         loaded: &Loaded,
         mut may_keep: impl FnMut(&mut Self, &str) -> bool,
     ) -> Option<Order> {
-        let is_public = |host: &Str| host.contains('.') && !host.starts_with('*') && !host.ends_with(".localhost");
-        order.hosts.retain(is_public);
-        if order.hosts.is_empty() || meta.annotations.keys().any(|name| name.starts_with("cert-manager.io/")) {
+        order.hosts.retain(|host| can_be_ordered(host));
+        let uses_cert_manager = meta.annotations.keys().any(|name| name.starts_with("cert-manager.io/"));
+        if order.hosts.is_empty() || uses_cert_manager {
             return None;
         }
+        // A Secret that a user has provided is never replaced.
         let secret = self.snapshot.get::<Secret>(&meta.namespace, &order.secret);
         if secret.is_some_and(|secret| !secret.metadata.annotations.contains_key(ISSUED_BY)) {
             return None;
         }
-        let Some(validity) = loaded.validity.as_ref().filter(|validity| renewal(validity) > self.now) else {
+
+        let Some(validity) = &loaded.validity else { return Some(order) };
+        let renewal = renewal_time(validity);
+        if renewal <= self.now {
             return Some(order);
-        };
-        self.wake_at(renewal(validity));
-        loaded.lacks(&order.hosts)?;
-        order.hosts.extend(validity.names.iter().filter(|name| is_public(name) && may_keep(self, name)).cloned());
+        }
+        self.wake_at(renewal);
+
+        // The certificate is still fresh, so only a missing name is a reason to order another one.
+        loaded.first_uncovered(&order.hosts)?;
+        for name in &validity.names {
+            if can_be_ordered(name) && may_keep(self, name) {
+                order.hosts.push(name.clone());
+            }
+        }
         order.hosts.sort();
         order.hosts.dedup();
         Some(order)
     }
 
-    /// Returns the authorities in the ConfigMaps or Secrets of some references, and the last invalid reference.
+    /// Loads the authorities in the ConfigMaps or Secrets that `references` name. If a reference names another kind,
+    /// the problem has the reason `wrong_kind`.
     pub(super) fn load_authorities(
         &mut self,
         from: &Source,
-        references: &[Value],
+        references: &[Reference],
         wrong_kind: &str,
-    ) -> (String, Option<Problem>) {
-        let mut all = String::new();
-        let mut problem = None;
+    ) -> Authorities {
+        let mut authorities = Authorities::default();
         for reference in references {
-            let to = referent(reference, "ConfigMap", &from.namespace);
-            let loaded = self.check_grant(from, &to).and_then(|()| {
-                let pem = match (text(&reference["group"]), &*to.kind) {
-                    ("", "ConfigMap") => self
-                        .get::<ConfigMap>(&to.namespace, &to.name)
-                        .and_then(|map| Some(map.data.get("ca.crt")?.to_string())),
-                    ("", "Secret") => {
-                        self.get::<Secret>(&to.namespace, &to.name).and_then(|it| secret_text(it, "ca.crt"))
-                    }
-                    _ => return Err(Problem::new(wrong_kind, format!("{to} is neither a ConfigMap nor a Secret"))),
-                };
-                let missing = || Problem::new("InvalidCACertificateRef", format!("{to} has no certificate in ca.crt"));
-                pem.filter(|pem| pem.contains("-----BEGIN CERTIFICATE-----")).ok_or_else(missing)
-            });
-            match loaded {
-                Ok(pem) => all.extend([pem.trim_start_matches('\u{feff}'), "\n"]),
-                Err(invalid) => problem = Some(invalid),
+            match self.load_authority(from, reference, wrong_kind) {
+                Ok(pem) => {
+                    authorities.pem.push_str(pem.trim_start_matches(BYTE_ORDER_MARK));
+                    authorities.pem.push('\n');
+                }
+                Err(problem) => authorities.problem = Some(problem),
             }
         }
-        (all, problem)
+        authorities
     }
+
+    fn load_authority(&mut self, from: &Source, reference: &Reference, wrong_kind: &str) -> Result<String, Problem> {
+        let to = reference.resolve("ConfigMap", &from.namespace);
+        self.check_grant(from, &to)?;
+        let pem = match to.kind.as_str() {
+            "ConfigMap" if reference.is_in_core_group() => {
+                let config_map = self.get::<ConfigMap>(&to.namespace, &to.name);
+                config_map.and_then(|config_map| config_map.data.get("ca.crt")).map(ToString::to_string)
+            }
+            "Secret" if reference.is_in_core_group() => {
+                let secret = self.get::<Secret>(&to.namespace, &to.name);
+                secret.and_then(|secret| secret_text(secret, "ca.crt"))
+            }
+            _ => return Err(Problem::new(wrong_kind, format!("{to} is neither a ConfigMap nor a Secret"))),
+        };
+        match pem {
+            Some(pem) if pem.contains("-----BEGIN CERTIFICATE-----") => Ok(pem),
+            _ => Err(Problem::new("InvalidCACertificateRef", format!("{to} has no certificate in ca.crt"))),
+        }
+    }
+}
+
+/// Returns a value of a Secret as text.
+pub(super) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
+    let bytes = STANDARD.decode(secret.data.get(key)?.as_bytes()).ok()?;
+    let text = String::from_utf8(bytes).ok()?;
+    Some(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())
 }
 
 /// Returns an order whose challenges go to port 80 of a Service.
 pub(super) fn order_at(service: &ServiceRef, secret: &str, hosts: Vec<Str>) -> Order {
     Order { secret: secret.into(), hosts, at: ServiceRef { port: 80, ..service.clone() } }
+}
+
+/// Returns whether a challenge over HTTP can prove a host name. It cannot prove a wildcard or a local name.
+fn can_be_ordered(host: &str) -> bool {
+    host.contains('.') && !host.starts_with('*') && !host.ends_with(".localhost")
+}
+
+/// Returns the time at which a third of a certificate's life is left.
+fn renewal_time(validity: &Validity) -> Time {
+    validity.from.after(validity.until.since(validity.from) * 2 / 3)
+}
+
+/// Returns the time at which a certificate is due for renewal, if it is valid for exactly this one host name.
+fn local_renewal_time(authority: &dyn Certificates, pair: &KeyPair, host: &str) -> Option<Time> {
+    let validity = authority.inspect(pair).ok()?;
+    if validity.names == [host] { Some(renewal_time(&validity)) } else { None }
 }

@@ -1,52 +1,63 @@
-//! The Services through which clients reach the gateway: one for all Ingresses, and one for each Gateway. They have no
-//! endpoints, since each host serves their connections itself. As load balancers, they get the hosts' ports if those are free.
+//! The Services through which clients reach the gateway: one for all Ingresses, and one for each Gateway.
+//!
+//! These Services have no endpoints, because the gateway on each host serves their connections itself. They have the
+//! type LoadBalancer, so they also get their ports on the hosts, if those ports are free.
 
-use super::view::{Parsed, View, text};
+use super::api::GatewaySpec;
+use super::view::{Parsed, View};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::fnv64;
 use crate::gateway::{ADDRESSES, ENTRY_NAMESPACE, GATEWAY_GROUP, INGRESS_SERVICE, Problem, SERVICE_LABEL, Source};
-use crate::snapshot::links::items;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use steersman_domain::{Key, Kind, Node, Object, Resource as _, Service, Str, names};
+use steersman_domain::{
+    IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Resource as _, Service, ServicePort,
+    ServiceSpec, Str, names,
+};
+
+/// The longest value of a label.
+const MAX_LABEL_BYTES: usize = 63;
+
+/// The reason for a Gateway whose Service does not exist yet.
+const PENDING: &str = "Pending";
 
 /// Returns the key of the Service of all Ingresses.
-pub(super) fn of_ingresses() -> Key {
+pub(super) fn ingress_service_key() -> Key {
     Key::new(Kind::Service, ENTRY_NAMESPACE, INGRESS_SERVICE)
 }
 
-/// Returns the name of a Gateway's Service.
-pub(super) fn name_for(gateway: &Source) -> Str {
+/// Returns the name of a Gateway's Service. A hash replaces a name that is valid for a Gateway but not for a Service.
+pub(super) fn service_name(gateway: &Source) -> Str {
     let plain = format!("{}-steersman", gateway.name);
     let is_valid = names::label(&plain).is_ok() && plain.starts_with(|first: char| first.is_ascii_alphabetic());
     if is_valid { plain.into() } else { format!("gateway-{:016x}", fnv64(&[&gateway.name])).into() }
 }
 
-/// Returns the addresses of a Service: those of the hosts, or else its cluster IP.
+/// Returns the addresses of the hosts that serve a Service, or its cluster IP if no host does.
 pub(super) fn addresses(service: &Service) -> Vec<String> {
-    let mut all: Vec<String> = service.ingress_addresses().iter().map(ToString::to_string).collect();
-    if all.is_empty() {
-        all.push(service.spec.cluster_ip.to_string());
+    let mut addresses: Vec<String> = service.ingress_addresses().iter().map(ToString::to_string).collect();
+    if addresses.is_empty() {
+        addresses.push(service.spec.cluster_ip.to_string());
     }
-    all
+    addresses
 }
 
-fn service(mut metadata: Value, ports: &BTreeSet<u16>) -> Option<Service> {
-    metadata["labels"][SERVICE_LABEL] = "true".into();
-    let ports: Vec<Value> =
-        ports.iter().map(|port| json!({"name": format!("tcp-{port}"), "port": port, "targetPort": port})).collect();
-    let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
-    steersman_domain::object::from_value(&json!({"metadata": metadata, "spec": spec})).ok()
-}
-
-/// Keeps the Service while an Ingress has an entry. Administrators may change it.
+/// Creates the Service of all Ingresses when the first Ingress gets an entry, and deletes it with the last entry.
+/// The Service is never updated, so that administrators can change it.
 pub(super) fn reconcile_ingress_service(view: &mut View<'_>) {
     let is_needed = !view.linked("entries/Ingress".into()).is_empty();
     match view.get::<Service>(ENTRY_NAMESPACE, INGRESS_SERVICE) {
         None if is_needed => {
-            let new = service(json!({"namespace": ENTRY_NAMESPACE, "name": INGRESS_SERVICE}), &[80, 443].into());
-            view.outcome.writes.extend(new.map(|new| Write::Create(Object::Service(Arc::new(new)))));
+            let metadata = ObjectMeta {
+                namespace: ENTRY_NAMESPACE.into(),
+                name: INGRESS_SERVICE.into(),
+                labels: Map::from_iter([(SERVICE_LABEL, Str::from("true"))]),
+                ..ObjectMeta::default()
+            };
+            let service = load_balancer(metadata, &BTreeSet::from([80, 443]));
+            view.outcome.writes.push(Write::Create(Object::Service(Arc::new(service))));
         }
         Some(old) if !is_needed && old.metadata.labels.contains_key(SERVICE_LABEL) && !old.metadata.is_deleting() => {
             view.outcome.writes.push(Write::Delete(old.key(), DeleteOptions::default()));
@@ -56,73 +67,140 @@ pub(super) fn reconcile_ingress_service(view: &mut View<'_>) {
 }
 
 impl<'a> View<'a> {
-    /// Returns the Service of a Gateway.
-    pub(super) fn service_of(&mut self, gateway: &Parsed<'_>) -> Result<&'a Arc<Service>, Problem> {
-        let name = name_for(&gateway.source);
-        let service = self.get::<Service>(&gateway.source.namespace, &name);
-        let service = service.ok_or_else(|| Problem::new("Pending", format!("Service {name} does not exist yet")))?;
-        let is_own = service.metadata.controller().is_some_and(|owner| owner.uid == gateway.meta.uid);
-        let taken = || Problem::new("NoResources", format!("Service {name} belongs to another object: delete it"));
-        is_own.then_some(service).ok_or_else(taken)
+    /// Returns the Service of a Gateway, if it exists and belongs to that Gateway.
+    pub(super) fn service_of(&mut self, gateway: &Parsed<'_, GatewaySpec>) -> Result<&'a Arc<Service>, Problem> {
+        let name = service_name(&gateway.source);
+        let Some(service) = self.get::<Service>(&gateway.source.namespace, &name) else {
+            return Err(Problem::new(PENDING, format!("Service {name} does not exist yet")));
+        };
+        if service.metadata.controller().is_none_or(|owner| owner.uid != gateway.meta.uid) {
+            return Err(Problem::new("NoResources", format!("Service {name} belongs to another object: delete it")));
+        }
+        Ok(service)
     }
 
-    /// Gives the Service of a Gateway these ports. Without ports, it is deleted.
+    /// Adds the write that gives the Service of a Gateway these ports, and returns the Service as it is before that
+    /// write. The Service is deleted if there are no ports, or if the Gateway asks for an address that no node has.
     pub(super) fn plan_service(
         &mut self,
-        gateway: &Parsed<'_>,
+        gateway: &Parsed<'_, GatewaySpec>,
         ports: &BTreeSet<u16>,
     ) -> Result<&'a Arc<Service>, Problem> {
-        let Source { namespace, name, .. } = &gateway.source;
-        let requested = items(&gateway.spec["addresses"]).iter().map(|address| text(&address["value"]));
-        let external: Vec<&str> = requested.filter(|address| !address.is_empty()).collect();
-        let unusable = external.iter().find(|address| !self.is_of_node(address));
-        let old = self.service_of(gateway);
-        if ports.is_empty() || unusable.is_some() {
-            self.outcome.writes.extend(old.map(|old| Write::Delete(old.key(), DeleteOptions::default())));
-            return Err(match unusable {
-                Some(address) => Problem::new("AddressNotUsable", format!("{address} is not the InternalIP of a node")),
-                None => Problem::new("Invalid", "no listener is valid"),
-            });
-        }
-        let infrastructure = &gateway.spec["infrastructure"];
-        let owner = json!({"apiVersion": format!("{GATEWAY_GROUP}/v1"), "kind": "Gateway", "name": name,
-            "uid": gateway.meta.uid, "controller": true});
-        let mut metadata = json!({"namespace": namespace, "name": name_for(&gateway.source), "ownerReferences": [owner],
-            "labels": infrastructure["labels"].as_object(), "annotations": infrastructure["annotations"].as_object()});
-        if !external.is_empty() {
-            metadata["annotations"][ADDRESSES] = external.join(",").into();
-        }
-        if name.len() < 64 {
-            metadata["labels"][format!("{GATEWAY_GROUP}/gateway-name")] = name.as_str().into();
-        }
-        let mut new = service(metadata, ports).ok_or_else(|| Problem::new("Invalid", "invalid infrastructure"))?;
-        let write = match &old {
-            Ok(old) => {
-                let mut metadata = old.metadata.clone();
-                metadata.annotations.remove(ADDRESSES);
-                for (name, value) in new.metadata.labels.iter() {
-                    metadata.labels.insert(name.clone(), value.clone());
-                }
-                for (name, value) in new.metadata.annotations.iter() {
-                    metadata.annotations.insert(name.clone(), value.clone());
-                }
-                let numbers = |service: &Service| Vec::from_iter(service.spec.ports.iter().map(|port| port.port));
-                let is_same = metadata == old.metadata && numbers(old) == numbers(&new);
-                new.metadata = metadata;
-                (!is_same).then(|| Write::Update(Object::Service(Arc::new(new)), Part::Main))
+        let mut requested: Vec<&str> = gateway.spec.addresses.iter().map(|address| address.value.as_str()).collect();
+        requested.retain(|address| !address.is_empty());
+        let existing = self.service_of(gateway);
+        if let Some(obstacle) = self.obstacle_to_service(&requested, ports) {
+            if let Ok(service) = existing {
+                self.outcome.writes.push(Write::Delete(service.key(), DeleteOptions::default()));
             }
-            Err(problem) if problem.reason == "Pending" && !gateway.meta.is_deleting() => {
-                Some(Write::Create(Object::Service(Arc::new(new))))
-            }
-            Err(_) => None,
+            return Err(obstacle);
+        }
+
+        let Some(metadata) = service_metadata(gateway, &requested) else {
+            return Err(Problem::new("Invalid", "invalid infrastructure"));
         };
-        self.outcome.writes.extend(write);
-        old
+        let mut wanted = load_balancer(metadata, ports);
+        match &existing {
+            Ok(old) => {
+                wanted.metadata = merged_metadata(&old.metadata, &wanted.metadata);
+                if wanted.metadata != old.metadata || port_numbers(&wanted) != port_numbers(old) {
+                    self.outcome.writes.push(Write::Update(Object::Service(Arc::new(wanted)), Part::Main));
+                }
+            }
+            Err(problem) if problem.reason == PENDING && !gateway.meta.is_deleting() => {
+                self.outcome.writes.push(Write::Create(Object::Service(Arc::new(wanted))));
+            }
+            Err(_) => {}
+        }
+        existing
     }
 
-    fn is_of_node(&mut self, address: &str) -> bool {
-        self.follow("Node", "", "");
-        let mut all = self.snapshot.all::<Node>().flat_map(|node| &node.status.addresses);
-        all.any(|own| own.kind == "InternalIP" && own.address == address)
+    /// Returns the reason why a Gateway with these addresses and ports can have no Service.
+    fn obstacle_to_service(&mut self, requested: &[&str], ports: &BTreeSet<u16>) -> Option<Problem> {
+        if let Some(address) = requested.iter().find(|address| !self.is_address_of_node(address)) {
+            return Some(Problem::new("AddressNotUsable", format!("{address} is not the InternalIP of a node")));
+        }
+        if ports.is_empty() {
+            return Some(Problem::new("Invalid", "no listener is valid"));
+        }
+        None
     }
+
+    fn is_address_of_node(&mut self, address: &str) -> bool {
+        self.follow("Node", "", "");
+        let mut known = self.snapshot.all::<Node>().flat_map(|node| &node.status.addresses);
+        known.any(|known| known.kind == "InternalIP" && known.address == address)
+    }
+}
+
+fn load_balancer(metadata: ObjectMeta, ports: &BTreeSet<u16>) -> Service {
+    let mut spec = ServiceSpec { kind: "LoadBalancer".into(), ..ServiceSpec::default() };
+    spec.extra.insert("allocateLoadBalancerNodePorts", RawValue::FALSE.to_owned());
+    for &port in ports {
+        spec.ports.push(ServicePort {
+            name: format!("tcp-{port}").into(),
+            port: port.into(),
+            target_port: Some(IntOrString::Int(port.into())),
+            ..ServicePort::default()
+        });
+    }
+    Service { metadata, spec, ..Service::default() }
+}
+
+fn port_numbers(service: &Service) -> Vec<i32> {
+    service.spec.ports.iter().map(|port| port.port).collect()
+}
+
+/// Returns the metadata of a Gateway's Service, or `None` if `spec.infrastructure` has an invalid label or annotation.
+fn service_metadata(gateway: &Parsed<'_, GatewaySpec>, requested_addresses: &[&str]) -> Option<ObjectMeta> {
+    let Source { namespace, name, .. } = &gateway.source;
+    let mut labels = gateway.spec.infrastructure.labels.clone();
+    labels.insert(SERVICE_LABEL.into(), "true".into());
+    if name.len() <= MAX_LABEL_BYTES {
+        labels.insert(format!("{GATEWAY_GROUP}/gateway-name").into(), name.as_str().into());
+    }
+    let mut annotations = gateway.spec.infrastructure.annotations.clone();
+    if !requested_addresses.is_empty() {
+        annotations.insert(ADDRESSES.into(), requested_addresses.join(",").into());
+    }
+    let owner = OwnerReference {
+        api_version: format!("{GATEWAY_GROUP}/v1").into(),
+        kind: "Gateway".into(),
+        name: name.clone(),
+        uid: gateway.meta.uid.clone(),
+        controller: Some(true),
+        ..OwnerReference::default()
+    };
+    Some(ObjectMeta {
+        namespace: namespace.clone(),
+        name: service_name(&gateway.source),
+        labels: text_values(labels)?,
+        annotations: text_values(annotations)?,
+        owner_references: vec![owner],
+        ..ObjectMeta::default()
+    })
+}
+
+/// Converts labels or annotations as the API does: null becomes the empty text, and other values must be strings.
+fn text_values(values: BTreeMap<Str, Value>) -> Option<Map<Str>> {
+    let mut texts = Map::new();
+    for (name, value) in values {
+        let text = if value.is_null() { "" } else { value.as_str()? };
+        texts.insert(name, Str::from(text));
+    }
+    Some(texts)
+}
+
+/// Returns the metadata of an existing Service with the wanted labels and annotations. Those that others have added
+/// stay. Only the annotation with the addresses is removed when the Gateway no longer asks for any.
+fn merged_metadata(existing: &ObjectMeta, wanted: &ObjectMeta) -> ObjectMeta {
+    let mut merged = existing.clone();
+    merged.annotations.remove(ADDRESSES);
+    for (name, value) in wanted.labels.iter() {
+        merged.labels.insert(name.clone(), value.clone());
+    }
+    for (name, value) in wanted.annotations.iter() {
+        merged.annotations.insert(name.clone(), value.clone());
+    }
+    merged
 }

@@ -1,189 +1,195 @@
-//! Gateways and ListenerSets: their entries with the valid listeners, and their statuses.
+//! Reconciles Gateways and ListenerSets. Each gets an entry with its valid listeners, and a Gateway also gets a Service
+//! with the ports of its own listeners and of its sets.
 
-use super::listeners::{Checked, client_validation, kinds};
-use super::status::{State, is_true};
-use super::view::{Parsed, View, referent, text};
-use super::{class, frontend};
-use crate::gateway::{ADDRESSES, GATEWAY_GROUP, KeyPair, Listener, Problem};
-use crate::snapshot::links::items;
-use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use super::api::{GatewaySpec, StoredStatus};
+use super::class::unsupported_parameters;
+use super::gateway_status::{self, Findings, GatewayFindings};
+use super::listeners::{Checked, Surroundings};
+use super::view::{Parsed, View};
+use crate::gateway::{Entry, KeyPair, Listener, Problem};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use steersman_domain::Str;
-use steersman_domain::meta::condition;
 
-impl<'a> View<'a> {
-    /// Returns the Gateway that an object is or extends, if it is one of this controller.
-    pub(super) fn gateway_of(&mut self, owner: &Parsed<'a>) -> Option<Parsed<'a>> {
-        let parent = referent(&owner.spec["parentRef"], "Gateway", &owner.source.namespace);
-        let gateway = match &*owner.source.kind {
-            "Gateway" => owner.clone(),
-            _ => self.dynamic(&parent).filter(|_| parent.kind == "Gateway")?,
-        };
-        self.class_of(&gateway).map(|_| gateway)
+/// The reason for an object that has an invalid listener.
+const LISTENERS_NOT_VALID: &str = "ListenersNotValid";
+
+/// A Gateway or a ListenerSet.
+type Owner<'a> = Parsed<'a, GatewaySpec>;
+
+pub(super) fn reconcile(view: &mut View<'_>) {
+    let Some(owner) = view.own::<GatewaySpec>() else {
+        view.withdraw();
+        return;
+    };
+    match view.gateway_of(&owner) {
+        Some(gateway) if gateway.source == owner.source => reconcile_gateway(view, &gateway),
+        Some(gateway) => reconcile_set(view, &gateway, &owner),
+        None => {
+            // The Gateway may have had a class of this controller before. Without ports, its Service is deleted.
+            if owner.source.kind == "Gateway" && view.service_of(&owner).is_ok() {
+                let _deleted = view.plan_service(&owner, &BTreeSet::new());
+            }
+            view.withdraw();
+        }
+    }
+}
+
+fn reconcile_gateway(view: &mut View<'_>, gateway: &Owner<'_>) {
+    let listeners = view.check_listeners(&Surroundings { gateway, owner: gateway, senior: Vec::new() });
+    let invalid_listener = first_invalid(&listeners);
+    // A listener that only lacks its certificate keeps its port, so that the Gateway keeps its addresses meanwhile.
+    let accepted_listeners = listeners.iter().filter(|checked| checked.rejection.is_none());
+    let mut ports: BTreeSet<u16> = accepted_listeners.map(|checked| checked.listener.at.port).collect();
+    let mut rejection = view.rejection_of(gateway);
+    if rejection.is_none() && ports.is_empty() {
+        rejection = invalid_listener.clone();
     }
 
-    /// Returns whether a Gateway has the listeners of an object.
-    pub(super) fn includes(&mut self, gateway: &Parsed<'_>, owner: &Parsed<'_>) -> bool {
-        let rule = &gateway.spec["allowedListeners"]["namespaces"];
-        owner.source == gateway.source || self.admits(rule, "None", &gateway.source.namespace, &owner.source.namespace)
+    let mut accepted_sets = 0;
+    for set in view.admitted_sets(gateway) {
+        let status: StoredStatus = set.status();
+        if status.conditions.is_true("Accepted") {
+            accepted_sets += 1;
+            ports.extend(accepted_ports(&set.spec, &status));
+        }
+    }
+    if rejection.is_some() {
+        ports.clear();
+    }
+    let service = view.plan_service(gateway, &ports);
+
+    let identity = view.identity_of(gateway);
+    let mut entry = gateway.empty_entry();
+    if service.is_ok() && may_publish_listeners(rejection.as_ref()) {
+        add_listeners(&listeners, &identity, &mut entry);
+    }
+    view.publish(&entry, &[]);
+
+    let obstacle = service.clone().err().or_else(|| lack_of_listeners(&entry));
+    let findings = Findings { listeners, rejection, obstacle };
+    let details = GatewayFindings {
+        invalid_listener,
+        invalid_identity: identity.err(),
+        service: service.ok().map(Arc::as_ref),
+        accepted_sets,
+    };
+    gateway_status::write_for_gateway(view, gateway, &findings, &details);
+}
+
+fn reconcile_set(view: &mut View<'_>, gateway: &Owner<'_>, set: &Owner<'_>) {
+    let sets = view.admitted_sets(gateway);
+    let older_sets = sets.iter().filter(|other| other.seniority() < set.seniority());
+    let mut senior: Vec<_> = older_sets.flat_map(|older| &older.spec.listeners).collect();
+    senior.extend(&gateway.spec.listeners);
+    let listeners = view.check_listeners(&Surroundings { gateway, owner: set, senior });
+
+    let rejection = if !view.admits_listeners_of(gateway, &set.source) {
+        let message = format!("allowedListeners of {} does not admit this namespace", gateway.source);
+        Some(Problem::new("NotAllowed", message))
+    } else if let Some(problem) = view.rejection_of(gateway) {
+        Some(Problem::new("ParentNotAccepted", problem.message))
+    } else if listeners.iter().all(|checked| checked.obstacle().is_some()) {
+        first_invalid(&listeners)
+    } else {
+        None
+    };
+
+    let service = view.service_of(gateway);
+    let identity = view.identity_of(gateway);
+    let mut entry = set.empty_entry();
+    if service.is_ok() && may_publish_listeners(rejection.as_ref()) {
+        add_listeners(&listeners, &identity, &mut entry);
+    }
+    view.publish(&entry, &[]);
+
+    let obstacle = rejection.clone().or(service.err()).or_else(|| lack_of_listeners(&entry));
+    gateway_status::write_for_set(view, set, &Findings { listeners, rejection, obstacle });
+}
+
+/// Returns the problem of the first listener that does not serve, as a problem of its owner.
+fn first_invalid(listeners: &[Checked]) -> Option<Problem> {
+    let obstacle = listeners.iter().find_map(Checked::obstacle)?;
+    Some(Problem::new(LISTENERS_NOT_VALID, obstacle.message))
+}
+
+/// Returns whether the entry of an object gets its listeners and orders. An object that is rejected only for its
+/// listeners still needs its orders, since they bring the missing certificates.
+fn may_publish_listeners(rejection: Option<&Problem>) -> bool {
+    rejection.is_none_or(|problem| problem.reason == LISTENERS_NOT_VALID)
+}
+
+/// Adds the listeners that can serve, and the orders of all listeners.
+fn add_listeners(listeners: &[Checked], identity: &Result<Option<Arc<KeyPair>>, Problem>, entry: &mut Entry) {
+    let identity = identity.clone().unwrap_or_default();
+    for checked in listeners {
+        if checked.obstacle().is_none() {
+            entry.listeners.push(Arc::new(Listener { identity: identity.clone(), ..checked.listener.clone() }));
+        }
+        entry.orders.extend_from_slice(&checked.orders);
+    }
+}
+
+fn lack_of_listeners(entry: &Entry) -> Option<Problem> {
+    if entry.listeners.is_empty() { Some(Problem::new("Invalid", "no listener is valid")) } else { None }
+}
+
+/// Returns the ports of the listeners that the status of a set reports as accepted.
+fn accepted_ports(set: &GatewaySpec, status: &StoredStatus) -> Vec<u16> {
+    let mut ports = Vec::new();
+    for reported in &status.listeners {
+        if reported.conditions.is_true("Accepted")
+            && let Some(spec) = set.listeners.iter().find(|spec| spec.name == reported.name)
+            && let Some(port) = spec.port.as_number()
+        {
+            ports.push(port);
+        }
+    }
+    ports
+}
+
+impl<'a> View<'a> {
+    /// Returns the Gateway that an object is or extends, if the class of that Gateway names this controller.
+    pub(super) fn gateway_of(&mut self, owner: &Owner<'a>) -> Option<Owner<'a>> {
+        let gateway = if owner.source.kind == "Gateway" {
+            owner.clone()
+        } else {
+            let parent = owner.spec.parent_ref.resolve("Gateway", &owner.source.namespace);
+            if parent.kind != "Gateway" {
+                return None;
+            }
+            self.dynamic(&parent)?
+        };
+        self.class_of(&gateway.spec)?;
+        Some(gateway)
+    }
+
+    /// Returns the ListenerSets that name a Gateway as their parent, and that the Gateway admits.
+    fn admitted_sets(&mut self, gateway: &Owner<'_>) -> Vec<Owner<'a>> {
+        let sets = self.linked_objects::<GatewaySpec>(format!("sets/{}", gateway.source));
+        sets.filter(|set| self.admits_listeners_of(gateway, &set.source)).collect()
     }
 
     /// Returns the reason why a Gateway is not accepted, whatever its listeners are.
-    fn rejection(&mut self, gateway: &Parsed<'_>) -> Option<Problem> {
-        let is_unsupported = |address: &Value| {
-            address["type"].as_str().is_some_and(|kind| kind != "IPAddress") || text(&address["value"]).contains(':')
-        };
-        let unsupported =
-            || Problem::new("UnsupportedAddress", "addresses must be IPv4 addresses of the type IPAddress");
-        let parameters = self.class_of(gateway).and_then(|class| class::parameters(&class.spec));
-        let parameters = parameters.or_else(|| class::parameters(&gateway.spec["infrastructure"]));
-        parameters.or_else(|| items(&gateway.spec["addresses"]).iter().any(is_unsupported).then(unsupported))
+    fn rejection_of(&mut self, gateway: &Owner<'_>) -> Option<Problem> {
+        let class = self.class_of(&gateway.spec);
+        let class_has_parameters = class.is_some_and(|class| class.spec.parameters_ref.is_some());
+        if class_has_parameters || gateway.spec.infrastructure.parameters_ref.is_some() {
+            return Some(unsupported_parameters());
+        }
+        if gateway.spec.addresses.iter().any(|address| !address.is_supported()) {
+            return Some(Problem::new("UnsupportedAddress", "addresses must be IPv4 addresses of the type IPAddress"));
+        }
+        None
     }
 
-    /// Returns the certificate of a Gateway for its backends.
-    fn identity(&mut self, gateway: &Parsed<'_>) -> Result<Option<Arc<KeyPair>>, Problem> {
+    /// Returns the certificate that a Gateway presents to its backends, if it names one.
+    fn identity_of(&mut self, gateway: &Owner<'_>) -> Result<Option<Arc<KeyPair>>, Problem> {
         const REASON: &str = "InvalidClientCertificateRef";
-        let reference = &gateway.spec["tls"]["backend"]["clientCertificateRef"];
-        if reference.is_null() {
-            return Ok(None);
-        }
+        let Some(reference) = &gateway.spec.tls.backend.client_certificate_ref else { return Ok(None) };
         let loaded = self.load_reference(&gateway.source, reference, REASON)?;
-        loaded.problem.map_or(Ok(loaded.pair), |message| Err(Problem::new(REASON, message)))
-    }
-
-    /// Returns the number of routes of each listener.
-    fn count_routes(&mut self, owner: &Parsed<'_>) -> BTreeMap<Str, usize> {
-        let mut counts = BTreeMap::new();
-        let routes = self.linked_objects(format!("routes/{}", owner.source));
-        for route in routes.filter(|route| super::routes::KINDS.contains(&&*route.source.kind)) {
-            let mut listeners = BTreeSet::new();
-            for reference in items(&route.spec["parentRefs"]) {
-                if referent(reference, "Gateway", &route.source.namespace) == owner.source {
-                    listeners.extend(self.attach(&route, reference, owner).into_iter().flatten().map(|(name, _)| name));
-                }
-            }
-            listeners.into_iter().for_each(|name| *counts.entry(name).or_default() += 1);
-        }
-        counts
-    }
-
-    fn listener_statuses(&mut self, owner: &Parsed<'_>, checked: &[Checked], obstacle: Option<&Problem>) -> Value {
-        let counts = self.count_routes(owner);
-        let old = owner.status();
-        let statuses = items(&owner.spec["listeners"]).iter().zip(checked).map(|(spec, checked)| {
-            let pending = obstacle.map(|obstacle| Problem::new("Pending", &*obstacle.message));
-            let conflict = checked.conflict.clone().unwrap_or_else(|| Problem::new("NoConflicts", ""));
-            let states = [
-                State::unless("Accepted", checked.rejection.as_ref()),
-                State::unless("Programmed", checked.obstacle().or(pending).as_ref()),
-                State::unless("ResolvedRefs", checked.unresolved.as_ref()),
-                State::new("Conflicted", checked.conflict.is_some(), conflict),
-            ];
-            let before = items(&old["listeners"]).iter().find(|status| status["name"] == spec["name"]);
-            let conditions = self.conditions(owner, before.map_or(&Value::Null, |it| &it["conditions"]), &states);
-            let kinds: Value = kinds(spec).0.iter().map(|kind| json!({"group": GATEWAY_GROUP, "kind": kind})).collect();
-            let routes = counts.get(text(&spec["name"])).copied().unwrap_or(0);
-            json!({"name": spec["name"], "supportedKinds": kinds, "attachedRoutes": routes, "conditions": conditions})
-        });
-        statuses.collect()
-    }
-}
-
-pub(super) fn reconcile(view: &mut View<'_>) {
-    let Some((gateway, owner)) = view.own().and_then(|owner| Some((view.gateway_of(&owner)?, owner))) else {
-        if let Some(gateway) = view.own().filter(|it| it.source.kind == "Gateway" && view.service_of(it).is_ok()) {
-            let _deleted = view.plan_service(&gateway, &BTreeSet::new());
-        }
-        return view.publish(None, &[]);
-    };
-    let is_set = owner.source != gateway.source;
-    let mut sets: Vec<Parsed<'_>> = view.linked_objects(format!("sets/{}", gateway.source)).collect();
-    sets.retain(|set| view.includes(&gateway, set));
-    let older = sets.iter().filter(|set| set.age() < owner.age()).chain([&gateway]).filter(|_| is_set);
-    let earlier: Vec<&Value> = older.flat_map(|other| items(&other.spec["listeners"])).collect();
-    let rejection = match view.rejection(&gateway) {
-        _ if !view.includes(&gateway, &owner) => Some(Problem::new(
-            "NotAllowed",
-            format!("allowedListeners of {} does not admit this namespace", gateway.source),
-        )),
-        Some(problem) if is_set => Some(Problem::new("ParentNotAccepted", problem.message)),
-        rejection => rejection,
-    };
-    let checked: Vec<Checked> =
-        items(&owner.spec["listeners"]).iter().map(|spec| view.check(&gateway, &owner, spec, &earlier)).collect();
-    // A Gateway keeps its addresses while a certificate is missing.
-    let usable = || checked.iter().filter(|it| it.rejection.is_none() && (!is_set || it.obstacle().is_none()));
-    let invalid = checked.iter().find_map(Checked::obstacle).map(|it| Problem::new("ListenersNotValid", it.message));
-    let rejection = rejection.or_else(|| invalid.clone().filter(|_| usable().count() == 0));
-    let sets: Vec<Value> = sets.iter().map(|set| json!({"spec": set.spec, "status": set.status()})).collect();
-    let accepted_sets: Vec<&Value> =
-        sets.iter().filter(|set| is_true(&set["status"]["conditions"], "Accepted")).collect();
-    let service = match is_set {
-        true => view.service_of(&gateway),
-        false => {
-            let own = usable().map(|checked| checked.listener.at.port);
-            let ports = own.chain(accepted_sets.iter().flat_map(|set| accepted_ports(set)));
-            view.plan_service(&gateway, &ports.filter(|_| rejection.is_none()).collect())
-        }
-    };
-    let identity = view.identity(&gateway);
-    let mut entry = owner.entry();
-    if service.is_ok() && rejection.as_ref().is_none_or(|problem| problem.reason == "ListenersNotValid") {
-        let valid = checked.iter().filter(|checked| checked.obstacle().is_none());
-        let identity = || identity.clone().ok().flatten();
-        entry.listeners = valid.map(|it| Arc::new(Listener { identity: identity(), ..it.listener.clone() })).collect();
-        entry.orders = checked.iter().flat_map(|checked| checked.orders.clone()).collect();
-    }
-    view.publish(Some(&entry), &[]);
-
-    let obstacle = rejection.clone().filter(|_| is_set).or(service.clone().err());
-    let obstacle =
-        obstacle.or_else(|| entry.listeners.is_empty().then(|| Problem::new("Invalid", "no listener is valid")));
-    let accepted = match (&rejection, invalid) {
-        (None, Some(invalid)) if !is_set => State::new("Accepted", true, invalid),
-        _ => State::unless("Accepted", rejection.as_ref()),
-    };
-    let mut states = vec![accepted, State::unless("Programmed", obstacle.as_ref())];
-    let mut status = json!({"listeners": view.listener_statuses(&owner, &checked, obstacle.as_ref())});
-    if !is_set {
-        states.extend(gateway_states(&gateway, &checked, identity.err()));
-        if let Some(service) = service.as_ref().ok().filter(|_| obstacle.is_none()) {
-            let conditions = &service.status.conditions;
-            let unbound = condition(conditions, "PortsBound").filter(|bound| !bound.is_true());
-            let note = condition(conditions, "LoadBalancerPending").or(unbound).map_or("", |it| &it.message);
-            states[1] = State::new("Programmed", true, Problem::new("Programmed", note));
-            if service.metadata.annotations.contains_key(ADDRESSES) && service.ingress_addresses().is_empty() {
-                states[1] = State::new("Programmed", false, Problem::new("AddressNotUsable", note));
-            }
-        }
-        let addresses = service.iter().flat_map(|service| frontend::addresses(service));
-        status["addresses"] = addresses.map(|ip| json!({"type": "IPAddress", "value": ip})).collect();
-        if gateway.spec["allowedListeners"].is_object() {
-            status["attachedListenerSets"] = accepted_sets.len().into();
+        match loaded.problem {
+            Some(message) => Err(Problem::new(REASON, message)),
+            None => Ok(loaded.pair),
         }
     }
-    status["conditions"] = view.conditions(&owner, &owner.status()["conditions"], &states);
-    view.set_status(&owner, &status);
-}
-
-/// Returns the ports of the accepted listeners of a set.
-fn accepted_ports(set: &Value) -> impl Iterator<Item = u16> {
-    let statuses =
-        items(&set["status"]["listeners"]).iter().filter(|status| is_true(&status["conditions"], "Accepted"));
-    let spec = |status: &Value| items(&set["spec"]["listeners"]).iter().find(|spec| spec["name"] == status["name"]);
-    statuses.filter_map(move |status| spec(status)?["port"].as_u64()?.try_into().ok())
-}
-
-/// Returns the conditions that sets do not have.
-fn gateway_states(gateway: &Parsed<'_>, checked: &[Checked], invalid_identity: Option<Problem>) -> Vec<State> {
-    let unresolved = checked.iter().find_map(|checked| checked.unresolved.as_ref());
-    let unresolved = invalid_identity.or(unresolved.map(|it| Problem::new("ListenersNotResolved", &*it.message)));
-    let mut states = vec![State::unless("ResolvedRefs", unresolved.as_ref())];
-    let is_open = |listener: &Value| client_validation(gateway, &listener["port"])["mode"] == "AllowInsecureFallback";
-    if items(&gateway.spec["listeners"]).iter().any(is_open) {
-        let cause = Problem::new("ConfigurationChanged", "clients without a valid certificate are admitted");
-        states.push(State::new("InsecureFrontendValidationMode", true, cause));
-    }
-    states
 }

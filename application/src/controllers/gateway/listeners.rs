@@ -1,204 +1,216 @@
-//! The listeners of a Gateway or a ListenerSet: which are valid, and which routes they admit.
+//! Checks the listeners of a Gateway or a ListenerSet, and loads their certificates.
 
+use super::api::{ClientValidation, GatewaySpec, ListenerSpec, Reference};
 use super::certificates::order_at;
-use super::view::{Parsed, View, referent, text};
-use crate::gateway::{GATEWAY_GROUP, Listener, Order, Problem, Protocol, ServiceRef, hosts};
-use crate::snapshot::links::items;
-use serde_json::Value;
+use super::frontend;
+use super::view::{Parsed, View};
+use crate::gateway::{Listener, Order, Problem, Protocol, ServiceRef, Source};
 use std::sync::Arc;
-use steersman_domain::selector::Selector;
-use steersman_domain::{Namespace, Str};
 
 /// A listener with its problems.
 pub(super) struct Checked {
     pub(super) listener: Listener,
+    /// Set if another listener has the same port, and either the same host name or an incompatible protocol.
     pub(super) conflict: Option<Problem>,
-    /// The reason why it is not accepted, which may be the conflict.
+    /// The reason why the listener is not accepted. A conflict is such a reason.
     pub(super) rejection: Option<Problem>,
+    /// The problem of an invalid reference to a certificate, an authority or a kind of routes.
     pub(super) unresolved: Option<Problem>,
+    /// The certificates to order by ACME.
     pub(super) orders: Vec<Order>,
 }
 
 impl Checked {
-    /// Returns the reason why it does not serve.
+    /// Returns the reason why the listener does not serve. An accepted listener may still lack its certificate.
     pub(super) fn obstacle(&self) -> Option<Problem> {
-        let needs_certificate = matches!(self.listener.protocol, Protocol::Https | Protocol::Terminate);
-        let invalid = || Problem::new("Invalid", "the listener has no usable certificate");
-        self.rejection.clone().or_else(|| (needs_certificate && self.listener.certificates.is_empty()).then(invalid))
+        if self.rejection.is_some() {
+            self.rejection.clone()
+        } else if self.terminates_tls() && self.listener.certificates.is_empty() {
+            Some(Problem::new("Invalid", "the listener has no usable certificate"))
+        } else {
+            None
+        }
+    }
+
+    fn terminates_tls(&self) -> bool {
+        matches!(self.listener.protocol, Protocol::Https | Protocol::Terminate)
     }
 }
 
-fn protocol(spec: &Value) -> Option<Protocol> {
-    match text(&spec["protocol"]) {
+/// The objects among which a listener is checked.
+pub(super) struct Surroundings<'a> {
+    pub(super) gateway: &'a Parsed<'a, GatewaySpec>,
+    /// The object that has the listener: the Gateway, or one of its ListenerSets.
+    pub(super) owner: &'a Parsed<'a, GatewaySpec>,
+    /// The listeners that take precedence over those of a set: the listeners of older sets and of the Gateway.
+    pub(super) senior: Vec<&'a ListenerSpec>,
+}
+
+impl Surroundings<'_> {
+    /// Returns the first conflict of a listener with a senior listener, or with another listener of its owner.
+    fn conflict(&self, spec: &ListenerSpec) -> Option<Problem> {
+        let siblings = self.owner.spec.listeners.iter().filter(|other| other.name != spec.name);
+        self.senior.iter().copied().chain(siblings).find_map(|rival| conflict_between(spec, rival))
+    }
+
+    /// Returns whether the owner serves a host name on port 443, and no senior listener does.
+    fn owns_secure_host(&self, host: &str) -> bool {
+        self.owner.spec.listeners.iter().any(|listener| is_secure_host(listener, host))
+            && !self.senior.iter().any(|listener| is_secure_host(listener, host))
+    }
+}
+
+fn is_secure_host(listener: &ListenerSpec, host: &str) -> bool {
+    listener.hostname.as_str() == Some(host) && listener.port.as_number() == Some(443_u16)
+}
+
+/// Returns the protocol of a listener, if the gateway supports it.
+fn protocol(spec: &ListenerSpec) -> Option<Protocol> {
+    match spec.protocol.as_str() {
         "HTTP" => Some(Protocol::Http),
         "HTTPS" => Some(Protocol::Https),
-        "TLS" if spec["tls"]["mode"] == "Passthrough" => Some(Protocol::Passthrough),
+        "TLS" if spec.tls.mode == "Passthrough" => Some(Protocol::Passthrough),
         "TLS" => Some(Protocol::Terminate),
         _ => None,
     }
 }
 
-/// Returns the kinds of routes that a listener serves, and whether it names others.
-pub(super) fn kinds(spec: &Value) -> (Vec<&'static str>, bool) {
-    let possible: &[&str] = match protocol(spec) {
+/// Returns the kinds of routes that the protocol of a listener can serve.
+fn possible_kinds(spec: &ListenerSpec) -> &'static [&'static str] {
+    match protocol(spec) {
         Some(Protocol::Http | Protocol::Https) => &["HTTPRoute", "GRPCRoute"],
         Some(Protocol::Terminate | Protocol::Passthrough) => &["TLSRoute"],
         None => &[],
+    }
+}
+
+/// Returns the kinds of routes that a listener serves: the possible ones, narrowed by `allowedRoutes.kinds`.
+pub(super) fn served_kinds(spec: &ListenerSpec) -> Vec<&'static str> {
+    let allowed = &spec.allowed_routes.kinds;
+    let mut kinds = possible_kinds(spec).to_vec();
+    if !allowed.is_empty() {
+        kinds.retain(|kind| allowed.iter().any(|item| names_kind(item, kind)));
+    }
+    kinds
+}
+
+/// Returns whether `allowedRoutes.kinds` has a kind that the protocol of the listener cannot serve.
+fn allows_impossible_kind(spec: &ListenerSpec) -> bool {
+    let possible = possible_kinds(spec);
+    spec.allowed_routes.kinds.iter().any(|item| !possible.iter().any(|kind| names_kind(item, kind)))
+}
+
+fn names_kind(item: &Reference, kind: &str) -> bool {
+    item.has_kind(kind) && item.is_in_gateway_group()
+}
+
+/// Returns the problem of a listener that cannot share its port with a rival. Listeners can share a port if they have
+/// different host names, and if either both use TLS or neither does.
+fn conflict_between(spec: &ListenerSpec, rival: &ListenerSpec) -> Option<Problem> {
+    // A rival with an unsupported protocol is rejected, so it occupies no port.
+    let rival_is_plain = protocol(rival)? == Protocol::Http;
+    if rival.port != spec.port {
+        return None;
+    }
+    let is_compatible = protocol(spec).is_some_and(|own| (own == Protocol::Http) == rival_is_plain);
+    let reason = if !is_compatible {
+        "ProtocolConflict"
+    } else if rival.hostname == spec.hostname {
+        "HostnameConflict"
+    } else {
+        return None;
     };
-    let named = items(&spec["allowedRoutes"]["kinds"]);
-    let is =
-        |item: &Value, kind: &str| item["kind"] == kind && item["group"].as_str().is_none_or(|it| it == GATEWAY_GROUP);
-    let served = possible.iter().copied().filter(|kind| named.is_empty() || named.iter().any(|item| is(item, kind)));
-    (served.collect(), named.iter().any(|item| !possible.iter().any(|kind| is(item, kind))))
-}
-
-/// Returns the conflict of a listener with one of its rivals.
-fn conflict<'a>(spec: &Value, rivals: impl Iterator<Item = &'a Value>) -> Option<Problem> {
-    let is_plain = |spec| protocol(spec).map(|protocol| protocol == Protocol::Http);
-    rivals.filter(|rival| protocol(rival).is_some() && rival["port"] == spec["port"]).find_map(|rival| {
-        let reason = match is_plain(rival) == is_plain(spec) {
-            true => (rival["hostname"] == spec["hostname"]).then_some("HostnameConflict")?,
-            false => "ProtocolConflict",
-        };
-        Some(Problem::new(reason, format!("listener {} has port {} too", text(&rival["name"]), rival["port"])))
-    })
-}
-
-/// Returns the validation of clients on a port of a Gateway.
-pub(super) fn client_validation<'a>(gateway: &'a Parsed<'_>, port: &Value) -> &'a Value {
-    let frontend = &gateway.spec["tls"]["frontend"];
-    let own = items(&frontend["perPort"]).iter().find(|item| item["port"] == *port);
-    &own.map_or(&frontend["default"], |item| &item["tls"])["validation"]
+    Some(Problem::new(reason, format!("listener {} has port {} too", rival.name.text(), rival.port)))
 }
 
 impl View<'_> {
-    /// Returns whether a rule with `from` and `selector` admits a namespace.
-    pub(super) fn admits(&mut self, rule: &Value, default: &str, own: &str, namespace: &str) -> bool {
-        match rule["from"].as_str().unwrap_or(default) {
-            "All" => true,
-            "Same" => own == namespace,
-            "Selector" => {
-                let labels = serde_json::from_value(rule["selector"].clone()).ok();
-                let selector = labels.and_then(|labels| Selector::from_labels(&labels).ok());
-                let namespace = self.get::<Namespace>("", namespace);
-                selector.zip(namespace).is_some_and(|(selector, it)| selector.matches(&it.metadata.labels))
-            }
-            _ => false,
-        }
+    /// Checks the listeners of the owner, and returns them in the order of its spec.
+    pub(super) fn check_listeners(&mut self, around: &Surroundings<'_>) -> Vec<Checked> {
+        around.owner.spec.listeners.iter().map(|spec| self.check_listener(around, spec)).collect()
     }
 
-    /// Returns the listeners of a parent to which a route attaches, each with the host names that both have.
-    pub(super) fn attach(
-        &mut self,
-        route: &Parsed<'_>,
-        reference: &Value,
-        parent: &Parsed<'_>,
-    ) -> Result<Vec<(Str, Vec<Str>)>, Problem> {
-        let has =
-            |listener: &Value, own: &str, field: &str| reference[field].is_null() || listener[own] == reference[field];
-        let mut listeners: Vec<&Value> = items(&parent.spec["listeners"]).iter().collect();
-        let mut keep = |reason: &str, lack: &str, is_kept: &mut dyn FnMut(&Value) -> bool| {
-            listeners.retain(|listener| is_kept(listener));
-            let none = || Problem::new(reason, format!("{} has no listener {lack}", parent.source));
-            if listeners.is_empty() { Err(none()) } else { Ok(()) }
-        };
-        keep("NoMatchingParent", "with this name and port", &mut |it| {
-            has(it, "name", "sectionName") && has(it, "port", "port")
-        })?;
-        keep("NotAllowedByListeners", "that admits this kind and namespace", &mut |it| {
-            let rule = &it["allowedRoutes"]["namespaces"];
-            kinds(it).0.contains(&&*route.source.kind)
-                && self.admits(rule, "Same", &parent.source.namespace, &route.source.namespace)
-        })?;
-        let common = |listener: &Value| -> Vec<Str> {
-            let own = text(&listener["hostname"]);
-            let mut all: Vec<Str> = match items(&route.spec["hostnames"]) {
-                [] => vec![own.into()],
-                named => named.iter().filter_map(|host| hosts::intersection(own, text(host))).map(Str::from).collect(),
-            };
-            all.sort();
-            all.dedup();
-            all
-        };
-        keep("NoMatchingListenerHostname", "for these host names", &mut |it| !common(it).is_empty())?;
-        Ok(listeners.into_iter().map(|listener| (text(&listener["name"]).into(), common(listener))).collect())
-    }
-
-    /// Checks a listener of `owner`, which is `gateway` or one of its sets. `earlier` are the listeners of older owners.
-    pub(super) fn check(
-        &mut self,
-        gateway: &Parsed<'_>,
-        owner: &Parsed<'_>,
-        spec: &Value,
-        earlier: &[&Value],
-    ) -> Checked {
-        let port = spec["port"].as_u64().and_then(|port| port.try_into().ok()).unwrap_or_default();
-        let name = super::frontend::name_for(&gateway.source);
+    fn check_listener(&mut self, around: &Surroundings<'_>, spec: &ListenerSpec) -> Checked {
+        let gateway = around.gateway;
         let listener = Listener {
-            id: format!("{}/{}", owner.source, text(&spec["name"])).into(),
-            at: ServiceRef { namespace: gateway.source.namespace.clone(), name, port },
-            host: text(&spec["hostname"]).into(),
+            id: format!("{}/{}", around.owner.source, spec.name.text()).into(),
+            at: ServiceRef {
+                namespace: gateway.source.namespace.clone(),
+                name: frontend::service_name(&gateway.source),
+                port: spec.port.as_number().unwrap_or_default(),
+            },
+            host: spec.hostname.text().into(),
             protocol: protocol(spec).unwrap_or_default(),
             ..Listener::default()
         };
-        let siblings = items(&owner.spec["listeners"]).iter().filter(|other| other["name"] != spec["name"]);
-        let conflict = conflict(spec, earlier.iter().copied().chain(siblings));
-        let unsupported = || Problem::new("UnsupportedProtocol", "the protocol must be HTTP, HTTPS or TLS");
-        let rejection = conflict.clone().or_else(|| protocol(spec).is_none().then(unsupported));
-        let invalid_kinds =
-            || Problem::new("InvalidRouteKinds", "allowedRoutes has a kind that this protocol cannot serve");
-        let unresolved = kinds(spec).1.then(invalid_kinds);
-        let mut checked = Checked { listener, conflict, rejection, unresolved, orders: Vec::new() };
-        if matches!(checked.listener.protocol, Protocol::Https | Protocol::Terminate) {
-            self.add_certificates(owner, &spec["tls"], earlier, &mut checked);
-            self.add_client_validation(gateway, client_validation(gateway, &spec["port"]), &mut checked);
+        let conflict = around.conflict(spec);
+        let rejection = conflict.clone();
+        let mut checked = Checked { listener, conflict, rejection, unresolved: None, orders: Vec::new() };
+        if checked.rejection.is_none() && protocol(spec).is_none() {
+            checked.rejection = Some(Problem::new("UnsupportedProtocol", "the protocol must be HTTP, HTTPS or TLS"));
+        }
+        if allows_impossible_kind(spec) {
+            let message = "allowedRoutes has a kind that this protocol cannot serve";
+            checked.unresolved = Some(Problem::new("InvalidRouteKinds", message));
+        }
+        if checked.terminates_tls() {
+            self.add_certificates(around, &spec.tls.certificate_refs, &mut checked);
+            if let Some(validation) = gateway.spec.client_validation(&spec.port) {
+                self.add_client_validation(&gateway.source, validation, &mut checked);
+            }
         }
         checked
     }
 
-    fn add_certificates(&mut self, owner: &Parsed<'_>, tls: &Value, earlier: &[&Value], checked: &mut Checked) {
-        let Checked { listener, unresolved, .. } = checked;
-        let mut problem = None;
-        for reference in items(&tls["certificateRefs"]) {
-            let loaded = match self.load_reference(&owner.source, reference, "InvalidCertificateRef") {
+    fn add_certificates(&mut self, around: &Surroundings<'_>, references: &[Reference], checked: &mut Checked) {
+        const REASON: &str = "InvalidCertificateRef";
+        let owner = around.owner;
+        let listener = &mut checked.listener;
+        // Only an accepted listener on port 443 orders certificates. On any other port, a set could name a host of its
+        // Gateway without causing a conflict, and would get a certificate for that host.
+        let may_order = listener.at.port == 443 && checked.rejection.is_none();
+        let mut last_problem = None;
+        for reference in references {
+            let loaded = match self.load_reference(&owner.source, reference, REASON) {
                 Ok(loaded) => loaded,
-                Err(invalid) => {
-                    problem = Some(invalid);
+                Err(problem) => {
+                    last_problem = Some(problem);
                     continue;
                 }
             };
-            let secret = referent(reference, "Secret", &owner.source.namespace);
-            // On another port, a set could claim a host name of its Gateway without a conflict.
-            if listener.at.port == 443 && checked.rejection.is_none() && secret.namespace == owner.source.namespace {
-                let order = order_at(&listener.at, &secret.name, vec![listener.host.clone()]);
-                let is_own = |_: &mut Self, host: &str| {
-                    let has = |listener: &Value| listener["hostname"] == host && listener["port"] == 443;
-                    items(&owner.spec["listeners"]).iter().any(has) && !earlier.iter().copied().any(has)
-                };
-                checked.orders.extend(self.order(owner.meta, order, &loaded, is_own));
+            let secret = reference.resolve("Secret", &owner.source.namespace);
+            if may_order && secret.namespace == owner.source.namespace {
+                let wanted = order_at(&listener.at, &secret.name, vec![listener.host.clone()]);
+                let order = self.order_if_due(owner.meta, wanted, &loaded, |_, host| around.owns_secure_host(host));
+                checked.orders.extend(order);
             }
-            problem = loaded.problem.map(|message| Problem::new("InvalidCertificateRef", message)).or(problem);
+            if let Some(message) = loaded.problem {
+                last_problem = Some(Problem::new(REASON, message));
+            }
             listener.certificates.extend(loaded.pair);
         }
-        if listener.certificates.is_empty() {
-            listener.certificates.extend(self.local_certificate(&listener.host));
-            problem = problem.filter(|_| listener.certificates.is_empty());
+
+        if listener.certificates.is_empty()
+            && let Some(pair) = self.local_certificate(&listener.host)
+        {
+            // A name below `localhost` works without a Secret, so the invalid references are not reported.
+            listener.certificates.push(pair);
+        } else if last_problem.is_some() {
+            checked.unresolved = last_problem;
         }
-        *unresolved = problem.or(unresolved.take());
     }
 
-    fn add_client_validation(&mut self, gateway: &Parsed<'_>, validation: &Value, checked: &mut Checked) {
-        if validation.is_null() {
-            return;
+    fn add_client_validation(&mut self, gateway: &Source, validation: &ClientValidation, checked: &mut Checked) {
+        let authorities = self.load_authorities(gateway, &validation.ca_certificate_refs, "InvalidCACertificateKind");
+        if authorities.problem.is_some() {
+            checked.unresolved = authorities.problem;
         }
-        let references = items(&validation["caCertificateRefs"]);
-        let (authorities, problem) = self.load_authorities(&gateway.source, references, "InvalidCACertificateKind");
-        checked.unresolved = problem.or(checked.unresolved.take());
-        if authorities.is_empty() {
+        if authorities.pem.is_empty() {
             checked.rejection.get_or_insert(Problem::new("NoValidCACertificate", "no authority for clients is valid"));
+        } else if validation.is_optional() {
+            // With an empty list of authorities, the listener asks clients for a certificate but admits all of them.
+            checked.listener.client_authorities = Some(Arc::from(""));
         } else {
-            let is_required = validation["mode"] != "AllowInsecureFallback";
-            checked.listener.client_authorities = Some(Arc::from(if is_required { &*authorities } else { "" }));
+            checked.listener.client_authorities = Some(Arc::from(authorities.pem));
         }
     }
 }

@@ -1,99 +1,79 @@
 //! The controller of Ingresses and of the Gateway API. It compiles each object to an entry of the routing table
-//! ([`crate::gateway`]), and writes its status.
+//! ([`crate::gateway`]), and writes the object's status.
 //!
-//! | Object | Module |
+//! | Subject | Modules |
 //! |---|---|
-//! | Ingress, and the Service of all of them | `ingress`, `annotations` |
-//! | GatewayClass, Gateway, ListenerSet | `class`, `gateways`, `listeners` |
-//! | HTTPRoute, GRPCRoute, TLSRoute | `routes`, `rules` |
-//! | BackendTLSPolicy | `backends` |
+//! | The fields of all these objects, as structs | `api` |
+//! | Ingress | `ingress`, `annotations` |
+//! | GatewayClass, Gateway, ListenerSet | `class`, `gateways`, `listeners`, `gateway_status` |
+//! | HTTPRoute, GRPCRoute, TLSRoute | `routes`, `attachment`, `rules`, `matches`, `filters` |
+//! | Services as backends, BackendTLSPolicy | `backends`, `backend_tls` |
+//! | The Services through which clients connect | `frontend` |
 //!
-//! They read through a [`View`], which records their topics. A change triggers the objects that have read its topic.
+//! These modules read through a [`View`], which records a *topic* for each object, list or index that they read.
+//! When an object changes, `triggers` finds the objects that have read one of its topics, and they are reconciled
+//! again.
 
 mod annotations;
+mod api;
+mod attachment;
+mod backend_tls;
 mod backends;
 mod certificates;
 mod class;
+mod filters;
 mod frontend;
+mod gateway_status;
 mod gateways;
 mod ingress;
 mod listeners;
+mod matches;
 mod routes;
 mod rules;
 mod status;
 #[cfg(test)]
 mod tests;
+mod triggers;
 mod view;
 
 use super::cluster::api_access::ApiBoard;
 use super::{Moment, Outcome, Reconciler};
-use crate::gateway::{ENTRY_NAMESPACE, kind_of, source_of};
+use crate::gateway::{ENTRY_NAMESPACE, kind_of};
 use crate::snapshot::Snapshot;
-use crate::snapshot::links::links;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::dynamic::Dynamic;
 use steersman_domain::ports::Change;
-use steersman_domain::{Key, Kind, Object, Secret, Str};
-use view::{KINDS, View};
+use steersman_domain::{Key, Object, Secret};
+use triggers::{KINDS, Readers, reconciled_source};
+use view::View;
 
-/// The pause for each route of a Gateway before they are counted again. Counting one takes a tenth of it.
-const RECOUNT_PAUSE: Duration = Duration::from_micros(100);
+/// A Gateway counts all of its routes whenever one of them changes. With more routes than this, it pauses between
+/// two counts.
+const MAX_ROUTES_WITHOUT_PAUSE: usize = 100;
+/// The length of that pause for each route. Counting a route takes about a tenth of this time.
+const PAUSE_PER_ROUTE: Duration = Duration::from_micros(100);
 
 /// The controller.
 #[derive(Debug, Default)]
 pub(crate) struct Gateways {
     board: Arc<ApiBoard>,
-    /// The topics that each key has read, and the reverse.
-    topics: BTreeMap<Key, Vec<Str>>,
-    readers: BTreeMap<Str, BTreeSet<Key>>,
-    /// For the parents of many routes: the generation, and the time until which only another one is reconciled.
-    pauses: BTreeMap<Key, (i64, Duration)>,
+    readers: Readers,
+    pauses: BTreeMap<Key, Pause>,
+}
+
+/// A time in which a Gateway or a ListenerSet with many routes is not reconciled.
+#[derive(Debug)]
+struct Pause {
+    /// The generation of the object. A change of its spec ends the pause at once.
+    generation: i64,
+    /// The end, in monotonic time.
+    until: Duration,
 }
 
 impl Gateways {
     pub(crate) fn new(board: Arc<ApiBoard>) -> Self {
         Gateways { board, ..Gateways::default() }
-    }
-
-    fn readers_of(&self, topic: &str) -> impl Iterator<Item = &Key> + use<'_> {
-        self.readers.get(topic).into_iter().flatten()
-    }
-
-    fn remember(&mut self, key: &Key, topics: BTreeSet<Str>) {
-        for topic in self.topics.remove(key).unwrap_or_default() {
-            if self.readers.get_mut(&topic).is_some_and(|readers| readers.remove(key) && readers.is_empty()) {
-                self.readers.remove(&topic);
-            }
-        }
-        let mut shared = Vec::with_capacity(topics.len());
-        for topic in topics {
-            let readers = self.readers.entry(topic);
-            shared.push(readers.key().clone());
-            readers.or_default().insert(key.clone());
-        }
-        if !shared.is_empty() {
-            self.topics.insert(key.clone(), shared);
-        }
-    }
-}
-
-/// Returns whether the controller writes the status of objects with such a key.
-fn is_reconciled(key: &Key) -> bool {
-    let names = key.kind_names();
-    key.is_dynamic() && KINDS.contains(&names.kind) && kind_of(names.kind).contains(key)
-}
-
-/// Returns whether two states of an object are equal to those that read it.
-fn reads_the_same(before: &Object, after: &Object) -> bool {
-    match (before, after, Dynamic::of(before).zip(Dynamic::of(after))) {
-        (Object::Node(before), Object::Node(after), _) => before.status.addresses == after.status.addresses,
-        (.., Some((old, new))) if matches!(old.kind(), "CustomResourceDefinition") => old.status() == new.status(),
-        (.., Some((old, new))) => {
-            old.content() == new.content() && before.meta().annotations == after.meta().annotations
-        }
-        _ => false,
     }
 }
 
@@ -103,75 +83,51 @@ impl Reconciler for Gateways {
     }
 
     fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
-        let key = change.key();
-        let is_read = matches!(key.kind, Kind::Service | Kind::Secret | Kind::ConfigMap | Kind::Namespace | Kind::Node);
-        if !is_read && !key.is_dynamic() && key.kind != Kind::HorizontalPodAutoscaler {
-            return Vec::new();
-        }
-        let (before, after) = match change {
-            Change::Put { before, after } => (before.as_ref().map(|it| &it.object), Some(&after.object)),
-            Change::Delete { before, .. } => (Some(&before.object), None),
-        };
-        let source = [after, before].into_iter().find_map(|object| match object? {
-            Object::Secret(secret) => source_of(secret).filter(|source| KINDS.contains(&&*source.kind)),
-            _ => None,
-        });
-        let mut keys = BTreeSet::from_iter(
-            source.iter().map(|source| source.key()).chain(is_reconciled(key).then(|| key.clone())),
-        );
-        let kind = key.kind_names().kind;
-        let namespace = key.object_namespace();
-        if before.zip(after).is_none_or(|(before, after)| !reads_the_same(before, after)) {
-            let topics = [format!("{kind}/{namespace}/{}", key.object_name()), format!("{kind}/{namespace}/")];
-            keys.extend(topics.iter().flat_map(|topic| self.readers_of(topic)).cloned());
-        }
-        let old = links(key, before);
-        let new = links(key, after);
-        let changed: Vec<&Str> = match [before, after].map(|object| object.and_then(Dynamic::of).map(Dynamic::status)) {
-            // Its status follows. Until then, nothing delays its entry.
-            [None, Some(None)] => Vec::new(),
-            [old_status, new_status] if old_status != new_status => old.union(&new).collect(),
-            _ => old.symmetric_difference(&new).collect(),
-        };
-        for link in changed {
-            let owner = source.as_ref().filter(|_| link.starts_with("hosts/")).map(|source| &*source.namespace);
-            keys.extend(self.readers_of(link).filter(|key| Some(key.object_namespace()) != owner).cloned());
-        }
-        keys.into_iter().collect()
+        self.readers.triggered_by(change).into_iter().collect()
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        let objects = KINDS.iter().flat_map(|kind| snapshot.dynamic(&kind_of(kind))).map(Object::key);
-        let sources = snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE).filter_map(|secret| source_of(secret));
-        let sources = sources.filter(|source| KINDS.contains(&&*source.kind)).map(|source| source.key());
-        let keys: BTreeSet<Key> = objects.chain(sources).chain([frontend::of_ingresses(), class::built_in()]).collect();
+        let mut keys = BTreeSet::from([frontend::ingress_service_key(), class::built_in_key()]);
+        for kind in KINDS {
+            keys.extend(snapshot.dynamic(&kind_of(kind)).map(Object::key));
+        }
+        // An object may have been deleted while no controller ran. Reconciling its key removes its entry.
+        for secret in snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE) {
+            if let Some(source) = reconciled_source(secret) {
+                keys.insert(source.key());
+            }
+        }
         keys.into_iter().collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let generation = snapshot.object(key).map(|object| object.meta().generation);
-        if let Some((paused, until)) = self.pauses.remove(key)
-            && Some(paused) == generation
-            && now.monotonic < until
+        if let Some(pause) = self.pauses.get(key)
+            && Some(pause.generation) == generation
+            && now.monotonic < pause.until
         {
-            self.pauses.insert(key.clone(), (paused, until));
-            return Outcome { requeue_after: Some(until - now.monotonic), ..Outcome::default() };
+            return Outcome { requeue_after: Some(pause.until - now.monotonic), ..Outcome::default() };
         }
+        self.pauses.remove(key);
+
         let mut view = View::new(snapshot, key, now.time, self.board.certificates());
         match key.kind_names().kind {
             "Service" => frontend::reconcile_ingress_service(&mut view),
             "Ingress" => ingress::reconcile(&mut view),
             "GatewayClass" => class::reconcile(&mut view),
             "Gateway" | "ListenerSet" => gateways::reconcile(&mut view),
-            "BackendTLSPolicy" => backends::reconcile_policy(&mut view),
+            "BackendTLSPolicy" => backend_tls::reconcile(&mut view),
             _ => routes::reconcile(&mut view),
         }
+
         let routes = snapshot.linked(&format!("routes/{}", view.source)).map_or(0, imbl::OrdSet::len);
-        if let Some(generation) = generation.filter(|_| routes > 100) {
-            let pause = RECOUNT_PAUSE.saturating_mul(routes.try_into().unwrap_or(u32::MAX));
-            self.pauses.insert(key.clone(), (generation, now.monotonic + pause));
+        if routes > MAX_ROUTES_WITHOUT_PAUSE
+            && let Some(generation) = generation
+        {
+            let length = PAUSE_PER_ROUTE.saturating_mul(routes.try_into().unwrap_or(u32::MAX));
+            self.pauses.insert(key.clone(), Pause { generation, until: now.monotonic + length });
         }
-        self.remember(key, view.topics);
+        self.readers.replace(key, view.topics);
         view.outcome
     }
 }

@@ -1,69 +1,110 @@
-//! HTTPRoutes, GRPCRoutes and TLSRoutes: the listeners to which they attach, and their statuses.
+//! HTTPRoutes, GRPCRoutes and TLSRoutes: their parents, their entries and their statuses.
 
-use super::rules::Compiler;
-use super::status::State;
-use super::view::{View, referent};
-use crate::gateway::{Attachment, GATEWAY_GROUP, Problem};
-use crate::snapshot::links::items;
+use super::api::{GatewaySpec, Reference, RouteSpec};
+use super::attachment::AttachedListener;
+use super::rules::{self, CompiledRules};
+use super::status::{Report, SharedList, State};
+use super::view::{Parsed, View};
+use crate::gateway::{Attachment, Problem, Source};
+use serde_json::Value;
 
 /// The kinds of routes.
 pub(super) const KINDS: [&str; 3] = ["HTTPRoute", "GRPCRoute", "TLSRoute"];
 
-impl View<'_> {
-    /// Returns whether an autoscaler reads a metric of the reconciled object.
-    pub(super) fn is_measured(&mut self) -> bool {
-        !self.linked(format!("scalers/{}", self.source)).is_empty()
-    }
+/// A Gateway or ListenerSet of this controller that a route names as its parent.
+struct Parent {
+    source: Source,
+    /// The item of `parentRefs`, as it was written.
+    reference: Value,
+    /// The listeners that serve the route, or the reason why none does.
+    listeners: Result<Vec<AttachedListener>, Problem>,
 }
 
 pub(super) fn reconcile(view: &mut View<'_>) {
-    let Some(route) = view.own() else { return view.publish(None, &[]) };
-    let mut entry = route.entry();
+    let Some(route) = view.own::<RouteSpec>() else {
+        view.withdraw();
+        return;
+    };
+    let parents = own_parents(view, &route);
+    if parents.is_empty() {
+        view.withdraw();
+        view.set_shared_status(&route, SharedList::Parents, Vec::new());
+        return;
+    }
+
+    let compiled = rules::compile(view, &route);
+    let reports = parents.iter().map(|parent| report(parent, &compiled)).collect();
+
+    let mut entry = route.empty_entry();
+    for parent in parents {
+        match parent.listeners {
+            Ok(listeners) => add_attachments(&parent.source, listeners, &mut entry.attachments),
+            Err(rejection) => entry.problems.push(rejection),
+        }
+    }
+    entry.rules = compiled.rules;
+    entry.problems.extend(compiled.unresolved);
+    entry.problems.extend(compiled.unsupported);
+    entry.is_measured = view.is_measured();
+    view.publish(&entry, &[]);
+    view.set_shared_status(&route, SharedList::Parents, reports);
+}
+
+/// Returns the parents of a route that belong to this controller. `steer why` gets the reason for each other parent.
+fn own_parents(view: &mut View<'_>, route: &Parsed<'_, RouteSpec>) -> Vec<Parent> {
     let mut parents = Vec::new();
-    for reference in items(&route.spec["parentRefs"]) {
-        let named = referent(reference, "Gateway", &route.source.namespace);
-        let is_known = reference["group"].as_str().is_none_or(|group| group == GATEWAY_GROUP)
-            && matches!(&*named.kind, "Gateway" | "ListenerSet");
-        let Some(parent) = is_known.then(|| view.dynamic(&named)).flatten() else {
-            view.outcome.why.push(format!("its parent {named} does not exist"));
+    for reference in &route.spec.parent_refs {
+        let source = reference.fields.resolve("Gateway", &route.source.namespace);
+        let Some(parent) = find_parent(view, &reference.fields, &source) else {
+            view.outcome.why.push(format!("its parent {source} does not exist"));
             continue;
         };
         let Some(gateway) = view.gateway_of(&parent) else {
-            view.outcome.why.push(format!("its parent {named} has no class of Steersman"));
+            view.outcome.why.push(format!("its parent {source} has no class of Steersman"));
             continue;
         };
-        let attached = match view.includes(&gateway, &parent) {
-            true => view.attach(&route, reference, &parent),
-            false => Err(Problem::new("NoMatchingParent", format!("{} does not admit {named}", gateway.source))),
+        let listeners = if view.admits_listeners_of(&gateway, &parent.source) {
+            view.attach(route, &reference.fields, &parent)
+        } else {
+            Err(Problem::new("NoMatchingParent", format!("{} does not admit {source}", gateway.source)))
         };
-        for (name, hosts) in attached.clone().into_iter().flatten() {
-            let attachment = Attachment { listener: format!("{named}/{name}").into(), hosts };
-            entry.attachments.extend((!entry.attachments.contains(&attachment)).then_some(attachment));
+        parents.push(Parent { source, reference: reference.json.clone(), listeners });
+    }
+    parents
+}
+
+fn find_parent<'a>(view: &mut View<'a>, reference: &Reference, source: &Source) -> Option<Parsed<'a, GatewaySpec>> {
+    if reference.is_in_gateway_group() && matches!(source.kind.as_str(), "Gateway" | "ListenerSet") {
+        view.dynamic(source)
+    } else {
+        None
+    }
+}
+
+/// Adds an attachment for each listener. Two items of `parentRefs` may select the same listener, which counts once.
+fn add_attachments(parent: &Source, listeners: Vec<AttachedListener>, attachments: &mut Vec<Attachment>) {
+    for listener in listeners {
+        let attachment = Attachment { listener: format!("{parent}/{}", listener.name).into(), hosts: listener.hosts };
+        if !attachments.contains(&attachment) {
+            attachments.push(attachment);
         }
-        parents.push((reference.clone(), attached.err()));
     }
-    if parents.is_empty() {
-        view.publish(None, &[]);
-        return view.set_shared_status(&route, ["parents", "parentRef"], Vec::new());
-    }
-    let mut compiler = Compiler { view, from: &route.source, unresolved: Vec::new(), unsupported: Vec::new() };
-    entry.rules = items(&route.spec["rules"]).iter().map(|rule| compiler.rule(rule)).collect();
-    let Compiler { unresolved, unsupported, .. } = compiler;
-    let has_valid_rule = unsupported.len() < entry.rules.len();
-    let invalid = unsupported.first().filter(|_| !has_valid_rule);
-    let states = |(reference, rejection): &(_, Option<Problem>)| {
-        let mut states = vec![
-            State::unless("Accepted", rejection.as_ref().or(invalid)),
-            State::unless("ResolvedRefs", unresolved.first()),
-        ];
-        let partial = unsupported.first().filter(|_| has_valid_rule && rejection.is_none());
-        states.extend(partial.map(|problem| State::new("PartiallyInvalid", true, problem.clone())));
-        (Clone::clone(reference), states)
+}
+
+/// Returns the conditions of a route for one of its parents.
+fn report(parent: &Parent, compiled: &CompiledRules) -> Report {
+    let has_supported_rule = compiled.unsupported.len() < compiled.rules.len();
+    let rejection = match &parent.listeners {
+        Err(rejection) => Some(rejection),
+        Ok(_) if has_supported_rule => None,
+        Ok(_) => compiled.unsupported.first(),
     };
-    let statuses = parents.iter().map(states).collect();
-    entry.problems =
-        parents.into_iter().filter_map(|(_, rejection)| rejection).chain(unresolved).chain(unsupported).collect();
-    entry.is_measured = view.is_measured();
-    view.publish(Some(&entry), &[]);
-    view.set_shared_status(&route, ["parents", "parentRef"], statuses);
+    let mut states =
+        vec![State::unless("Accepted", rejection), State::unless("ResolvedRefs", compiled.unresolved.first())];
+    if rejection.is_none()
+        && let Some(problem) = compiled.unsupported.first()
+    {
+        states.push(State::new("PartiallyInvalid", true, problem.clone()));
+    }
+    Report { reference: parent.reference.clone(), states }
 }

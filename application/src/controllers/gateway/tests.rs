@@ -1,6 +1,8 @@
 //! Tests of the controller together with the table.
 
+mod features;
 mod ingress;
+mod malformed;
 mod routes;
 
 use super::*;
@@ -9,7 +11,8 @@ use crate::controllers::testing::TestCluster;
 use crate::gateway::{Certificates, Entry, Found, KeyPair, Query, ServiceRef, Source, Table, Validity, path};
 use base64::Engine as _;
 use serde_json::{Value, json};
-use steersman_domain::{Service, Time};
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::{Kind, Service, Str, Time};
 
 const DAY: Duration = Duration::from_secs(86_400);
 

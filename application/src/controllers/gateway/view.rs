@@ -1,81 +1,81 @@
 //! One reconciliation: the objects that it reads, and its writes.
 
+use super::api::{ReferenceGrantSpec, decode};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::{Note, Outcome};
-use crate::gateway::{Certificates, Entry, GATEWAY_GROUP, Problem, Source, kind_of};
+use crate::gateway::{Certificates, Entry, Problem, Source, kind_of};
 use crate::snapshot::Snapshot;
-use crate::snapshot::links::items;
 use imbl::OrdSet;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::{Key, Object, ObjectMeta, Resource, Secret, Str, Time};
 
-/// The kinds that are reconciled.
-pub(super) const KINDS: [&str; 8] =
-    ["Ingress", "GatewayClass", "Gateway", "ListenerSet", "HTTPRoute", "GRPCRoute", "TLSRoute", "BackendTLSPolicy"];
-
-/// The reasons of problems that become Events. The others are conditions.
+/// The reasons that the Events about an Ingress can have. Any other problem gets the reason `Invalid`.
 const EVENT_REASONS: [&str; 6] =
     ["AnnotationIgnored", "RouteDisabled", "HostConflict", "BackendNotFound", "InvalidCertificate", "InvalidPath"];
 
-/// Returns a string; the empty one for other values.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// Returns the JSON of a status, or of a part of one.
+pub(super) fn to_json(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).expect("a status has only text keys")
 }
 
-/// Returns the object that a reference names, with the default kind and namespace.
-pub(super) fn referent(reference: &Value, kind: &str, namespace: &str) -> Source {
-    Source {
-        kind: reference["kind"].as_str().unwrap_or(kind).into(),
-        namespace: reference["namespace"].as_str().unwrap_or(namespace).into(),
-        name: text(&reference["name"]).into(),
-    }
-}
-
-/// A dynamic object with its parsed spec.
+/// A dynamic object with its decoded spec.
 #[derive(Clone)]
-pub(super) struct Parsed<'a> {
+pub(super) struct Parsed<'a, S> {
     pub(super) source: Source,
     pub(super) meta: &'a ObjectMeta,
-    pub(super) spec: Value,
+    pub(super) spec: S,
     object: Dynamic<'a>,
 }
 
-impl<'a> Parsed<'a> {
+impl<'a, S: DeserializeOwned + Default> Parsed<'a, S> {
     pub(super) fn of(object: &'a Object) -> Option<Self> {
         let meta = object.meta();
         let object = Dynamic::of(object)?;
-        let spec = serde_json::from_str::<Value>(object.content()).ok()?.get_mut("spec").map(Value::take);
+        let content: Value = serde_json::from_str(object.content()).ok()?;
+        let spec = content.get("spec").map(decode).unwrap_or_default();
         let source = Source { kind: object.kind().into(), namespace: meta.namespace.clone(), name: meta.name.clone() };
-        Some(Parsed { source, meta, spec: spec.unwrap_or_default(), object })
+        Some(Parsed { source, meta, spec, object })
+    }
+}
+
+impl<S> Parsed<'_, S> {
+    /// Decodes the status that the object has now.
+    pub(super) fn status<T: DeserializeOwned + Default>(&self) -> T {
+        decode(&self.object.status_value())
     }
 
-    pub(super) fn status(&self) -> Value {
-        self.object.status_value()
+    /// Returns whether the object has exactly this status, without further fields.
+    pub(super) fn has_status(&self, status: &impl Serialize) -> bool {
+        self.object.status_value() == to_json(status)
     }
 
-    /// Returns the order in which conflicts are won.
-    pub(super) fn age(&self) -> (Option<Time>, Source) {
-        (self.meta.creation_timestamp, self.source.clone())
+    /// Returns the key by which conflicts are decided: the older object wins, and then the first by namespace and name.
+    pub(super) fn seniority(&self) -> (Option<Time>, &Source) {
+        (self.meta.creation_timestamp, &self.source)
     }
 
-    /// Returns its entry, still empty.
-    pub(super) fn entry(&self) -> Entry {
+    /// Returns an entry for the object that has no listeners or rules yet.
+    pub(super) fn empty_entry(&self) -> Entry {
         let created = self.meta.creation_timestamp.map_or(0, Time::secs);
         Entry { source: self.source.clone(), created, ..Entry::default() }
     }
 }
 
+/// The snapshot as one reconciliation sees it. The view records what is read, and collects the writes.
 pub(super) struct View<'a> {
-    /// For reads that need no topic.
+    /// A direct read from the snapshot records no topic, so a change of that object triggers nothing.
     pub(super) snapshot: &'a Snapshot,
     /// The reconciled object.
     pub(super) source: Source,
     pub(super) now: Time,
     pub(super) certificates: Option<Arc<dyn Certificates>>,
-    /// `KIND/NAMESPACE/NAME` of each object that was read, without the name for a list, and the links.
+    /// What was read: `KIND/NAMESPACE/NAME` for an object, `KIND/NAMESPACE/` for a list, or the name of a link of
+    /// [`crate::snapshot::links`].
     pub(super) topics: BTreeSet<Str>,
     pub(super) outcome: Outcome,
 }
@@ -92,12 +92,13 @@ impl<'a> View<'a> {
         View { snapshot, source, now, certificates, topics: BTreeSet::new(), outcome: Outcome::default() }
     }
 
+    /// Asks for another reconciliation when an object changes. An empty name stands for all objects of the namespace.
     pub(super) fn follow(&mut self, kind: &str, namespace: &str, name: &str) {
         self.topics.insert(format!("{kind}/{namespace}/{name}").into());
     }
 
     /// Returns the reconciled object.
-    pub(super) fn own(&self) -> Option<Parsed<'a>> {
+    pub(super) fn own<S: DeserializeOwned + Default>(&self) -> Option<Parsed<'a, S>> {
         Parsed::of(self.snapshot.object(&self.source.key())?)
     }
 
@@ -106,49 +107,52 @@ impl<'a> View<'a> {
         self.snapshot.get(namespace, name)
     }
 
-    pub(super) fn dynamic(&mut self, source: &Source) -> Option<Parsed<'a>> {
+    pub(super) fn dynamic<S: DeserializeOwned + Default>(&mut self, source: &Source) -> Option<Parsed<'a, S>> {
         self.follow(&source.kind, &source.namespace, &source.name);
         Parsed::of(self.snapshot.object(&source.key())?)
     }
 
-    pub(super) fn list(&mut self, kind: &str, namespace: &str) -> Vec<Parsed<'a>> {
+    pub(super) fn list<S: DeserializeOwned + Default>(&mut self, kind: &str, namespace: &str) -> Vec<Parsed<'a, S>> {
         self.follow(kind, namespace, "");
         self.snapshot.dynamic_in(&kind_of(kind), namespace).filter_map(Parsed::of).collect()
     }
 
+    /// Returns the keys of the objects that have a link.
     pub(super) fn linked(&mut self, link: String) -> OrdSet<Key> {
         let keys = self.snapshot.linked(&link).cloned().unwrap_or_default();
         self.topics.insert(link.into());
         keys
     }
 
-    /// Returns the dynamic objects with a link. Changes of their links and statuses are followed.
-    pub(super) fn linked_objects(&mut self, link: String) -> impl Iterator<Item = Parsed<'a>> + use<'a> {
+    /// Returns the dynamic objects that have a link. Another reconciliation follows when an object gains or loses the
+    /// link, or when the status of such an object changes.
+    pub(super) fn linked_objects<S: DeserializeOwned + Default>(
+        &mut self,
+        link: String,
+    ) -> impl Iterator<Item = Parsed<'a, S>> + use<'a, S> {
         let snapshot = self.snapshot;
         self.linked(link).into_iter().filter_map(move |key| Parsed::of(snapshot.object(&key)?))
     }
 
-    /// Checks that an object may refer to one of the core group: in its namespace, or by a ReferenceGrant.
+    /// Returns whether an autoscaler reads a metric of the reconciled object.
+    pub(super) fn is_measured(&mut self) -> bool {
+        !self.linked(format!("scalers/{}", self.source)).is_empty()
+    }
+
+    /// Checks that an object may refer to an object of the core group. Across namespaces, that needs a ReferenceGrant.
     pub(super) fn check_grant(&mut self, from: &Source, to: &Source) -> Result<(), Problem> {
-        let grants = |grant: &Parsed<'_>| {
-            let is_from = |it: &Value| {
-                it["group"] == GATEWAY_GROUP && it["kind"] == *from.kind && it["namespace"] == *from.namespace
-            };
-            let is_to = |it: &Value| {
-                text(&it["group"]).is_empty()
-                    && it["kind"] == *to.kind
-                    && (it["name"].is_null() || it["name"] == *to.name)
-            };
-            items(&grant.spec["from"]).iter().any(is_from) && items(&grant.spec["to"]).iter().any(is_to)
-        };
-        if from.namespace == to.namespace || self.list("ReferenceGrant", &to.namespace).iter().any(grants) {
+        if from.namespace == to.namespace {
+            return Ok(());
+        }
+        let grants = self.list::<ReferenceGrantSpec>("ReferenceGrant", &to.namespace);
+        if grants.iter().any(|grant| grant.spec.permits(from, to)) {
             return Ok(());
         }
         let message = format!("no ReferenceGrant in namespace {} lets {from} use {to}", to.namespace);
         Err(Problem::new("RefNotPermitted", message))
     }
 
-    /// Reconciles again at a time, unless that has passed.
+    /// Asks for another reconciliation at a time, unless that time has passed.
     pub(super) fn wake_at(&mut self, time: Time) {
         if time > self.now {
             self.outcome.requeue_after(time.since(self.now));
@@ -156,20 +160,20 @@ impl<'a> View<'a> {
     }
 
     /// Returns the Secret with the entry of the reconciled object.
-    pub(super) fn published(&self) -> Option<&'a Arc<Secret>> {
+    pub(super) fn published_secret(&self) -> Option<&'a Arc<Secret>> {
         let key = self.source.entry_key();
         self.snapshot.get(&key.namespace, &key.name)
     }
 
-    /// Replaces or removes the entry of the reconciled object. New problems of an Ingress become Events.
-    pub(super) fn publish(&mut self, entry: Option<&Entry>, owned_hosts: &[Str]) {
-        let old = self.published();
-        let Some(entry) = entry else {
-            let delete = old.map(|old| Write::Delete(old.key(), DeleteOptions::default()));
-            return self.outcome.writes.extend(delete);
-        };
+    /// Returns the entry that the reconciled object has now. It is empty if the Secret is missing or unreadable.
+    pub(super) fn published_entry(&self) -> Entry {
+        self.published_secret().and_then(|secret| Entry::decode(secret).ok()).unwrap_or_default()
+    }
+
+    /// Creates or replaces the entry of the reconciled object.
+    pub(super) fn publish(&mut self, entry: &Entry, owned_hosts: &[Str]) {
         let mut new = entry.encode(owned_hosts);
-        let write = match old {
+        let write = match self.published_secret() {
             Some(old) if old.data == new.data && old.metadata.annotations == new.metadata.annotations => return,
             Some(old) => {
                 new.metadata = ObjectMeta { annotations: new.metadata.annotations, ..old.metadata.clone() };
@@ -177,22 +181,39 @@ impl<'a> View<'a> {
             }
             None => Write::Create(Object::Secret(Arc::new(new))),
         };
-        let known = old.and_then(|old| Entry::decode(old).ok()).unwrap_or_default().problems;
-        let about = self.source.key();
-        let uid = self.snapshot.object(&about).map(|object| object.meta().uid.clone()).unwrap_or_default();
-        for problem in entry.problems.iter().filter(|it| self.source.kind == "Ingress" && !known.contains(it)) {
-            let reason = EVENT_REASONS.into_iter().find(|reason| problem.reason == *reason).unwrap_or("Invalid");
-            let message = problem.message.clone();
-            let note = Note { about: about.clone(), uid: uid.clone(), is_warning: true, reason, message };
-            self.outcome.notes_of_writes.push((self.outcome.writes.len(), note));
+        // An Ingress has no conditions in which its problems could appear.
+        if self.source.kind == "Ingress" {
+            self.report_new_problems(entry, self.outcome.writes.len());
         }
         self.outcome.writes.push(write);
     }
 
-    /// Writes the status of an object if it changes.
-    pub(super) fn set_status(&mut self, object: &Parsed<'_>, status: &Value) {
-        if object.status() != *status {
-            self.outcome.writes.push(Write::Update(object.object.with_status(status), Part::Status));
+    /// Adds an Event for each problem that the published entry does not have yet. The Events are recorded once the
+    /// write with this index has succeeded.
+    fn report_new_problems(&mut self, entry: &Entry, write_index: usize) {
+        let known = self.published_entry().problems;
+        let about = self.source.key();
+        let uid = self.snapshot.object(&about).map(|object| object.meta().uid.clone()).unwrap_or_default();
+        for problem in entry.problems.iter().filter(|problem| !known.contains(problem)) {
+            let reason = EVENT_REASONS.into_iter().find(|reason| problem.reason == *reason).unwrap_or("Invalid");
+            let message = problem.message.clone();
+            let note = Note { about: about.clone(), uid: uid.clone(), is_warning: true, reason, message };
+            self.outcome.notes_of_writes.push((write_index, note));
+        }
+    }
+
+    /// Deletes the entry of the reconciled object, if it has one.
+    pub(super) fn withdraw(&mut self) {
+        if let Some(secret) = self.published_secret() {
+            self.outcome.writes.push(Write::Delete(secret.key(), DeleteOptions::default()));
+        }
+    }
+
+    /// Writes the status of an object, unless the object has this status already.
+    pub(super) fn set_status<S>(&mut self, object: &Parsed<'_, S>, status: &impl Serialize) {
+        let status = to_json(status);
+        if object.object.status_value() != status {
+            self.outcome.writes.push(Write::Update(object.object.with_status(&status), Part::Status));
         }
     }
 }

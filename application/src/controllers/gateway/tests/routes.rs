@@ -6,12 +6,12 @@ use crate::gateway::{CONTROLLER, GATEWAY_GROUP, ServiceRef};
 use serde_json::{Value, json};
 use steersman_domain::dynamic::Dynamic;
 
-fn port(port: u16) -> ServiceRef {
+pub(super) fn port(port: u16) -> ServiceRef {
     ServiceRef { namespace: "a".into(), name: "gw-steersman".into(), port }
 }
 
 /// Returns a world with the Gateway `a/gw`, which admits the routes and sets of all namespaces.
-fn with_gateway() -> World {
+pub(super) fn with_gateway() -> World {
     let mut world = World::new();
     world.put("GatewayClass//own", json!({"spec": {"controllerName": CONTROLLER}}));
     let all = json!({"namespaces": {"from": "All"}});
@@ -23,16 +23,16 @@ fn with_gateway() -> World {
     world
 }
 
-fn route(rules: Value) -> Value {
+pub(super) fn route(rules: Value) -> Value {
     json!({"spec": {"parentRefs": [{"name": "gw", "namespace": "a"}], "rules": rules}})
 }
 
-fn rule(matched: Value, service: &str) -> Value {
+pub(super) fn rule(matched: Value, service: &str) -> Value {
     json!({"matches": [matched], "backendRefs": [{"name": service, "port": 80}]})
 }
 
 /// Returns `TYPE=REASON` of the conditions that differ from those of a healthy object.
-fn unusual(conditions: &Value) -> Vec<String> {
+pub(super) fn unusual(conditions: &Value) -> Vec<String> {
     let all =
         conditions.as_array().unwrap().iter().filter(|it| it["type"] != it["reason"] && it["reason"] != "NoConflicts");
     all.map(|it| format!("{}={}", it["type"], it["reason"]).replace('"', "")).collect()

@@ -1,0 +1,172 @@
+//! The annotations that restrict access: by the client's address, by a password, or by the decision of a server.
+
+use super::reader::{Reader, header_text, list, number};
+use crate::controllers::gateway::api::Verbatim;
+use crate::controllers::gateway::certificates::secret_text;
+use crate::controllers::gateway::view::View;
+use crate::gateway::{ExternalAuth, Filter, Source};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use steersman_domain::network_policy::parse_cidr;
+use steersman_domain::{Secret, Str};
+
+/// The highest cost of bcrypt that the gateway verifies. At this cost, one password takes about a second.
+const MAX_BCRYPT_COST: u8 = 14;
+/// The longest salt that Apache's variant of MD5 has.
+const MAX_APR1_SALT: usize = 8;
+
+/// Returns the filters for the addresses of clients. `whitelist` is the former name of `allowlist`.
+pub(super) fn client_ranges(reader: &mut Reader<'_>) -> Vec<Filter> {
+    let mut filters = Vec::new();
+    if let Some(denied) = reader.take("denylist-source-range", ipv4_ranges) {
+        filters.push(Filter::Clients(false, denied));
+    }
+    for name in ["allowlist-source-range", "whitelist-source-range"] {
+        if let Some(allowed) = reader.take(name, ipv4_ranges) {
+            filters.push(Filter::Clients(true, allowed));
+        }
+    }
+    filters
+}
+
+/// Parses a list of addresses and CIDR ranges. Items for IPv6 are skipped, and any other invalid item spoils the list.
+fn ipv4_ranges(text: &str) -> Option<Vec<RangeInclusive<Ipv4Addr>>> {
+    let mut ranges = Vec::new();
+    for item in list(text).filter(|item| !item.contains(':')) {
+        let range = if item.contains('/') { parse_cidr(item)? } else { parse_cidr(&format!("{item}/32"))? };
+        ranges.push(range);
+    }
+    Some(ranges)
+}
+
+/// The layout of a Secret with passwords.
+#[derive(Clone, Copy)]
+enum SecretLayout {
+    /// The key `auth` has a file of `htpasswd`.
+    File,
+    /// Each key is the name of a user, and its value is the hash of the password.
+    Map,
+}
+
+impl SecretLayout {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "auth-file" => Some(SecretLayout::File),
+            "auth-map" => Some(SecretLayout::Map),
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn basic_auth(reader: &mut Reader<'_>, view: &mut View<'_>) -> Option<Filter> {
+    if !reader.take_keyword("auth-type", "basic") {
+        return None;
+    }
+    let realm = reader.take("auth-realm", header_text).unwrap_or("Authentication required".into());
+    let layout = reader.take("auth-secret-type", SecretLayout::parse).unwrap_or(SecretLayout::File);
+    let name = reader.take("auth-secret", Some).unwrap_or_default();
+
+    // The annotation may have the form `NAMESPACE/NAME`, but only with the namespace of the Ingress.
+    let namespace = view.source.namespace.clone();
+    let local_name = name.strip_prefix(&format!("{namespace}/")).unwrap_or(name);
+    let secret = view.get::<Secret>(&namespace, local_name);
+    let file = secret.and_then(|secret| password_file(secret, layout)).unwrap_or_default();
+    let users = parse_password_file(&file);
+
+    if users.is_empty() {
+        reader.reject("auth-secret", format!("Secret {name:?} of this namespace is missing or has no users"));
+    } else if let Some((user, _)) = users.iter().find(|(_, hash)| !is_verifiable(hash)) {
+        let reason = format!("the hash of user {user} is unknown or too costly: create it with `htpasswd -B`");
+        reader.reject("auth-secret", reason);
+    }
+    Some(Filter::BasicAuth(realm, users))
+}
+
+/// Returns the passwords in a Secret as lines of the form `USER:HASH`.
+fn password_file(secret: &Secret, layout: SecretLayout) -> Option<String> {
+    match layout {
+        SecretLayout::File => secret_text(secret, "auth"),
+        SecretLayout::Map => {
+            let mut file = String::new();
+            for user in secret.data.keys() {
+                let hash = secret_text(secret, user)?;
+                file.push_str(&format!("{user}:{hash}\n"));
+            }
+            Some(file)
+        }
+    }
+}
+
+/// Returns the hash of each user.
+fn parse_password_file(file: &str) -> BTreeMap<Str, Str> {
+    let mut users = BTreeMap::new();
+    for line in file.lines().filter(|line| !line.starts_with('#')) {
+        if let Some((user, hash)) = line.split_once(':') {
+            users.insert(user.into(), hash.trim().into());
+        }
+    }
+    users
+}
+
+/// Returns whether the gateway can verify passwords against a hash.
+fn is_verifiable(hash: &str) -> bool {
+    let parts: Vec<&str> = hash.split('$').collect();
+    match parts[..] {
+        ["", "apr1", salt, _] => salt.len() <= MAX_APR1_SALT,
+        ["", "2a" | "2b" | "2y", cost, _] => number::<u8>(cost).is_some_and(|cost| cost <= MAX_BCRYPT_COST),
+        _ => hash.starts_with("{SHA}"),
+    }
+}
+
+/// The URL of a server that decides about requests.
+struct AuthUrl<'a> {
+    text: Str,
+    is_secure: bool,
+    host: &'a str,
+    /// `None` if the port in the URL is no valid number.
+    port: Option<u16>,
+}
+
+impl<'a> AuthUrl<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let (scheme, rest) = text.split_once("://")?;
+        let default_port = match scheme {
+            "http" => "80",
+            "https" => "443",
+            _ => return None,
+        };
+        let authority = rest.split(['/', '?']).next()?;
+        let (host, port) = authority.split_once(':').unwrap_or((authority, default_port));
+        Some(AuthUrl { text: header_text(text)?, is_secure: scheme == "https", host, port: number(port) })
+    }
+
+    /// Returns the Service, if the host name begins with `NAME.NAMESPACE.svc`.
+    fn service(&self) -> Option<Source> {
+        let labels: Vec<&str> = self.host.trim_end_matches('.').split('.').collect();
+        let [name, namespace, "svc", ..] = labels[..] else { return None };
+        Some(Source { kind: "Service".into(), namespace: namespace.into(), name: name.into() })
+    }
+}
+
+pub(super) fn external_auth(reader: &mut Reader<'_>, view: &mut View<'_>) -> Option<Filter> {
+    let url = reader.take("auth-url", AuthUrl::parse)?;
+    let mut target = None;
+    if let Some(service) = url.service() {
+        match view.service_port(&service, &Verbatim::new(url.port)) {
+            Ok(mut port) => {
+                if url.is_secure {
+                    port.target.tls = Some(Arc::default());
+                }
+                target = Some(port.target);
+            }
+            Err(problem) => reader.reject("auth-url", problem.message),
+        }
+    }
+    let method = reader.take("auth-method", header_text).unwrap_or("GET".into());
+    let sign_in = reader.take("auth-signin", header_text).map(String::from);
+    let header_names = reader.take("auth-response-headers", Some).unwrap_or_default();
+    let headers = list(header_names).map(|name| name.to_lowercase().into()).collect();
+    Some(Filter::ExternalAuth(Box::new(ExternalAuth { url: url.text.into(), target, method, sign_in, headers })))
+}

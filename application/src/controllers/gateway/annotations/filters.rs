@@ -1,0 +1,87 @@
+//! The annotations that become filters of all rules of an Ingress.
+
+use super::access;
+use super::reader::{Reader, flag, header_text, list, number};
+use crate::controllers::gateway::view::View;
+use crate::gateway::{Cors, Filter, HeaderChanges};
+use steersman_domain::Str;
+
+// The defaults of ingress-nginx for CORS.
+const CORS_METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
+const CORS_HEADERS: &str =
+    "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
+const CORS_MAX_AGE: u64 = 1_728_000;
+
+/// Returns the filters in the order in which nginx applies them.
+pub(super) fn read(reader: &mut Reader<'_>, view: &mut View<'_>) -> Vec<Filter> {
+    let mut filters = access::client_ranges(reader);
+    filters.extend(redirect_to_tls(reader));
+    filters.extend(cors(reader));
+    filters.extend(redirect(reader, "temporal-redirect", 302));
+    filters.extend(redirect(reader, "permanent-redirect", 301));
+    // The size 0 turns the limit off.
+    if let Some(bytes) = reader.take("proxy-body-size", size)
+        && bytes > 0
+    {
+        filters.push(Filter::BodyLimit(bytes));
+    }
+    filters.extend(access::basic_auth(reader, view));
+    filters.extend(access::external_auth(reader, view));
+    if let Some(host) = reader.take("upstream-vhost", header_text) {
+        filters.push(Filter::RewriteHost(host));
+    }
+    if let Some(prefix) = reader.take("x-forwarded-prefix", header_text) {
+        let set = vec![("x-forwarded-prefix".into(), prefix)];
+        filters.push(Filter::RequestHeaders(HeaderChanges { set, ..HeaderChanges::default() }));
+    }
+    filters
+}
+
+fn redirect_to_tls(reader: &mut Reader<'_>) -> Option<Filter> {
+    let is_forced = reader.take("force-ssl-redirect", flag).unwrap_or(false);
+    let is_enabled = reader.take("ssl-redirect", flag).unwrap_or(true);
+    if is_forced || is_enabled { Some(Filter::RequireTls(is_forced)) } else { None }
+}
+
+/// Reads the settings of CORS. They are taken even if CORS is off, so that they are not reported as unsupported.
+fn cors(reader: &mut Reader<'_>) -> Option<Filter> {
+    let origins = reader.take("cors-allow-origin", header_text).unwrap_or("*".into());
+    let origins: Vec<Str> = list(&origins).map(Str::from).collect();
+    let wants_credentials = reader.take("cors-allow-credentials", flag).unwrap_or(true);
+    let cors = Cors {
+        // Browsers refuse credentials when a server allows the origin `*`. To allow both, the gateway would have to
+        // repeat the origin of each request, and every site could then act with the cookies of its visitors.
+        allows_credentials: wants_credentials && !origins.iter().any(|origin| origin == "*"),
+        origins,
+        methods: reader.take("cors-allow-methods", header_text).unwrap_or(CORS_METHODS.into()),
+        headers: reader.take("cors-allow-headers", header_text).unwrap_or(CORS_HEADERS.into()),
+        exposed: reader.take("cors-expose-headers", header_text).unwrap_or_default(),
+        max_age: reader.take("cors-max-age", number).unwrap_or(CORS_MAX_AGE),
+    };
+    let is_enabled = reader.take("enable-cors", flag).unwrap_or(false);
+    if is_enabled { Some(Filter::Cors(Box::new(cors))) } else { None }
+}
+
+/// Reads the URL of a redirect from the annotation `name`, and its status from `name-code`.
+fn redirect(reader: &mut Reader<'_>, name: &str, default_status: u16) -> Option<Filter> {
+    let url = reader.take(name, header_text)?;
+    let status = reader.take(&format!("{name}-code"), redirect_status).unwrap_or(default_status);
+    Some(Filter::RedirectTo(status, url.into()))
+}
+
+fn redirect_status(text: &str) -> Option<u16> {
+    number(text).filter(|status| (300..=308).contains(status))
+}
+
+/// Parses a number of bytes in the notation of nginx, such as `512k` or `8m`.
+fn size(text: &str) -> Option<u64> {
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let unit: u64 = match text[digits.len()..].to_ascii_lowercase().as_str() {
+        "" => 1,
+        "k" => 1 << 10,
+        "m" => 1 << 20,
+        "g" => 1 << 30,
+        _ => return None,
+    };
+    number::<u64>(digits)?.checked_mul(unit)
+}

@@ -1,0 +1,102 @@
+//! The annotations of ingress-nginx, which give an Ingress the features that its spec lacks.
+//!
+//! Every annotation of an ingress controller is either applied or reported. If an annotation that may restrict access
+//! is unknown or invalid, the whole Ingress is disabled, because serving it would expose what its author has protected.
+
+mod access;
+mod balancing;
+mod filters;
+mod reader;
+
+use super::view::View;
+use crate::gateway::{BackendTls, Entry, Filter, Problem, Rule};
+use reader::{Ignored, Reader, flag, header_text, number};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::{ObjectMeta, Str};
+
+/// An annotation may restrict access if its name contains one of these words.
+const RESTRICTIONS: &str = "auth snippet source-range allow-list deny-list allowlist denylist whitelist blacklist cidrs \
+    middlewares plugins policies modsecurity owasp jwt proxy-ssl ssl-passthrough force-ssl-redirect entrypoints";
+
+/// The values of the annotation `backend-protocol`.
+const BACKEND_PROTOCOLS: [&str; 5] = ["HTTP", "AUTO_HTTP", "HTTPS", "GRPC", "GRPCS"];
+
+/// The longest silence of a backend, by the default of ingress-nginx.
+const DEFAULT_SILENCE: Duration = Duration::from_secs(60);
+
+/// What the annotations of an Ingress say about each of its rules.
+pub(super) struct Settings {
+    /// A rule with the fields that all rules have in common: cookie, canary and time-outs.
+    pub(super) rule: Rule,
+    /// True if the backends speak HTTP/2.
+    pub(super) is_http2: bool,
+    /// Set if the backends speak TLS.
+    pub(super) tls: Option<Arc<BackendTls>>,
+    /// True if paths are regular expressions.
+    pub(super) uses_regex: bool,
+    /// The path that backends get in place of the requested path.
+    pub(super) rewrite: Option<Str>,
+    /// The path to which requests for `/` are redirected.
+    pub(super) app_root: Option<Str>,
+}
+
+impl Settings {
+    /// Reads the annotations of an Ingress, and adds their filters and problems to its entry.
+    pub(super) fn read(view: &mut View<'_>, meta: &ObjectMeta, entry: &mut Entry) -> Self {
+        let mut reader = Reader::new(meta);
+        entry.filters = filters::read(&mut reader, view);
+        let protocol = reader.take("backend-protocol", backend_protocol).unwrap_or("HTTP");
+
+        let mut rule = Rule::default();
+        let read_timeout = reader.take("proxy-read-timeout", seconds);
+        let send_timeout = reader.take("proxy-send-timeout", seconds);
+        // The gateway has one limit for both directions, so the longer of the two applies.
+        rule.timeouts.silence = Some(read_timeout.max(send_timeout).unwrap_or(DEFAULT_SILENCE));
+        rule.cookie = balancing::cookie(&mut reader).map(Box::new);
+        rule.canary = balancing::canary(&mut reader).map(Box::new);
+
+        let settings = Settings {
+            rule,
+            is_http2: matches!(protocol, "GRPC" | "GRPCS"),
+            tls: if matches!(protocol, "HTTPS" | "GRPCS") { Some(Arc::default()) } else { None },
+            uses_regex: reader.take("use-regex", flag).unwrap_or(false),
+            rewrite: reader.take("rewrite-target", header_text),
+            app_root: reader.take("app-root", app_root),
+        };
+        for ignored in reader.finish() {
+            report(&ignored, entry);
+        }
+        settings
+    }
+}
+
+/// Adds the problem of an annotation that was not applied, and disables the entry if the annotation may restrict
+/// access.
+fn report(ignored: &Ignored, entry: &mut Entry) {
+    let Ignored { name, reason } = ignored;
+    let short_name = name.split_once('/').map_or("", |(_, short_name)| short_name);
+    if RESTRICTIONS.split(' ').any(|word| short_name.contains(word)) {
+        entry.filters = vec![Filter::Fail(503, "the route is disabled".into())];
+        let message = format!("the annotation {name} may restrict access, so all requests fail: {reason}");
+        entry.problems.push(Problem::new("RouteDisabled", message));
+    } else {
+        let message = format!("the annotation {name} is ignored: {reason}");
+        entry.problems.push(Problem::new("AnnotationIgnored", message));
+    }
+}
+
+fn backend_protocol(text: &str) -> Option<&'static str> {
+    BACKEND_PROTOCOLS.into_iter().find(|known| known.eq_ignore_ascii_case(text))
+}
+
+/// Parses a positive number of seconds, with or without the unit `s`.
+fn seconds(text: &str) -> Option<Duration> {
+    let seconds: u32 = number(text.trim_end_matches('s'))?;
+    if seconds > 0 { Some(Duration::from_secs(seconds.into())) } else { None }
+}
+
+/// Parses the target of the redirect from `/`. The target `/` itself would be a loop.
+fn app_root(text: &str) -> Option<Str> {
+    header_text(text).filter(|path| path.starts_with('/') && path != "/")
+}

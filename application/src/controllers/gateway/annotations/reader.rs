@@ -1,0 +1,89 @@
+//! Hands out each annotation once, and remembers the annotations that were not applied.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use steersman_domain::{ObjectMeta, Str};
+
+/// The prefix of the annotations that are supported.
+const PREFIX: &str = "nginx.ingress.kubernetes.io/";
+
+/// An annotation is meant for an ingress controller if its prefix contains one of these texts.
+const CONTROLLERS: [&str; 5] = ["ingress.kubernetes.io", "nginx.org", "nginx.com", "haproxy", "konghq.com"];
+
+/// An annotation that was not applied.
+pub(super) struct Ignored {
+    /// The name with its prefix.
+    pub(super) name: String,
+    pub(super) reason: String,
+}
+
+pub(super) struct Reader<'a> {
+    /// The annotations for ingress controllers that nothing has taken yet.
+    unread: BTreeMap<&'a str, &'a str>,
+    ignored: Vec<Ignored>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(meta: &'a ObjectMeta) -> Self {
+        let mut unread = BTreeMap::new();
+        for (name, value) in meta.annotations.iter() {
+            if let Some((prefix, _)) = name.split_once('/')
+                && CONTROLLERS.iter().any(|controller| prefix.contains(controller))
+            {
+                unread.insert(name.as_str(), value.as_str());
+            }
+        }
+        Reader { unread, ignored: Vec::new() }
+    }
+
+    /// Takes the annotation with this name after the prefix, and parses its value. If `parse` refuses the value, the
+    /// annotation is recorded as ignored.
+    pub(super) fn take<T>(&mut self, name: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
+        let value = self.unread.remove(format!("{PREFIX}{name}").as_str())?;
+        let parsed = parse(value.trim());
+        if parsed.is_none() {
+            self.reject(name, format!("its value {value:?} is invalid"));
+        }
+        parsed
+    }
+
+    /// Takes an annotation that turns a feature on, and returns whether it has the one value that is supported.
+    pub(super) fn take_keyword(&mut self, name: &str, supported: &str) -> bool {
+        self.take(name, |value| if value == supported { Some(value) } else { None }).is_some()
+    }
+
+    /// Records that an annotation cannot be applied.
+    pub(super) fn reject(&mut self, name: &str, reason: String) {
+        self.ignored.push(Ignored { name: format!("{PREFIX}{name}"), reason });
+    }
+
+    /// Returns the annotations that were rejected, followed by those that nothing has taken.
+    pub(super) fn finish(mut self) -> Vec<Ignored> {
+        for name in self.unread.into_keys() {
+            self.ignored.push(Ignored { name: name.to_owned(), reason: "Steersman does not support it".to_owned() });
+        }
+        self.ignored
+    }
+}
+
+pub(super) fn flag(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn number<T: FromStr>(text: &str) -> Option<T> {
+    text.parse().ok()
+}
+
+/// Accepts a text that can be sent in a header, which means that it has no control characters.
+pub(super) fn header_text(text: &str) -> Option<Str> {
+    if text.contains(char::is_control) { None } else { Some(text.into()) }
+}
+
+/// Splits a list at its commas, and skips empty items.
+pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+}

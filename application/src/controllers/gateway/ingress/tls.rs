@@ -1,0 +1,86 @@
+//! The certificates of an Ingress.
+
+use super::claims::{Claim, Hosts, claim};
+use crate::controllers::gateway::api::{IngressSpec, IngressTls};
+use crate::controllers::gateway::certificates::{Loaded, order_at};
+use crate::controllers::gateway::view::{Parsed, View};
+use crate::gateway::{Entry, HostCertificate, Problem, ServiceRef, hosts};
+use std::collections::BTreeSet;
+use steersman_domain::{ObjectMeta, Str};
+
+/// Adds the certificates for the host names that an Ingress owns, and for its rules without a host.
+pub(super) fn add_certificates(
+    view: &mut View<'_>,
+    ingress: &Parsed<'_, IngressSpec>,
+    claimed: &Hosts<'_>,
+    entry: &mut Entry,
+) {
+    let mut remaining: BTreeSet<Str> = claimed.owned.iter().cloned().collect();
+    if claimed.served.contains("") {
+        remaining.insert(Str::default());
+    }
+    // A host name gets the certificate of the first item of `spec.tls` that applies to it.
+    for tls in &ingress.spec.tls {
+        let hosts: Vec<Str> = remaining.extract_if(.., |host| applies_to(tls, host)).collect();
+        if !hosts.is_empty() {
+            add_declared(view, ingress.meta, &tls.secret_name, hosts, entry);
+        }
+    }
+    // Names below `localhost` get a certificate even if `spec.tls` does not list them.
+    for host in remaining {
+        if let Some(pair) = view.local_certificate(&host) {
+            entry.certificates.push(HostCertificate { hosts: vec![host], pair: Some(pair), is_declared: false });
+        }
+    }
+}
+
+/// Returns whether an item of `spec.tls` applies to a host name. An item without host names applies to all.
+fn applies_to(tls: &IngressTls, host: &str) -> bool {
+    tls.hosts.is_empty() || tls.hosts.iter().any(|name| hosts::certifies(name, host))
+}
+
+/// Adds the certificate in a Secret for some host names, and orders it by ACME if that is due.
+fn add_declared(view: &mut View<'_>, ingress: &ObjectMeta, secret: &str, hosts: Vec<Str>, entry: &mut Entry) {
+    let mut loaded = Loaded::default();
+    if !secret.is_empty() {
+        loaded = view.load_certificate(&ingress.namespace, secret);
+        let wanted = order_at(&ServiceRef::of_ingresses(80), secret, hosts.clone());
+        entry.orders.extend(view.order_if_due(ingress, wanted, &loaded, is_owned));
+    }
+
+    // Without a usable Secret, names below `localhost` get their certificates from the cluster's authority.
+    let mut hosts_of_secret = Vec::new();
+    for host in hosts {
+        if loaded.pair.is_none()
+            && let Some(pair) = view.local_certificate(&host)
+        {
+            entry.certificates.push(HostCertificate { hosts: vec![host], pair: Some(pair), is_declared: true });
+        } else {
+            hosts_of_secret.push(host);
+        }
+    }
+    if hosts_of_secret.is_empty() {
+        return;
+    }
+
+    if let Some(message) = problem(secret, &loaded, &hosts_of_secret) {
+        entry.problems.push(Problem::new("InvalidCertificate", message));
+    }
+    entry.certificates.push(HostCertificate { hosts: hosts_of_secret, pair: loaded.pair, is_declared: true });
+}
+
+fn is_owned(view: &mut View<'_>, host: &str) -> bool {
+    matches!(claim(view, host), Claim::Owned)
+}
+
+/// Returns the reason why clients of these host names will not accept the certificate in a Secret.
+fn problem(secret: &str, loaded: &Loaded, hosts: &[Str]) -> Option<String> {
+    if secret.is_empty() {
+        return Some("an item of spec.tls has no secretName".to_owned());
+    }
+    if loaded.problem.is_some() {
+        return loaded.problem.clone();
+    }
+    let host = loaded.first_uncovered(hosts)?;
+    Some(format!("the certificate in Secret {secret} is not valid for {host}"))
+}
