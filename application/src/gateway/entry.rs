@@ -113,7 +113,8 @@ pub struct Listener {
     pub protocol: Protocol,
     /// Its certificates. The first one is the default.
     pub certificates: Vec<Arc<KeyPair>>,
-    /// The authorities of the certificates that clients must have, in PEM. If it is empty, they are only asked for one.
+    /// The authorities of the certificates that clients must have, in PEM. If the text is empty, clients are asked for
+    /// a certificate, but are admitted without one.
     pub client_authorities: Option<Arc<str>>,
     /// The certificate for backends that ask for one.
     pub identity: Option<Arc<KeyPair>>,
@@ -129,7 +130,7 @@ impl Listener {
 pub struct Attachment {
     /// The ID of the listener.
     pub listener: Str,
-    /// The host names that both have.
+    /// The host names that the listener and the route have in common.
     pub hosts: Vec<Str>,
 }
 
@@ -155,7 +156,7 @@ pub struct HostCertificate {
     pub hosts: Vec<Str>,
     /// The certificate, if it is usable.
     pub pair: Option<Arc<KeyPair>>,
-    /// True if the Ingress asks for TLS. It is false for those that names below `localhost` get anyway.
+    /// True if the Ingress asks for TLS. False for a certificate that a name below `localhost` gets without asking.
     pub is_declared: bool,
 }
 

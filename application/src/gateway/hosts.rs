@@ -1,4 +1,5 @@
-//! Host names with wildcards. `*.example.com` covers all names below that, and the empty name covers all.
+//! Host names with wildcards. `*.example.com` covers all names below `example.com`, and the empty name covers all
+//! names.
 
 /// Returns whether all names of `inner` are names of `outer`.
 pub fn covers(outer: &str, inner: &str) -> bool {
@@ -7,15 +8,26 @@ pub fn covers(outer: &str, inner: &str) -> bool {
 
 /// Returns whether a name in a certificate is valid for a host. Its wildcard stands for one label.
 pub fn certifies(name: &str, host: &str) -> bool {
-    name == host || name.strip_prefix('*').is_some_and(|suffix| host.find('.').is_some_and(|at| host[at..] == *suffix))
+    if name == host {
+        return true;
+    }
+    let Some(suffix) = name.strip_prefix('*') else { return false };
+    host.find('.').is_some_and(|first_dot| host[first_dot..] == *suffix)
 }
 
 /// Returns the names that two have in common.
 pub fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
-    if covers(one, other) { Some(other) } else { covers(other, one).then_some(one) }
+    if covers(one, other) {
+        Some(other)
+    } else if covers(other, one) {
+        Some(one)
+    } else {
+        None
+    }
 }
 
-/// Returns whether a name is below `localhost`. That name itself is the API's.
+/// Returns whether a name is below `localhost`. The name `localhost` itself is not, because it belongs to the API
+/// server.
 pub fn is_local(host: &str) -> bool {
     host.ends_with(".localhost") && host != "*.localhost"
 }

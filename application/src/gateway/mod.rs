@@ -9,7 +9,8 @@
 //! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. `trace` uses the same
 //! table to explain one.
 //!
-//! To add a feature, add a [`Filter`], produce it in the controller, and apply it in `adapters/gateway/src/filters`.
+//! To add a feature, add its fields to the structs in `controllers/gateway/api`, compile them to a new [`Filter`] in
+//! the controller, and apply that filter in `adapters/gateway/src/filters`.
 //! A host ignores an entry that it cannot decode, so an agent of an earlier release never serves half of a rule.
 
 mod entry;

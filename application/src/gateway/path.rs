@@ -1,33 +1,56 @@
 //! The paths of requests. Rules match a canonical form, without escapes and repeated slashes, so that no spelling of
 //! a path avoids the rule that protects it. Backends get the spelling of the client.
 
-use super::rule::{PathChange, PathMatch};
+use super::rule::{PathChange, PathMatch, Pattern};
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// Returns each canonical byte with the offset at which its spelling starts.
-fn bytes(path: &str) -> impl Iterator<Item = (usize, u8)> {
+/// The characters that need no escape in a path, besides the unreserved ones.
+const ALLOWED_IN_PATH: &[u8] = b"/!$'()*,:@;=&+";
+
+/// A byte of a canonical path.
+struct Decoded {
+    byte: u8,
+    /// The offset in the client's spelling at which the byte, or its escape, starts.
+    offset: usize,
+}
+
+/// Returns the bytes of the canonical form of a path.
+fn decode(path: &str) -> impl Iterator<Item = Decoded> {
     let raw = path.as_bytes();
     let mut next = 0;
-    let decoded = std::iter::from_fn(move || {
-        let at = next;
-        let digit = |offset: usize| char::from(*raw.get(at + offset)?).to_digit(16);
-        let (byte, length) = match (*raw.get(at)?, digit(1).zip(digit(2))) {
-            (b'%', Some((high, low))) => (u8::try_from(high * 16 + low).ok()?, 3),
-            (byte, _) => (byte, 1),
-        };
-        next += length;
-        Some((at, byte))
-    });
-    let mut previous = 0;
-    decoded.filter(move |(_, byte)| std::mem::replace(&mut previous, *byte) != b'/' || *byte != b'/')
+    let mut is_after_slash = false;
+    std::iter::from_fn(move || {
+        while next < raw.len() {
+            let offset = next;
+            let (byte, length) = match leading_escape(&raw[offset..]) {
+                Some(byte) => (byte, 3),
+                None => (raw[offset], 1),
+            };
+            next += length;
+            let is_repeated_slash = is_after_slash && byte == b'/';
+            is_after_slash = byte == b'/';
+            if !is_repeated_slash {
+                return Some(Decoded { byte, offset });
+            }
+        }
+        None
+    })
+}
+
+/// Returns the byte for an escape such as `%2F`, if a text starts with a valid escape.
+fn leading_escape(text: &[u8]) -> Option<u8> {
+    let [b'%', high, low, ..] = *text else { return None };
+    let value = char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?;
+    u8::try_from(value).ok()
 }
 
 /// Returns the canonical form of a path.
 pub fn canonical(path: &str) -> Cow<'_, [u8]> {
-    match path.contains('%') || path.contains("//") {
-        true => bytes(path).map(|(_, byte)| byte).collect(),
-        false => Cow::Borrowed(path.as_bytes()),
+    if path.contains('%') || path.contains("//") {
+        decode(path).map(|decoded| decoded.byte).collect()
+    } else {
+        Cow::Borrowed(path.as_bytes())
     }
 }
 
@@ -41,38 +64,49 @@ pub fn has_dot_segment(path: &[u8]) -> bool {
 /// Returns a path after a change. `matched` is the condition that the path has met.
 pub fn changed(path: &str, matched: &PathMatch, change: &PathChange) -> String {
     let changed = match (change, matched) {
-        (PathChange::Prefix(new), PathMatch::Prefix(old)) => {
-            let length = canonical(old.trim_end_matches('/')).len();
-            let rest = bytes(path).nth(length).map_or("", |(at, _)| path.get(at..).unwrap_or_default());
-            match rest {
-                "" => new.to_string(),
-                _ => format!("{}{rest}", new.trim_end_matches('/')),
-            }
-        }
-        (PathChange::Template(template), PathMatch::Pattern(pattern, _)) => {
-            let path = canonical(path);
-            let groups = pattern.0.captures(&path);
-            let mut parts = template.split('$');
-            let mut changed = parts.next().unwrap_or_default().to_owned();
-            for part in parts {
-                let number = part.get(..1).and_then(|digit| digit.parse().ok());
-                let group = number.and_then(|number| groups.as_ref()?.get(number));
-                escape(group.map_or(&[], |group| group.as_bytes()), b"/!$'()*,:@;=&+", &mut changed);
-                changed.push_str(part.get(1..).unwrap_or_default());
-            }
-            changed
-        }
+        (PathChange::Prefix(new), PathMatch::Prefix(old)) => replace_prefix(path, old, new),
+        (PathChange::Template(template), PathMatch::Pattern(pattern, _)) => fill_template(path, pattern, template),
         (PathChange::Full(new) | PathChange::Prefix(new) | PathChange::Template(new), _) => new.to_string(),
     };
     if changed.starts_with('/') { changed } else { format!("/{changed}") }
 }
 
+/// Replaces the prefix of a path. The rest of the path keeps the client's spelling.
+fn replace_prefix(path: &str, old: &str, new: &str) -> String {
+    let prefix_length = canonical(old.trim_end_matches('/')).len();
+    let rest = decode(path).nth(prefix_length).and_then(|first| path.get(first.offset..));
+    match rest {
+        Some(rest) => format!("{}{rest}", new.trim_end_matches('/')),
+        None => new.to_owned(),
+    }
+}
+
+/// Replaces each `$` and the digit after it by that group of the pattern. A group that has not matched is empty.
+fn fill_template(path: &str, pattern: &Pattern, template: &str) -> String {
+    let path = canonical(path);
+    let groups = pattern.0.captures(&path);
+    let mut parts = template.split('$');
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let Some((digit, literal)) = part.split_at_checked(1) else { continue };
+        if let Ok(number) = digit.parse()
+            && let Some(groups) = &groups
+            && let Some(group) = groups.get(number)
+        {
+            escape(group.as_bytes(), ALLOWED_IN_PATH, &mut filled);
+        }
+        filled.push_str(literal);
+    }
+    filled
+}
+
 /// Appends bytes with an escape for each that is neither unreserved nor in `kept`.
 pub fn escape(bytes: &[u8], kept: &[u8], text: &mut String) {
     for byte in bytes {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || kept.contains(byte) {
-            true => text.push(char::from(*byte)),
-            false => drop(write!(text, "%{byte:02X}")),
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || kept.contains(byte) {
+            text.push(char::from(*byte));
+        } else {
+            let _cannot_fail = write!(text, "%{byte:02X}");
         }
     }
 }

@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Str;
 
-/// The size of a compiled pattern. Every host keeps it, and matching takes time in proportion.
+/// The largest size of a compiled pattern. Every host keeps each pattern in memory, and a larger one matches more
+/// slowly.
 const MAX_PATTERN_BYTES: usize = 64 * 1024;
 
 /// A rule of a route, or a path of an Ingress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rule {
-    /// The host of an Ingress. Without it, those of the attachments apply.
+    /// The host name of an Ingress's rule. A route has none here, and uses the host names of its attachments.
     pub host: Option<Str>,
     /// The alternatives of which one must match.
     pub matches: Vec<Match>,
@@ -56,7 +57,7 @@ pub enum PathMatch {
     Exact(Str),
     /// Its first segments.
     Prefix(Str),
-    /// A pattern. It wins over a prefix that is shorter than the number.
+    /// A pattern, and the length of the text that its author wrote. The pattern wins over a prefix that is shorter.
     Pattern(Pattern, usize),
 }
 
@@ -64,12 +65,16 @@ impl PathMatch {
     /// Returns a condition for all paths that an invalid pattern may mean: those with its literal start.
     pub fn around(pattern: &str) -> Self {
         let text = pattern.trim_start_matches('^');
-        let (mut start, rest) = text.split_at(text.find(|it| "\\.+*?()|[]{}^$".contains(it)).unwrap_or(text.len()));
+        let first_operator = text.find(|character| "\\.+*?()|[]{}^$".contains(character)).unwrap_or(text.len());
+        let (mut start, rest) = text.split_at(first_operator);
+        // These operators can make the character before them optional, so a matching path may lack that character.
         if rest.starts_with(['?', '*', '{']) {
             start = &start[..start.floor_char_boundary(start.len().saturating_sub(1))];
         }
-        let literal = format!("(?i)^{}", regex::escape(start)).try_into();
-        literal.map_or_else(|_| PathMatch::default(), |literal| PathMatch::Pattern(literal, pattern.len()))
+        match Pattern::try_from(format!("(?i)^{}", regex::escape(start))) {
+            Ok(literal) => PathMatch::Pattern(literal, pattern.len()),
+            Err(_) => PathMatch::default(),
+        }
     }
 }
 
@@ -109,7 +114,11 @@ impl TryFrom<String> for Pattern {
     fn try_from(text: String) -> Result<Self, String> {
         let built =
             RegexBuilder::new(&text).unicode(false).dot_matches_new_line(true).size_limit(MAX_PATTERN_BYTES).build();
-        built.map(Pattern).map_err(|error| error.to_string().lines().last().unwrap_or_default().replace("error: ", ""))
+        match built {
+            Ok(regex) => Ok(Pattern(regex)),
+            // The library's message repeats the pattern over several lines. Its last line has the cause.
+            Err(error) => Err(error.to_string().lines().last().unwrap_or_default().replace("error: ", "")),
+        }
     }
 }
 
@@ -189,7 +198,7 @@ pub struct Redirect {
     pub scheme: Option<Str>,
     /// The host name.
     pub host: Option<Str>,
-    /// The port. With a scheme, the default is the port of that.
+    /// The port. If only the scheme is set, the port is the default port of that scheme.
     pub port: Option<u16>,
     /// The change of the path.
     pub path: Option<PathChange>,

@@ -20,7 +20,8 @@ const DATA_KEY: &str = "entry";
 const SOURCE: &str = "steersman.io/source";
 /// The annotation with the host names that an Ingress keeps from other namespaces.
 const HOSTS: &str = "steersman.io/hosts";
-/// A longer name of a source would leave no room for its namespace and kind.
+/// The longest name of a source that appears in the name of its Secret. A longer name would leave no room for the
+/// namespace and the kind, and is replaced by its hash.
 const MAX_NAME: usize = 150;
 
 /// Selects the Secrets of all entries.
@@ -55,9 +56,10 @@ impl Source {
 
     /// Returns the key of the Secret with its entry. The keys of one namespace are adjacent.
     pub fn entry_key(&self) -> Key {
-        let name = match self.name.len() > MAX_NAME {
-            true => format!("{:x}", Sha256::digest(self.name.as_bytes())),
-            false => self.name.to_string(),
+        let name = if self.name.len() > MAX_NAME {
+            format!("{:x}", Sha256::digest(self.name.as_bytes()))
+        } else {
+            self.name.to_string()
         };
         let name = format!("gateway.{}.{}.{name}", self.namespace, self.kind.to_lowercase());
         Key::new(Kind::Secret, ENTRY_NAMESPACE, &name)
@@ -73,8 +75,10 @@ impl Source {
 
 /// Returns the source of the entry in a Secret, if it has one.
 pub(crate) fn source_of(secret: &Secret) -> Option<Source> {
-    let is_entry = secret.kind == ENTRY_TYPE && secret.metadata.namespace == ENTRY_NAMESPACE;
-    Source::parse(secret.metadata.annotations.get(SOURCE).filter(|_| is_entry)?)
+    if secret.kind != ENTRY_TYPE || secret.metadata.namespace != ENTRY_NAMESPACE {
+        return None;
+    }
+    Source::parse(secret.metadata.annotations.get(SOURCE)?)
 }
 
 /// Returns the host names that the source of an entry owns.
@@ -97,7 +101,8 @@ impl Entry {
     pub fn encode(&self, owned_hosts: &[Str]) -> Secret {
         let mut secret = Secret { kind: ENTRY_TYPE.into(), ..Secret::default() };
         let key = self.source.entry_key();
-        (secret.metadata.namespace, secret.metadata.name) = (key.namespace, key.name);
+        secret.metadata.namespace = key.namespace;
+        secret.metadata.name = key.name;
         secret.metadata.annotations.insert(SOURCE, self.source.to_string().into());
         if !owned_hosts.is_empty() {
             secret.metadata.annotations.insert(HOSTS, owned_hosts.join(",").into());

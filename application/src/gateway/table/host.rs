@@ -1,0 +1,221 @@
+//! The rules of one host name on one listener, and the search for the rule of a request.
+
+use crate::gateway::entry::Entry;
+use crate::gateway::path;
+use crate::gateway::rule::{Filter, Match, PathMatch, Rule};
+use std::cmp::{Ordering, Reverse};
+use std::sync::Arc;
+
+/// An entry, with data of the table's user that outlives changes of the entry.
+#[derive(Debug)]
+pub struct Route<T> {
+    /// The entry.
+    pub entry: Entry,
+    /// The data.
+    pub data: Arc<T>,
+}
+
+/// One alternative of a rule.
+#[derive(Debug)]
+pub struct Found<T> {
+    /// The entry of the rule.
+    pub route: Arc<Route<T>>,
+    rule: usize,
+    alternative: usize,
+}
+
+impl<T> Clone for Found<T> {
+    fn clone(&self) -> Self {
+        Found { route: self.route.clone(), ..*self }
+    }
+}
+
+/// How specific an alternative is. The fields are compared in this order, as the Gateway API defines it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Specificity {
+    is_exact: bool,
+    pattern_length: usize,
+    has_method: bool,
+    headers: usize,
+    parameters: usize,
+}
+
+impl<T> Found<T> {
+    pub(super) fn new(route: Arc<Route<T>>, rule: usize, alternative: usize) -> Self {
+        Found { route, rule, alternative }
+    }
+
+    /// Returns the rule.
+    pub fn rule(&self) -> &Rule {
+        &self.route.entry.rules[self.rule]
+    }
+
+    /// Returns the conditions.
+    pub fn matched(&self) -> &Match {
+        &self.rule().matches[self.alternative]
+    }
+
+    fn is_exact(&self) -> bool {
+        matches!(self.matched().path, PathMatch::Exact(_))
+    }
+
+    /// Returns the rank among the alternatives for one path; the lowest rank wins. Default backends come last. Of the
+    /// others, the most specific comes first, then that of the oldest object, then the first within that object.
+    fn rank(&self) -> impl Ord {
+        let Match { path, method, headers, query } = self.matched();
+        let specificity = Specificity {
+            is_exact: self.is_exact(),
+            pattern_length: if let PathMatch::Pattern(_, length) = path { *length } else { 0 },
+            has_method: method.is_some(),
+            headers: headers.len(),
+            parameters: query.len(),
+        };
+        let Entry { created, source, .. } = &self.route.entry;
+        (self.rule().is_default, Reverse(specificity), *created, source, self.rule, self.alternative)
+    }
+
+    /// Returns whether a request meets all conditions other than the path. A canary accepts no request by itself.
+    fn accepts(&self, request: &Query<'_>) -> bool {
+        let Match { method, headers, query, .. } = self.matched();
+        self.rule().canary.is_none()
+            && method.as_ref().is_none_or(|method| method == request.method)
+            && headers.iter().all(|condition| condition.holds(request.header))
+            && query.iter().all(|condition| condition.holds(|name| parameter(request.query, name)))
+    }
+
+    /// Returns whether this alternative is an enabled canary with the same path and namespace as `main`.
+    fn is_canary_of(&self, main: &Found<T>) -> bool {
+        self.rule().canary.is_some()
+            && !matches!(self.route.entry.filters[..], [Filter::Fail(..)])
+            && self.matched().path == main.matched().path
+            && self.route.entry.source.namespace == main.route.entry.source.namespace
+    }
+}
+
+/// Returns the first value of a parameter.
+fn parameter(query: &str, name: &str) -> Option<String> {
+    let (_, value) = form_urlencoded::parse(query.as_bytes()).find(|(found, _)| found == name)?;
+    Some(value.into_owned())
+}
+
+/// The parts of a request that select its rule.
+#[derive(Clone, Copy)]
+#[allow(missing_debug_implementations, reason = "it has a closure")]
+pub struct Query<'a> {
+    /// The host name in lower case, without a port.
+    pub host: &'a str,
+    /// The [canonical](path::canonical) path.
+    pub path: &'a [u8],
+    /// The method.
+    pub method: &'a str,
+    /// The query, without its question mark.
+    pub query: &'a str,
+    /// Returns the first value of a header.
+    pub header: &'a dyn Fn(&str) -> Option<&'a [u8]>,
+}
+
+/// An alternative in one of the sorted lists of a host.
+#[derive(Debug)]
+struct Slot<T> {
+    /// The canonical path, without the final slash of a prefix. It is empty for a pattern.
+    path: Box<[u8]>,
+    found: Found<T>,
+}
+
+impl<T> Slot<T> {
+    fn new(found: Found<T>) -> Self {
+        let path = match &found.matched().path {
+            PathMatch::Exact(exact) => path::canonical(exact).into(),
+            PathMatch::Prefix(prefix) => path::canonical(prefix.trim_end_matches('/')).into(),
+            PathMatch::Pattern(..) => Box::default(),
+        };
+        Slot { path, found }
+    }
+
+    fn compare(&self, other: &Slot<T>) -> Ordering {
+        self.path.cmp(&other.path).then_with(|| self.found.rank().cmp(&other.found.rank()))
+    }
+}
+
+/// The rules of one host name on one listener.
+#[derive(Debug, Default)]
+pub(super) struct Host<T> {
+    /// The alternatives with an exact path or a prefix, sorted by path and rank.
+    by_path: Vec<Slot<T>>,
+    /// The alternatives with a pattern, sorted by rank.
+    by_pattern: Vec<Slot<T>>,
+}
+
+impl<T> Host<T> {
+    pub(super) fn insert(&mut self, found: Found<T>) {
+        let list = self.list_for(&found);
+        let slot = Slot::new(found);
+        let index = list.partition_point(|other| other.compare(&slot).is_lt());
+        list.insert(index, slot);
+    }
+
+    pub(super) fn remove(&mut self, found: Found<T>) {
+        let list = self.list_for(&found);
+        let slot = Slot::new(found);
+        if let Ok(index) = list.binary_search_by(|other| other.compare(&slot)) {
+            list.remove(index);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_path.is_empty() && self.by_pattern.is_empty()
+    }
+
+    fn list_for(&mut self, found: &Found<T>) -> &mut Vec<Slot<T>> {
+        match found.matched().path {
+            PathMatch::Exact(_) | PathMatch::Prefix(_) => &mut self.by_path,
+            PathMatch::Pattern(..) => &mut self.by_pattern,
+        }
+    }
+
+    /// Returns the rule for a request, and its canary.
+    pub(super) fn find(&self, request: &Query<'_>) -> Option<(Found<T>, Option<Found<T>>)> {
+        let by_path = self.find_by_path(request);
+        let main = self.find_by_pattern(request, by_path).or(by_path)?;
+        let mut candidates = self.slots_at(&main.path).chain(&self.by_pattern);
+        let canary = candidates.find(|slot| slot.found.is_canary_of(&main.found));
+        Some((main.found.clone(), canary.map(|slot| slot.found.clone())))
+    }
+
+    /// Returns the best alternative for the whole path, or else for the longest prefix that ends before a slash.
+    fn find_by_path(&self, request: &Query<'_>) -> Option<&Slot<T>> {
+        if let Some(slot) = self.slots_at(request.path).find(|slot| slot.found.accepts(request)) {
+            return Some(slot);
+        }
+        let mut prefix = request.path;
+        while let Some(slash) = prefix.iter().rposition(|byte| *byte == b'/') {
+            prefix = &prefix[..slash];
+            if let Some(slot) = self.slots_at(prefix).find(|slot| !slot.found.is_exact() && slot.found.accepts(request))
+            {
+                return Some(slot);
+            }
+        }
+        None
+    }
+
+    /// Returns the best pattern that matches a request and wins over `rival`, the result of the search by path.
+    /// A pattern never wins over an exact path, and it wins over a prefix only if the pattern is longer.
+    fn find_by_pattern(&self, request: &Query<'_>, rival: Option<&Slot<T>>) -> Option<&Slot<T>> {
+        for slot in &self.by_pattern {
+            if let PathMatch::Pattern(pattern, length) = &slot.found.matched().path
+                && rival.is_none_or(|rival| !rival.found.is_exact() && rival.path.len() < *length)
+                && slot.found.accepts(request)
+                && pattern.0.is_match(request.path)
+            {
+                return Some(slot);
+            }
+        }
+        None
+    }
+
+    /// Returns the alternatives whose exact path or prefix is `path`, the best one first.
+    fn slots_at<'a>(&'a self, path: &[u8]) -> impl Iterator<Item = &'a Slot<T>> {
+        let start = self.by_path.partition_point(|slot| *slot.path < *path);
+        self.by_path[start..].iter().take_while(move |slot| *slot.path == *path)
+    }
+}

@@ -1,0 +1,214 @@
+//! Follows a request from its listener to its pods, and names the step that fails.
+//!
+//! This file finds the listener and the rule. `ports` explains how clients reach the listener, and `rule` what the rule
+//! does with their requests.
+
+mod ports;
+mod rule;
+
+use super::entry::{Entry, Listener, Protocol, ServiceRef, Source};
+use super::rule::Filter;
+use super::table::{Found, Query, Table};
+use super::{ENTRY_NAMESPACE, path, source_of};
+use crate::snapshot::Snapshot;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use steersman_domain::{Secret, Service};
+
+/// The subject of a trace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// All rules of an object.
+    Object(Source),
+    /// A GET request without headers.
+    Url {
+        /// True for `https`.
+        is_secure: bool,
+        /// The host name, in lower case.
+        host: String,
+        /// The port.
+        port: u16,
+        /// The path and the query.
+        target: String,
+    },
+}
+
+/// One step of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// False if requests fail here.
+    pub works: bool,
+    /// The part or the cause in CamelCase.
+    pub reason: String,
+    /// The explanation.
+    pub message: String,
+}
+
+/// The steps of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trace {
+    /// The object whose rule applies.
+    pub source: Option<Source>,
+    /// The steps, in the order of the request.
+    pub steps: Vec<Step>,
+    /// The URLs of the rules, as clients on the host write them.
+    pub urls: Vec<String>,
+    /// The addresses of the hosts that serve them.
+    pub addresses: Vec<String>,
+}
+
+struct Tracer<'a> {
+    snapshot: &'a Snapshot,
+    table: Table<()>,
+    trace: Trace,
+}
+
+/// A listener that could receive a request, with its rule for that request.
+struct Candidate {
+    listener: Arc<Listener>,
+    found: Option<Found<()>>,
+    /// True if the Service of the listener has addresses on the hosts.
+    is_published: bool,
+}
+
+/// Explains a request. The snapshot needs the entries, and the Services and EndpointSlices.
+pub fn trace(snapshot: &Snapshot, subject: &Subject) -> Trace {
+    let mut table = Table::default();
+    for secret in snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE) {
+        if source_of(secret).is_some() {
+            table.set(&secret.metadata.name, Entry::decode(secret).ok());
+        }
+    }
+    let mut tracer = Tracer { snapshot, table, trace: Trace::default() };
+    match subject {
+        Subject::Object(source) => tracer.explain_object(source),
+        Subject::Url { is_secure, host, port, target } => tracer.explain_url(*is_secure, host, *port, target),
+    }
+    tracer.trace
+}
+
+impl<'a> Tracer<'a> {
+    /// Adds a step, unless an earlier rule or listener has added the same one.
+    fn step(&mut self, works: bool, reason: &str, message: String) {
+        let step = Step { works, reason: reason.into(), message };
+        if !self.trace.steps.contains(&step) {
+            self.trace.steps.push(step);
+        }
+    }
+
+    fn service(&self, at: &ServiceRef) -> Option<&'a Service> {
+        self.snapshot.get::<Service>(&at.namespace, &at.name).map(Arc::as_ref)
+    }
+
+    fn explain_object(&mut self, source: &Source) {
+        let Some(route) = self.table.routes().get(&source.entry_key().name).cloned() else { return };
+        let entry = &route.entry;
+        self.trace.source = Some(source.clone());
+        for attachment in &entry.attachments {
+            let all = self.table.listeners().values().flatten();
+            let listeners: Vec<_> = all.filter(|listener| listener.id == attachment.listener).cloned().collect();
+            if listeners.is_empty() {
+                let message = format!("listener {} is not programmed: see its conditions", attachment.listener);
+                self.step(false, "ListenerNotProgrammed", message);
+            }
+            for listener in listeners {
+                self.explain_port(&listener.at);
+                for host in entry.rules.iter().flat_map(|rule| rule.host.iter().chain(&attachment.hosts)) {
+                    self.add_url(entry, &listener, host);
+                }
+            }
+        }
+        self.explain_problems(entry);
+        for rule in &entry.rules {
+            self.explain_rule(entry, rule);
+        }
+    }
+
+    /// Adds the URL of a host name on a listener, if clients should use that listener.
+    fn add_url(&mut self, entry: &Entry, listener: &Listener, host: &str) {
+        let (scheme, default_port) = match listener.protocol {
+            Protocol::Http => ("http", 80),
+            Protocol::Https => ("https", 443),
+            Protocol::Terminate | Protocol::Passthrough => return,
+        };
+        // An Ingress is served by two listeners, and only the preferred one is shown.
+        let is_secure = listener.protocol == Protocol::Https;
+        if listener.id == Listener::INGRESS && is_secure != self.prefers_https(entry, host) {
+            return;
+        }
+        let host = if host.is_empty() { "localhost" } else { host };
+        let Some(port) = self.port_for_clients(&listener.at, host) else { return };
+        let url = if port == default_port { format!("{scheme}://{host}") } else { format!("{scheme}://{host}:{port}") };
+        if !self.trace.urls.contains(&url) {
+            self.trace.urls.push(url);
+        }
+    }
+
+    /// Returns whether clients of an Ingress should use HTTPS. A certificate alone is not enough: names below
+    /// `localhost` get a certificate without asking for one, and browsers do not trust its authority.
+    fn prefers_https(&self, entry: &Entry, host: &str) -> bool {
+        let Some(certificate) = self.table.certificate(host) else { return false };
+        certificate.is_declared || entry.filters.contains(&Filter::RequireTls(true))
+    }
+
+    fn explain_url(&mut self, is_secure: bool, host: &str, port: u16, target: &str) {
+        let (raw_path, query) = target.split_once('?').unwrap_or((target, ""));
+        let path = path::canonical(raw_path);
+        let request = Query { host, path: &path, method: "GET", query, header: &|_| None };
+        let Some(Candidate { listener, found, .. }) = self.best_candidate(is_secure, port, &request) else {
+            let scheme = if is_secure { "HTTPS" } else { "HTTP" };
+            let message = format!("no Ingress or Gateway serves {scheme} for {host} on port {port}");
+            self.step(false, "NoListener", message);
+            return;
+        };
+
+        self.explain_port(&listener.at);
+        if let Some(open) = self.substitute_for_closed_port(&listener.at, host, port) {
+            let scheme = if is_secure { "https" } else { "http" };
+            self.step(false, "OtherPort", format!("nothing listens on port {port}: use {scheme}://{host}:{open}"));
+        }
+        let Some(found) = found else {
+            let message = format!("no rule of listener {} matches host {host} and path {raw_path}: 404", listener.id);
+            self.step(false, "NoRule", message);
+            return;
+        };
+
+        let entry = &found.route.entry;
+        self.trace.source = Some(entry.source.clone());
+        let has_certificate = self.table.certificate(host).is_some_and(|certificate| certificate.pair.is_some());
+        if is_secure && listener.id == Listener::INGRESS && !has_certificate {
+            self.step(false, "NoCertificate", format!("no Ingress has a certificate for {host}: see spec.tls"));
+        }
+        if !is_secure && self.redirects_to_https(host, &found) {
+            self.step(true, "Redirect", "the client is redirected to HTTPS".into());
+        }
+        self.explain_problems(entry);
+        self.explain_rule(entry, found.rule());
+    }
+
+    /// Returns the listener that most likely receives a request. Several Services may have the port of a URL, so a
+    /// listener with a rule for the request is preferred, and then a listener whose Service has addresses on the hosts.
+    fn best_candidate(&self, is_secure: bool, port: u16, request: &Query<'_>) -> Option<Candidate> {
+        let mut candidates = Vec::new();
+        for at in self.table.listeners().keys() {
+            if ports::may_stand_for(port, at.port)
+                && let Some(service) = self.service(at)
+                && let Some(listener) = self.table.listener(at, request.host)
+                && (listener.protocol != Protocol::Http) == is_secure
+            {
+                candidates.push(Candidate {
+                    listener: listener.clone(),
+                    found: self.table.find(listener, request).map(|(found, _canary)| found),
+                    is_published: !service.ingress_addresses().is_empty(),
+                });
+            }
+        }
+        candidates.into_iter().max_by_key(|candidate| (candidate.found.is_some(), candidate.is_published))
+    }
+
+    fn redirects_to_https(&self, host: &str, found: &Found<()>) -> bool {
+        let filters = &found.route.entry.filters;
+        filters.contains(&Filter::RequireTls(true))
+            || (filters.contains(&Filter::RequireTls(false)) && self.table.asks_for_tls(host, found))
+    }
+}

@@ -1,0 +1,70 @@
+//! What a rule does with a request: its filters, and the pods of its backends.
+
+use super::Tracer;
+use crate::gateway::entry::Entry;
+use crate::gateway::rule::{Backend, Filter, PathMatch, Rule};
+use crate::network::connection::ready_endpoints;
+
+impl Tracer<'_> {
+    /// Adds a step for each problem of an entry. An ignored annotation is the only problem that fails no request.
+    pub(super) fn explain_problems(&mut self, entry: &Entry) {
+        for problem in &entry.problems {
+            self.step(problem.reason == "AnnotationIgnored", &problem.reason, problem.message.clone());
+        }
+    }
+
+    pub(super) fn explain_rule(&mut self, entry: &Entry, rule: &Rule) {
+        self.step(true, "Rule", format!("{} serves {}", entry.source, describe_requests(rule)));
+        for filter in entry.filters.iter().chain(&rule.filters) {
+            match filter {
+                Filter::Fail(status, reason) => {
+                    self.step(false, "Disabled", format!("{reason}: {status}"));
+                    return;
+                }
+                Filter::Redirect(_) | Filter::RedirectTo(..) => {
+                    self.step(true, "Redirect", "it redirects".into());
+                    return;
+                }
+                Filter::Clients(..) => self.step(true, "Access", "other clients than the admitted ones get 403".into()),
+                Filter::BasicAuth(..) => self.step(true, "Access", "clients without a password get 401".into()),
+                Filter::ExternalAuth(auth) => {
+                    self.step(true, "Access", format!("{} decides on each request", auth.url));
+                }
+                _ => {}
+            }
+        }
+        if rule.backends.iter().all(|backend| backend.weight == 0) {
+            self.step(false, "NoBackend", "the rule has no backend with a weight: 500".into());
+        }
+        for backend in rule.backends.iter().filter(|backend| backend.weight > 0) {
+            self.explain_backend(backend);
+        }
+    }
+
+    fn explain_backend(&mut self, backend: &Backend) {
+        // An invalid backend needs no step here, because one of the entry's problems has explained it.
+        let Ok(target) = &backend.target else { return };
+        match ready_endpoints(self.snapshot, &target.service) {
+            Ok(pods) => self.step(true, "Backend", format!("service {} leads to {pods}", target.service)),
+            Err(finding) => self.step(false, finding.reason, format!("{}: 503", finding.message)),
+        }
+    }
+}
+
+/// Returns a text such as "paths below /cart of shop.example".
+fn describe_requests(rule: &Rule) -> String {
+    let paths: Vec<String> = rule.matches.iter().map(|alternative| describe_path(&alternative.path)).collect();
+    let paths = paths.join(" and ");
+    match &rule.host {
+        Some(host) if !host.is_empty() => format!("{paths} of {host}"),
+        _ => paths,
+    }
+}
+
+fn describe_path(condition: &PathMatch) -> String {
+    match condition {
+        PathMatch::Exact(path) => format!("the path {path}"),
+        PathMatch::Prefix(path) => format!("paths below {path}"),
+        PathMatch::Pattern(pattern, _) => format!("paths like {}", pattern.0),
+    }
+}
