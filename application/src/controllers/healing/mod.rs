@@ -16,7 +16,7 @@ use crate::client::{Part, Write};
 use crate::controllers::disruption::budgets::RemainingDisruptions;
 use crate::healing::NodeFinder;
 use crate::snapshot::Snapshot;
-use failures::{Failures, has_new_termination, has_terminations};
+use failures::{Failures, Observation, has_new_termination, has_terminations};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl Reconciler for HealingController {
             self.failures.forget(key);
             return Outcome::default();
         }
-        let (fresh, pending) = self.failures.record_status(snapshot, pod, now.time);
+        let Observation { fresh, pending } = self.failures.record_status(snapshot, pod, now.time);
         if fresh == 0 && !pending {
             return Outcome::default();
         }
