@@ -1,5 +1,5 @@
-//! Compacts the history of the store periodically; `reconcile::housekeeping` decides what to
-//! compact.
+//! Compacts the history of the store periodically. The function `compaction` in the application's
+//! `controllers::cluster::housekeeping` decides what to compact.
 
 use crate::leadership::term_of;
 use std::collections::VecDeque;

@@ -73,7 +73,8 @@ impl BackupTask {
     ) -> Self {
         let series = format!("scheduled-{server}");
         let meter = Arc::<BackupMeter>::default();
-        // A restart keeps the metrics. If the directory is unreadable, the next backup reports it.
+        // The metrics begin with the last backup in the directory, so that they survive a restart. An unreadable
+        // directory is ignored here, because the next backup reports that error.
         let before = dir.list().unwrap_or_default();
         if let Some(last) = before.iter().rfind(|backup| backup.series == super::folder::sanitize(&series)) {
             meter.record(last);

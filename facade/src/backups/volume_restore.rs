@@ -21,7 +21,7 @@ pub(crate) const PENDING: &str = "restore-volumes";
 
 /// Delay between attempts. A node may return at any time, so waiting for it has no end.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of failed copies of a volume per start of the server. Each may fill a disk.
+/// Maximum number of failed copies of a volume per start of the server. Each attempt may fill the node's disk.
 const MAX_FAILURES: u32 = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CHUNK_BYTES: u64 = 256 * 1024;
@@ -188,8 +188,8 @@ impl VolumeRestore {
         }
     }
 
-    /// Replaces the pods of a volume by equal ones. Their nodes then end those that still run with the
-    /// former files, instead of adopting them.
+    /// Replaces the pods of a volume by equal ones. A node then ends an old pod that still runs with the
+    /// former files, instead of adopting it.
     async fn replace_pods(&self, volume: &PersistentVolume) -> Result<(), ApiError> {
         let namespace = volume.spec.claim_ref.as_ref().map(|claim| claim.namespace.clone());
         let scope = Scope { namespace, ..Scope::kind(Kind::Pod) };
@@ -209,7 +209,8 @@ impl VolumeRestore {
 
     async fn copy(&self, volume: &PersistentVolume, archive: File) -> Result<(), StepError> {
         let PodStream { mut input, mut output } = open_volume_restore(&self.service, volume).await?;
-        // The node sends nothing but its result, which an error brings forward.
+        // The only message from the node is the result of the restore. If the restore fails, that result arrives before
+        // the whole archive is sent, so the server waits for the result while it sends.
         let mut result = output.next();
         tokio::select! {
             biased;

@@ -1,8 +1,8 @@
-//! Directories that a layer has only as the parents of its entries. In overlayfs their default mode
-//! would replace that of the lower layers, so that a layer with `tmp/x` closed `/tmp` to all but root.
+//! Implied directories, which a layer has only as the parents of its entries. In overlayfs, their default mode would
+//! hide the mode that lower layers give them. A layer with only `tmp/x` would then close `/tmp` to all but root.
 //!
 //! containerd copies the attributes from the lower layers while it unpacks. Here a layer is unpacked once
-//! for all images, so the same lookup happens when they are mounted.
+//! for all images, so the same lookup happens when the layers are mounted.
 
 use super::tree::Tree;
 use crate::image::unpack::{EARLY_LIST, IMPLIED_LIST, is_attribute_of_image, resolve};
@@ -35,14 +35,14 @@ fn read_list(layer: &Path, name: &str) -> io::Result<BTreeSet<PathBuf>> {
     Ok(paths.into_iter().map(|path| OsString::from_vec(path.into_bytes()).into()).collect())
 }
 
-/// Gives each such directory the attributes of the topmost layer that has an entry for it.
+/// Gives each implied directory the attributes of the topmost layer that has an entry for it.
 pub(super) fn restore(root: &Tree, paths: &[PathBuf], roots: &[OwnedFd]) -> io::Result<()> {
     let mut layers = Vec::new();
     for (path, root) in paths.iter().zip(roots) {
         let early = read_list(path, EARLY_LIST).unwrap_or_default();
         layers.push(Layer { path, root, implied: read_list(path, IMPLIED_LIST)?, early });
     }
-    // Those of the lowest layer hide nothing.
+    // The lowest layer is skipped: no layer is below it, so its implied directories hide no attributes.
     let implied: BTreeSet<&PathBuf> = layers.iter().rev().skip(1).flat_map(|layer| &layer.implied).collect();
     let mut unshared: Option<&Path> = None;
     for path in implied {
@@ -51,7 +51,8 @@ pub(super) fn restore(root: &Tree, paths: &[PathBuf], roots: &[OwnedFd]) -> io::
         }
         let mut holders = (0..layers.len()).filter(|at| !matches!(open(layers[*at].root, path), Err(Errno::NOENT)));
         let Some(top) = holders.next() else { continue };
-        // Most are in trees that a single layer has, which then cost a start no further lookups.
+        // If only one layer has this directory, no other layer has anything below it either. The directories below it
+        // are then skipped. Most implied directories are in such trees, so this saves most lookups of a start.
         if holders.next().is_none() {
             unshared = Some(path);
         }
@@ -70,7 +71,7 @@ pub(super) fn restore(root: &Tree, paths: &[PathBuf], roots: &[OwnedFd]) -> io::
 /// The source of a directory's attributes.
 enum Origin<'a> {
     Entry(OwnedFd),
-    /// No layer has an entry for it. The first of these has created it.
+    /// No layer has an entry for the directory. The first of `layers` has created it, as the parent of an entry.
     Created {
         layers: &'a [Layer<'a>],
         path: PathBuf,

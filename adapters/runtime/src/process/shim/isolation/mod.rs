@@ -43,8 +43,9 @@ const SHARED_MEMORY_BYTES: u64 = 64 << 20;
 /// The namespaces of a pod, as its shim holds them.
 #[derive(Debug)]
 pub(super) struct PodNamespaces {
-    /// The shim's own mount namespace has the pod's `/dev/shm`, which so ends with it. Containers
-    /// start from the host's, to see later mounts. A user namespace cannot return there.
+    /// The pod's `/dev/shm` is mounted in the shim's own mount namespace, so that it disappears with the shim.
+    /// Containers start from the host's mount namespace instead, so that they see later mounts. A process in a user
+    /// namespace cannot return to the host's mount namespace.
     host_mounts: Option<File>,
     shared_memory: PathBuf,
     /// The process that keeps the pod's PID namespace, and that namespace.
@@ -102,11 +103,11 @@ pub(super) enum Pids {
 /// The root of a new process.
 #[derive(Debug)]
 pub(super) enum Root {
-    /// That of an image, with the container's changes in this directory.
+    /// The root of an image, with the container's changes in this directory.
     Image(PathBuf),
-    /// That of a running container: its cgroup namespace and its mount namespace.
+    /// The root of a running container: its cgroup namespace and its mount namespace.
     Existing([File; 2]),
-    /// An empty one, mounted at this directory.
+    /// An empty root, mounted at this directory.
     Empty(PathBuf),
 }
 
@@ -122,7 +123,7 @@ pub(super) struct Entry<'a> {
 impl Entry<'_> {
     /// Runs in the first child. Returns the unattached mount of `/dev/shm` for a new root.
     pub(super) fn enter(&self) -> io::Result<Option<OwnedFd>> {
-        // Processes in the container must not reach the host through this one's entries in `/proc`.
+        // Processes in the container must not reach the host through the entries of this process in `/proc`.
         rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
         let join = |namespace: BorrowedFd<'_>| move_into_link_name_space(namespace, None);
         self.network.map(join).transpose()?;

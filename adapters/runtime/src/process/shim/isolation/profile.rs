@@ -126,7 +126,8 @@ pub(super) fn filter(capabilities: CapabilitySet) -> Vec<sock_filter> {
     let refused = RESTRICTED.iter().filter(|(needed, _)| !capabilities.intersects(*needed));
     code.extend(refused.flat_map(|(_, calls)| *calls).flat_map(|call| [jump(BPF_JEQ, *call as u32, 0, 1), deny]));
     if !capabilities.contains(CapabilitySet::SYS_ADMIN) {
-        // Its flags are in memory, which a filter cannot read.
+        // The flags of `clone3` are in memory, which a filter cannot read. So `clone3` fails with ENOSYS, and the
+        // C library falls back to `clone`, whose flags the filter can check.
         code.extend([jump(BPF_JEQ, libc::SYS_clone3 as u32, 0, 1), fail(libc::ENOSYS)]);
         code.extend(by_argument(libc::SYS_clone, &[(BPF_JSET, NAMESPACE_FLAGS.cast_unsigned())], deny, allow));
     }

@@ -44,7 +44,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     let flags = if image.is_privileged { MountFlags::empty() } else { MountFlags::NODEV };
     let root = step("the image", stop_propagation().and_then(|()| overlay(&image.layers, plan.directory, flags)))?;
     for name in ["dev", "proc", "sys"] {
-        // The container could later point such a link at files of its own.
+        // If one of these were a symbolic link, the container could later point the link at files of its own.
         if rustix::fs::readlinkat(&root.0, name, Vec::new()).is_ok() {
             return Err(Failure::Refused(format!("/{name} of the image is a symbolic link, but must be a directory")));
         }
@@ -53,7 +53,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     step("/sys", kernel_mounts::sys(&root, image.is_privileged))?;
     step("/dev", kernel_mounts::dev(&root, image.is_privileged, plan.shared_memory))?;
     for path in image.volumes.iter().filter(|_| launch.read_only_root) {
-        // A mount of its own keeps a volume of the image writable.
+        // A volume that the image declares gets a mount of its own, so that it stays writable in a read-only root.
         let kept = root.ensure(path, true).map_err(io::Error::from);
         step(
             path.display(),
@@ -62,13 +62,13 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     }
     let mut read_only = volumes(&root, launch, image.is_privileged)?;
     if let Some(directory) = &launch.working_dir {
-        // A failure is reported when the process enters it.
+        // If the working directory cannot be created, the error is reported when the process changes to it.
         let _created = root.ensure(directory, true);
     }
     if launch.read_only_root {
         read_only.push(step("the image", root.0.try_clone())?);
     }
-    // Last, since mount points are created in the mounts above them.
+    // Mounts become read-only only now, because the steps above had to create mount points inside them.
     for mount in read_only {
         step("read-only", add_mount_attributes(mount.as_fd(), READ_ONLY, false))?;
     }
@@ -106,7 +106,8 @@ fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Resul
     let lower_numbers: Vec<_> = lower.iter().chain(lower.is_empty().then_some(&point)).map(number).collect();
     // Options end after 4096 bytes, and paths may have commas. So directories are named by descriptor.
     std::env::set_current_dir("/proc/self/fd")?;
-    // The changes end with the container. Without `volatile`, that would flush the whole file system.
+    // The container's changes are discarded when it ends, so they need no sync. Without `volatile`, unmounting the
+    // overlay would flush the whole file system that holds them.
     let mut options =
         format!("lowerdir={},upperdir={},workdir={},volatile", lower_numbers.join(":"), number(&upper), number(&work));
     if is_in_user_namespace() {
@@ -125,7 +126,8 @@ pub(super) fn pivot(root: &OwnedFd) -> io::Result<()> {
     // The old root ends up on top of the new one.
     rustix::process::pivot_root(".", ".")?;
     rustix::mount::unmount(".", UnmountFlags::DETACH)?;
-    // Later mounts of the host would appear in volumes, and allow devices and writes.
+    // Without this, a later mount of the host would appear inside a volume. It would lack the volume's restrictions,
+    // and could allow devices and writes.
     rustix::mount::mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
     std::env::set_current_dir("/")
 }

@@ -98,7 +98,7 @@ impl Tree {
             Err(_) => rustix::fs::mknodat(&directory, name, FileType::RegularFile, Mode::from_raw_mode(0o644), 0),
         };
         match created {
-            // Another container may have created it in a shared volume.
+            // In a shared volume, another container may have created the same path in the meantime.
             Ok(()) | Err(Errno::EXIST) => self.open(path),
             Err(error) => Err(error),
         }
