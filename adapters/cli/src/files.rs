@@ -165,7 +165,7 @@ pub(crate) fn flatten(origin: String, value: Value, into: &mut Vec<Document>) ->
         bail!("{origin} ({kind}) has no apiVersion");
     }
     if kind.ends_with("List") && value["items"].is_array() {
-        for (at, item) in crate::client::items(&value).into_iter().enumerate() {
+        for (at, item) in crate::lists::items(&value).into_iter().enumerate() {
             flatten(format!("{origin}, item {}", at + 1), item, into)?;
         }
         return Ok(());

@@ -14,12 +14,15 @@
 
 pub mod client;
 pub mod commands;
+mod diagnosis;
 pub mod dump;
 pub mod errors;
 pub mod files;
 pub mod follow;
+mod lists;
 pub mod local;
 pub mod mirror;
 pub mod out;
+mod point_in_time;
 pub mod settings;
 pub mod table;

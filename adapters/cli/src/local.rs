@@ -1,7 +1,8 @@
 //! The cluster of this machine, for commands that look for one and do not start one.
 
-use crate::client::default_state_dir;
 use crate::settings;
+use anyhow::bail;
+use std::ffi::OsString;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,25 @@ use std::path::{Path, PathBuf};
 const SERVICE_DATA_DIR: &str = "/var/lib/steersman";
 /// The same for the service of an agent.
 const AGENT_SERVICE_DATA_DIR: &str = "/var/lib/steersman-agent";
+
+/// Returns the default state directory: `$XDG_STATE_HOME/steersman`, else
+/// `~/.local/state/steersman`.
+///
+/// # Errors
+/// When neither `XDG_STATE_HOME` nor `HOME` is set, and the user database has no home directory.
+pub fn default_state_dir() -> anyhow::Result<PathBuf> {
+    state_dir(std::env::var_os("XDG_STATE_HOME"), std::env::home_dir().map(OsString::from))
+}
+
+fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<PathBuf> {
+    let set = |value: Option<OsString>| value.filter(|value| !value.is_empty()).map(PathBuf::from);
+    match (set(state), set(home)) {
+        // The XDG base directory specification requires that relative paths are ignored.
+        (Some(state), _) if state.is_absolute() => Ok(state.join("steersman")),
+        (_, Some(home)) => Ok(home.join(".local/state/steersman")),
+        _ => bail!("neither XDG_STATE_HOME nor HOME is set: set --data-dir"),
+    }
+}
 
 /// Returns the data directory of the cluster on this machine: the given one, that of the settings,
 /// the user's own, or that of the service.
@@ -150,5 +170,14 @@ mod tests {
     fn words_are_quoted_where_a_shell_would_split_them() {
         assert_eq!(shell_quote("/a/b-1.2"), "/a/b-1.2");
         assert_eq!(shell_quote("/a b/it's"), r"'/a b/it'\''s'");
+    }
+
+    #[test]
+    fn state_dir_has_a_default() {
+        let dir = |state: &str, home: &str| state_dir(Some(state.into()), Some(home.into())).ok();
+        assert_eq!(dir("/s", "/h"), Some("/s/steersman".into()));
+        assert_eq!(dir("", "/h"), Some("/h/.local/state/steersman".into()));
+        assert_eq!(dir("relative", "/h"), Some("/h/.local/state/steersman".into()));
+        assert_eq!(dir("", ""), None);
     }
 }

@@ -10,7 +10,8 @@ mod record;
 mod recorder;
 mod source;
 
-use crate::client::{Api, ApiRequest, ClientFlags, ContextId, default_state_dir, has_status};
+use crate::client::{Api, ApiRequest, ClientFlags, ContextId, has_status};
+use crate::local::default_state_dir;
 pub use record::load;
 pub use recorder::Recorder;
 pub use source::Source;

@@ -6,7 +6,6 @@ use super::plugin::Plugin;
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use serde::Deserialize;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// Resolved contents of a kubeconfig: referenced files are read and base64 is decoded.
@@ -125,25 +124,6 @@ struct Context {
     cluster: String,
     user: String,
     namespace: Option<String>,
-}
-
-/// Returns the default state directory: `$XDG_STATE_HOME/steersman`, else
-/// `~/.local/state/steersman`.
-///
-/// # Errors
-/// When neither `XDG_STATE_HOME` nor `HOME` is set, and the user database has no home directory.
-pub fn default_state_dir() -> anyhow::Result<PathBuf> {
-    state_dir(std::env::var_os("XDG_STATE_HOME"), std::env::home_dir().map(OsString::from))
-}
-
-fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<PathBuf> {
-    let set = |value: Option<OsString>| value.filter(|value| !value.is_empty()).map(PathBuf::from);
-    match (set(state), set(home)) {
-        // The XDG base directory specification requires that relative paths are ignored.
-        (Some(state), _) if state.is_absolute() => Ok(state.join("steersman")),
-        (_, Some(home)) => Ok(home.join(".local/state/steersman")),
-        _ => bail!("neither XDG_STATE_HOME nor HOME is set: set --data-dir"),
-    }
 }
 
 /// The names in a context of a kubeconfig.
@@ -459,14 +439,5 @@ contexts:
         assert_eq!(access.ca_certificate.as_deref(), Some(b"authority".as_slice()));
         let missing = read(&dir.path().join("three")).expect_err("missing");
         assert!(missing.to_string().contains("steer up"), "{missing}");
-    }
-
-    #[test]
-    fn state_dir_has_a_default() {
-        let dir = |state: &str, home: &str| state_dir(Some(state.into()), Some(home.into())).ok();
-        assert_eq!(dir("/s", "/h"), Some("/s/steersman".into()));
-        assert_eq!(dir("", "/h"), Some("/h/.local/state/steersman".into()));
-        assert_eq!(dir("relative", "/h"), Some("/h/.local/state/steersman".into()));
-        assert_eq!(dir("", ""), None);
     }
 }

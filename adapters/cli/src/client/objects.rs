@@ -1,6 +1,7 @@
 //! Lists, complete or in chunks, and watches that resume after a disconnect.
 
 use super::{Api, ApiRequest, StatusError};
+use crate::lists::items;
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -10,21 +11,6 @@ use steersman_network::retries::Disconnects;
 const CHUNK_SIZE: &str = "500";
 /// The time that a server may take to end a watch.
 const GRACE: Duration = Duration::from_secs(15);
-
-/// Returns the objects of a list, with the `kind` and `apiVersion` that the server omits from each.
-pub fn items(list: &Value) -> Vec<Value> {
-    let kind = list["kind"].as_str().unwrap_or_default().trim_end_matches("List").to_owned();
-    let version = list["apiVersion"].clone();
-    let fill = |item: &Value| {
-        let mut item = item.clone();
-        if let Some(fields) = item.as_object_mut() {
-            fields.entry("apiVersion").or_insert_with(|| version.clone());
-            fields.entry("kind").or_insert_with(|| kind.clone().into());
-        }
-        item
-    };
-    list["items"].as_array().into_iter().flatten().map(fill).collect()
-}
 
 impl Api {
     /// Returns all chunks of a list or table as the server sends them; never empty.

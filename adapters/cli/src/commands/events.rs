@@ -2,6 +2,7 @@
 //! `describe` and `why`.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Scope, ScopeFlags};
+use crate::lists;
 use crate::out;
 use clap::Args;
 use serde_json::Value;
@@ -44,7 +45,7 @@ pub async fn run(events: Events) -> anyhow::Result<()> {
     let call = ApiRequest::get(path).query("fieldSelector", fields);
     let chunks = api.chunks(&call).await?;
     let revision = chunks[0]["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-    let mut list: Vec<Value> = chunks.iter().flat_map(client::items).collect();
+    let mut list: Vec<Value> = chunks.iter().flat_map(lists::items).collect();
     let wanted = |event: &Value| {
         events.types.is_empty()
             || events

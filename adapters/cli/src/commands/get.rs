@@ -1,8 +1,9 @@
 //! `steer get`: prints objects as tables, YAML, JSON or names, once or as they change.
 
 use crate::client::{self, ACCEPT_TABLE, Api, ApiRequest, Discovery, Scope, ScopeFlags, Target, has_status};
-use crate::commands::past::PointInTime;
+use crate::lists;
 use crate::out;
+use crate::point_in_time::PointInTime;
 use crate::table::{Style, Table};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
@@ -218,7 +219,7 @@ impl Getter<'_> {
         for target in targets {
             let mut chunks = self.api.in_chunks(self.collection(target).accept("application/json"));
             while let Some(chunk) = chunks.next().await? {
-                out::print(&writer.append(client::items(&chunk))?)?;
+                out::print(&writer.append(lists::items(&chunk))?)?;
             }
         }
         out::print(writer.end())
@@ -336,7 +337,7 @@ impl ListWriter {
 }
 
 fn objects_of(target: &Target, response: &Value) -> Vec<Value> {
-    if target.names.is_empty() { client::items(response) } else { vec![response.clone()] }
+    if target.names.is_empty() { lists::items(response) } else { vec![response.clone()] }
 }
 
 /// Returns the revision to watch from: that of the list or of the single object.

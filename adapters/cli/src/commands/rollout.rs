@@ -8,7 +8,6 @@ use crate::out;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-pub use status::{Progress, progress};
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]

@@ -2,22 +2,19 @@
 
 mod connection;
 mod details;
-mod reader;
-mod reporter;
 mod route;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
 use crate::commands::logs;
-use crate::commands::past::PointInTime;
+use crate::diagnosis::ApiReader;
 use crate::dump::Dump;
 use crate::errors::AlreadyPrinted;
 use crate::out;
+use crate::point_in_time::PointInTime;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use connection::ConnectionFlags;
 use details::ReadPoint;
-use reader::ApiReader;
-pub(crate) use reporter::Reporter;
 pub use route::print_addresses;
 use serde_json::Value;
 use std::path::PathBuf;

@@ -2,10 +2,12 @@
 //! progress.
 
 pub mod progress;
+pub(crate) mod rollout;
 mod state;
 
-use crate::client::{self, Api, ApiRequest, has_status};
-use crate::commands::why::Reporter;
+use crate::client::{Api, ApiRequest, has_status};
+use crate::diagnosis::Reporter;
+use crate::lists;
 use crate::out;
 use anyhow::bail;
 use progress::{Progress, Screen, Workloads};
@@ -146,7 +148,7 @@ async fn watch_remote(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -
     loop {
         let chunks = api.chunks(&ApiRequest::get(&path)).await?;
         let revision = chunks[0]["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-        let objects = chunks.iter().flat_map(client::items);
+        let objects = chunks.iter().flat_map(lists::items);
         let listed = objects.map(|object| Change::Event("ADDED".to_owned(), object)).chain([Change::Listed]);
         for change in listed {
             if sender.send(change).await.is_err() {

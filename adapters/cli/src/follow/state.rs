@@ -1,6 +1,6 @@
 //! The progress of one workload, from its status.
 
-use crate::commands::rollout::Progress as Rollout;
+use super::rollout::{self, Progress as Rollout};
 use serde_json::Value;
 use steersman_application::pod::PULL_PROGRESS;
 use steersman_domain::{Condition, Pod, PodPhase};
@@ -136,7 +136,7 @@ fn job(object: &Value) -> State {
 
 fn deployment(object: &Value) -> State {
     let count = |field: &str| count(&object["status"][field]);
-    let (waiting_for, failed) = match crate::commands::rollout::progress(object, 0) {
+    let (waiting_for, failed) = match rollout::progress(object, 0) {
         Rollout::Done(_) => (String::new(), false),
         Rollout::Failed(reason) => (reason, true),
         Rollout::Waiting(message) => {

@@ -1,9 +1,10 @@
 //! `steer diff`: shows the differences between two points in time, for all or some objects.
 
 use super::history::Output;
-use super::{PointInTime, format_difference, text};
+use super::{format_difference, text};
 use crate::client::{self, Api, ApiRequest, Discovery, Target, TargetFlags};
 use crate::out::{self, Colour};
+use crate::point_in_time::PointInTime;
 use clap::Args;
 use serde_json::Value;
 

@@ -1,6 +1,7 @@
 //! `steer why URL`, and the steps of the requests of an Ingress or a route.
 
 use crate::client::{Api, ApiRequest, has_status};
+use crate::diagnosis::Reporter;
 use crate::files::Document;
 use crate::out;
 use anyhow::ensure;
@@ -34,7 +35,7 @@ pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::
         let verdict = failure.map_or("works".to_owned(), |step| format!("fails: {}", step.message));
         out::print_escaped(&format!("{url}: {verdict}\n{}", lines(steps.iter())))?;
         let route: Vec<_> = source.iter().filter(|_| failure.is_some()).map(|source| source.key()).collect();
-        out::print(super::Reporter::default().news(api, &route).await)?;
+        out::print(Reporter::default().news(api, &route).await)?;
     }
     ensure!(failure.is_none(), "the request can fail");
     Ok(())

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use steersman_cli::client::default_state_dir;
-use steersman_cli::local::{self, shell_quote};
+use steersman_cli::local::{self, default_state_dir, shell_quote};
 use steersman_cli::settings::file::AGENT;
 use steersman_cli::settings::{CONFIG_FLAG, variable};
 

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use steersman::domain::ports::SavedSecrets;
 use steersman::{BackupFolder, Cluster, ClusterBuilder, KeyRing, StateFile, Storage, write_whole};
-use steersman_cli::client::{Api, ApiRequest, ClientFlags, default_state_dir};
+use steersman_cli::client::{Api, ApiRequest, ClientFlags};
+use steersman_cli::local::default_state_dir;
 use steersman_cli::out;
 
 /// Subcommands of `state`.

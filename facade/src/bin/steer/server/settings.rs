@@ -343,7 +343,7 @@ impl Serve {
         let audit = self.audit()?;
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
-            None => steersman_cli::client::default_state_dir()?,
+            None => steersman_cli::local::default_state_dir()?,
         };
         let Serve {
             store,

@@ -13,7 +13,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use steersman::domain::names;
 use steersman::{DataDirError, Leftovers, LeftoversError};
-use steersman_cli::client::default_state_dir;
+use steersman_cli::local::default_state_dir;
 use steersman_cli::out;
 
 pub(super) const DEFAULT_NAME: &str = "default";

@@ -1,8 +1,8 @@
 //! Reads a cluster for a diagnosis through the API of Steersman or Kubernetes.
 
 use crate::client::{Api, ApiRequest, Discovery, Resource, StatusError};
-use crate::commands::past::PointInTime;
 use crate::out;
+use crate::point_in_time::PointInTime;
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
@@ -18,19 +18,19 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which a node reports that a pod has refused a connection.
 const REFUSAL_TIME: Duration = Duration::from_millis(300);
 
-pub(super) struct ApiReader<'a> {
+pub(crate) struct ApiReader<'a> {
     api: &'a Api,
     /// The server with the history: the same, or its mirror.
-    pub(super) recorder: &'a Api,
+    pub(crate) recorder: &'a Api,
     /// Empty for the present.
-    pub(super) revision: String,
-    pub(super) now: Time,
+    pub(crate) revision: String,
+    pub(crate) now: Time,
     /// Only custom kinds need it.
     discovery: OnceCell<Discovery>,
 }
 
 impl<'a> ApiReader<'a> {
-    pub(super) async fn at(api: &'a Api, recorder: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
+    pub(crate) async fn at(api: &'a Api, recorder: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
         let mut reader = ApiReader {
             api,
             recorder,
@@ -47,7 +47,7 @@ impl<'a> ApiReader<'a> {
     }
 
     /// Returns an object as the subject of a diagnosis.
-    pub(super) async fn subject(&self, resource: &Resource, object: &Value) -> anyhow::Result<Subject> {
+    pub(crate) async fn subject(&self, resource: &Resource, object: &Value) -> anyhow::Result<Subject> {
         let [namespace, name] =
             ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
         let Resource { group, kind, plural, namespaced, .. } = resource;
@@ -63,7 +63,7 @@ impl<'a> ApiReader<'a> {
     }
 
     /// Returns the path of an object, or without a name that of its collection.
-    pub(super) async fn path(&self, key: &Key) -> anyhow::Result<String> {
+    pub(crate) async fn path(&self, key: &Key) -> anyhow::Result<String> {
         let names = key.kind_names();
         let version = match builtin::of(key) {
             _ if !key.is_dynamic() => key.kind.info().version,
