@@ -17,6 +17,9 @@ const MAX_CLUSTERS: u16 = 64;
 /// Number of nodes with processes per cluster on one host.
 pub(crate) const MAX_LOCAL_NODES: u16 = 32;
 
+/// The directory of a node's containers, within that of its processes.
+pub(crate) const CONTAINERS_DIR: &str = "containers";
+
 /// Time to wait for the lock of a process that is exiting.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time to wait for the lock of a process that seems alive: a kill may take a moment to show.

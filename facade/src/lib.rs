@@ -94,10 +94,11 @@ mod backups;
 mod certificates;
 mod cluster;
 pub mod compat;
+mod core;
 mod data_dir;
 mod deprecated;
 pub mod domain;
-mod explain;
+mod error;
 pub mod functions;
 mod handle;
 pub mod http;
@@ -124,11 +125,14 @@ pub use crate::options::autoscaling::Autoscaling;
 pub use crate::options::healing::Healing;
 pub use crate::options::metrics::Metrics;
 pub use crate::options::scheduling::Scheduling;
+pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Restored, Storage};
 #[cfg(feature = "raft")]
-pub use crate::replication::{GroupError, Servers, ServersBuilder};
-pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Restored, StartError, Storage};
+pub use cluster::{Servers, ServersBuilder};
 pub use compat as orchestrator;
 pub use data_dir::DataDirError;
+#[cfg(feature = "raft")]
+pub use error::GroupError;
+pub use error::StartError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
 pub use live::{OsEntropy, SystemClock, TokioSpawner};
 #[doc(hidden)]

@@ -4,7 +4,7 @@
 
 mod conditions;
 
-use crate::cluster::core::Core;
+use crate::core::Core;
 pub(crate) use conditions::ConditionReporter;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! verify its certificate, and applies the settings for requests.
 
 use super::addresses::advertised_url;
-use super::core::Core;
 use super::{ApiEndpoint, ClusterBuilder};
+use crate::core::Core;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiAccess;

@@ -16,7 +16,7 @@ const SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of this module.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ApiServerSettings {
+pub(crate) struct ApiServerSettings {
     pub(super) is_alone: bool,
     pub(super) tls: Option<ServingTls>,
     pub(super) service_cidr: Option<ServiceCidr>,
@@ -27,7 +27,7 @@ pub(super) struct ApiServerSettings {
     closes_host_loopback: bool,
     pod_security: PodSecurity,
     continue_token_lifetime: Option<Duration>,
-    pub(super) exempts_host: bool,
+    pub(crate) exempts_host: bool,
     pub(super) authentication: Authentication,
     /// The source of a mirror, and the limit of its history in bytes.
     pub(super) mirror: Option<(Mirrored, u64)>,

@@ -7,7 +7,7 @@ use super::repositories::HostRepositories;
 use crate::NetworkSettings;
 use crate::functions::Registry;
 use crate::nodes::adapters::NodeAdapters;
-use crate::simulation::SimulatedNode;
+use crate::nodes::declared::SimulatedNode;
 use crate::{Autoscaling, Backups, Healing, Metrics, Provisioner, Scheduling};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -38,25 +38,25 @@ use steersman_runtime::ImageSettings;
 pub struct ClusterBuilder {
     pub(crate) data_dir: Option<PathBuf>,
     pub(super) store: Option<HostStore>,
-    pub(super) repositories: Option<HostRepositories>,
+    pub(crate) repositories: Option<HostRepositories>,
     pub(super) clock: Option<HostClock>,
-    pub(super) consensus: Option<HostConsensus>,
+    pub(crate) consensus: Option<HostConsensus>,
     #[cfg(feature = "redis")]
     pub(super) redis: Option<super::host_ports::RedisUrl>,
-    pub(super) adapters: NodeAdapters,
-    pub(super) storage: Storage,
+    pub(crate) adapters: NodeAdapters,
+    pub(crate) storage: Storage,
     pub(super) encryption_keys: Option<PathBuf>,
-    pub(super) listen: Option<SocketAddr>,
+    pub(crate) listen: Option<SocketAddr>,
     pub(super) address: Option<IpAddr>,
     pub(super) tunnel_port: u16,
     pub(super) network: NetworkSettings,
     pub(super) cluster_cidr: Option<crate::ClusterCidr>,
-    pub(super) nodes: u16,
+    pub(crate) nodes: u16,
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
-    pub(super) simulated_nodes: u16,
-    pub(super) provisioned: Option<(u16, Provisioner)>,
-    pub(super) declared: Vec<SimulatedNode>,
+    pub(crate) simulated_nodes: u16,
+    pub(crate) provisioned: Option<(u16, Provisioner)>,
+    pub(crate) declared: Vec<SimulatedNode>,
     /// True if the host program has not chosen the declared nodes.
     pub(crate) has_default_nodes: bool,
     pub(super) default_runtime: Option<Str>,
@@ -66,23 +66,23 @@ pub struct ClusterBuilder {
     pub(super) shim: Vec<OsString>,
     pub(super) program_name: Option<Str>,
     pub(super) node_certificate_lifetime: Duration,
-    pub(super) scheduling: Scheduling,
-    pub(super) autoscaling: Autoscaling,
-    pub(super) metrics: Metrics,
+    pub(crate) scheduling: Scheduling,
+    pub(crate) autoscaling: Autoscaling,
+    pub(crate) metrics: Metrics,
     pub(super) runtimes: Option<Vec<Str>>,
     pub(super) images: ImageSettings,
     pub(super) eviction: EvictionSettings,
-    pub(super) healing: Healing,
-    pub(super) rebalancing: Option<Rebalancing>,
+    pub(crate) healing: Healing,
+    pub(crate) rebalancing: Option<Rebalancing>,
     pub(super) retention: Retention,
     pub(super) backups: Option<Backups>,
-    pub(super) functions: Registry,
+    pub(crate) functions: Registry,
     pub(super) functions_on: Option<tokio::runtime::Handle>,
     pub(super) tokens: TokenTable,
     pub(super) audit_log: Option<Arc<AuditLog>>,
     pub(super) max_requests: Option<usize>,
     pub(super) acme: Option<crate::AcmeSettings>,
-    pub(super) api_server: ApiServerSettings,
+    pub(crate) api_server: ApiServerSettings,
     /// The server to join, and the join token.
     #[cfg(feature = "raft")]
     pub(super) join: Option<(String, Option<JoinToken>)>,
@@ -311,7 +311,7 @@ impl ClusterBuilder {
     }
 
     /// Returns the runtime of pods without `runtimeClassName`.
-    pub(super) fn pod_runtime(&self) -> Str {
+    pub(crate) fn pod_runtime(&self) -> Str {
         let default = match (&self.data_dir, self.simulated_nodes) {
             (Some(_), _) => "container",
             (None, 0) => "task",

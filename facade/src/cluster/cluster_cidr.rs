@@ -1,7 +1,7 @@
 //! The range of containers: chosen by the first server of a cluster, and read by every later start.
 
-use super::core::Core;
 use super::{ClusterBuilder, StartError};
+use crate::core::Core;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, WriteOptions};
 use steersman_domain::container_network::ClusterCidr;

@@ -2,10 +2,10 @@
 //! renewed while the server runs.
 
 use super::addresses::{host_address, local_address};
-use super::core::Core;
 use super::kubeconfig::Kubeconfig;
 use super::{ApiEndpoint, ApiListener, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::{CertificateEndpoint, Certificates};
+use crate::core::Core;
 use crate::nodes::machine;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

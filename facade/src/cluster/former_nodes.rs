@@ -5,7 +5,7 @@
 //! and pods pass to the new one. Otherwise it keeps all of that for a later start, and is reported as not ready.
 
 use super::StartError;
-use super::core::Core;
+use crate::core::Core;
 use crate::data_dir::DataDirError;
 use crate::nodes::{leftovers, machine};
 use std::ffi::OsString;

@@ -25,7 +25,7 @@ impl std::fmt::Debug for HostClock {
 
 /// A [`Consensus`] that the host program provides.
 #[derive(Clone)]
-pub(super) struct HostConsensus(pub(super) Arc<dyn Consensus>);
+pub(crate) struct HostConsensus(pub(crate) Arc<dyn Consensus>);
 
 impl std::fmt::Debug for HostConsensus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

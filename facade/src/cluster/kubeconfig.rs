@@ -1,7 +1,7 @@
 //! The kubeconfig in the data directory. It lists all servers, so that clients survive the loss of
 //! this one, and its client certificate is renewed.
 
-use super::core::Core;
+use crate::core::Core;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

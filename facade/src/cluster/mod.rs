@@ -8,12 +8,9 @@ mod api_server;
 mod backup;
 mod builder;
 mod cluster_cidr;
-pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;
-pub(crate) mod error;
 mod former_nodes;
-mod gateway;
 pub(crate) mod host_ports;
 mod kubeconfig;
 mod lease;
@@ -23,30 +20,29 @@ mod migration;
 mod node_holders;
 mod nodes;
 mod old_state;
-pub(crate) mod own_thread;
 pub(crate) mod repositories;
 mod restore;
+#[cfg(feature = "raft")]
+mod several_servers;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 mod shared_config;
-mod simulated;
-#[cfg(all(feature = "raft", feature = "testing"))]
-pub(crate) mod simulated_servers;
 mod start;
 mod storage;
 mod storage_kind;
 mod store_files;
 
 use crate::Handle;
+use crate::error::StartError;
 use crate::functions::{Functions, Registry};
 use crate::network::HostNetwork;
-use crate::nodes::local::RunningNode;
+use crate::nodes::local::{KILL_TIMEOUT, RunningNode};
 use crate::nodes::provisioned::ProvisionedNodes;
 pub use builder::ClusterBuilder;
-pub(crate) use core::{Core, CorePorts};
 use data_dir_lease::DataDirLease;
-pub use error::StartError;
 use listener::ApiListener;
 pub use restore::Restored;
+#[cfg(feature = "raft")]
+pub use several_servers::{Servers, ServersBuilder};
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -62,9 +58,6 @@ use steersman_http::{ApiService, HttpApi};
 pub use storage_kind::{InvalidStorage, Storage};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-/// Time that killed pods have to exit and be recorded. Only an overloaded host needs longer.
-pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running cluster.
 ///

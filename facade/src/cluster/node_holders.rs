@@ -6,8 +6,8 @@
 //! A running holder answers by removing the mark, and a silent one loses the node. Nothing is written
 //! between the start and the stop of a server unless another one asks.
 
-use super::core::Core;
 use super::{Cluster, ClusterBuilder, StartError};
+use crate::core::Core;
 use crate::live::spawn;
 use crate::nodes::machine;
 use crate::{Handle, Query, WaitError};

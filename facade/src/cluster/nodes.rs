@@ -1,13 +1,13 @@
 //! The nodes of a cluster: those of this process, simulated ones and provisioned ones.
 
 use super::addresses::local_address;
-use super::core::Core;
 use super::former_nodes::OwnNodes;
-use super::simulated::simulated_size;
 use super::{Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::Certificates;
+use crate::core::Core;
 use crate::live::TokioSpawner;
 use crate::network::{HostNetwork, PathConfig, PathPorts, pages};
+use crate::nodes::declared::simulated_size;
 use crate::nodes::local::{Mailboxes, NodePorts, NodeShare, ProcessNode};
 use crate::nodes::machine;
 use crate::nodes::names::StoredNodes;

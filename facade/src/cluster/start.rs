@@ -6,7 +6,6 @@ use super::access::{EndpointPublisher, build_service, publish_certificate};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
 use super::cluster_cidr;
-use super::core::{Core, CorePorts, custom_loops};
 use super::endpoint::open;
 use super::kubeconfig::Kubeconfig;
 use super::node_holders::hold_nodes;
@@ -20,6 +19,7 @@ use super::{ApiListener, Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::Handle;
 use crate::backups::{BackupFolder, BackupTask, Backups, PENDING, VolumeRestore};
 use crate::certificates::Certificates;
+use crate::core::{Core, CorePorts, custom_loops};
 use crate::functions::Functions;
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
 use crate::nodes::machine;
@@ -59,7 +59,7 @@ impl ClusterBuilder {
     }
 
     /// Returns the core of a server with these settings.
-    pub(super) fn core(
+    pub(crate) fn core(
         &self,
         ports: CorePorts,
         default_runtime: steersman_domain::Str,

@@ -39,6 +39,17 @@ impl std::fmt::Debug for AsyncOrchestrator {
     }
 }
 
+#[cfg(all(feature = "raft", feature = "testing"))]
+impl crate::simulation::SimulatedServers {
+    /// Returns the interface of `KubernetesOrchestrator` on a running server.
+    ///
+    /// # Panics
+    /// When the server has crashed.
+    pub fn orchestrator(&self, number: usize) -> AsyncOrchestrator {
+        AsyncOrchestrator::new(&self.server(number), self.functions(), Some(&self.consensus(number)))
+    }
+}
+
 impl From<&Cluster> for AsyncOrchestrator {
     fn from(cluster: &Cluster) -> Self {
         Self {

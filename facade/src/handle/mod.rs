@@ -11,7 +11,6 @@ mod query;
 mod timeout;
 mod watch;
 
-use crate::functions::{Address, Switchboard};
 pub use manifest::ApplyError;
 pub(crate) use manifest::with_defaults;
 pub use query::Query;
@@ -21,6 +20,7 @@ use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selec
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{Clock, MessageError, Recipient, StoreError};
 use steersman_domain::{Key, MetricReport, Resource, Stored};
+use steersman_functions::{Address, Switchboard};
 pub use timeout::{Timeout, WaitError};
 pub use watch::{Watch, WatchEvent};
 

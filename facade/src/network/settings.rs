@@ -1,6 +1,6 @@
 //! The inputs of a host's network: the user's settings, and what a server or agent adds.
 
-use crate::nodes::local::CONTAINERS_DIR;
+use crate::data_dir::CONTAINERS_DIR;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,9 +1,9 @@
 //! Pods and agents that still run in a data directory after the server or agent that started them
 //! has ended.
 
-use crate::data_dir::{DataDir, DataDirError, stored_block};
+use crate::data_dir::{CONTAINERS_DIR, DataDir, DataDirError, stored_block};
 use crate::network::stop_processes;
-use crate::nodes::local::{CONTAINERS_DIR, node_cgroup};
+use crate::nodes::local::node_cgroup;
 use std::ffi::OsString;
 use std::fs;
 use std::io;

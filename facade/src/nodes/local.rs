@@ -1,12 +1,12 @@
 //! The nodes of this process: one agent each, with its runtimes.
 
-use crate::data_dir::Addresses;
+use crate::data_dir::{Addresses, CONTAINERS_DIR};
 use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
 use crate::live::{TokioSpawner, spawn};
 use crate::nodes::adapters::NodeAdapters;
+use crate::nodes::declared::SimulatedNode;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
-use crate::simulation::SimulatedNode;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
@@ -39,8 +39,8 @@ const DEFAULT_MAX_PIDS: u32 = 4096;
 /// The highest limit that the kernel accepts.
 const HIGHEST_MAX_PIDS: u32 = 1 << 22;
 
-/// The directory of a node's containers, within that of its processes.
-pub(crate) const CONTAINERS_DIR: &str = "containers";
+/// Time that killed pods have to exit and be recorded. Only an overloaded host needs longer.
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Delay before an agent that panicked is restarted.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));

@@ -1,6 +1,7 @@
 //! Nodes: in this process, joined from other hosts, and provisioned.
 
 pub(crate) mod adapters;
+pub(crate) mod declared;
 pub(crate) mod leftovers;
 pub(crate) mod local;
 pub(crate) mod machine;

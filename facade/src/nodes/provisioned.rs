@@ -1,6 +1,6 @@
 //! Provisioned nodes: how they are created, how they join, and how they stop.
 
-use crate::cluster::Core;
+use crate::core::Core;
 use crate::live::TokioSpawner;
 use std::ffi::OsString;
 use std::path::Path;

@@ -9,15 +9,14 @@ use self::credentials::{
 };
 use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
 use crate::certificates::CertificateExpiries;
-use crate::cluster::KILL_TIMEOUT;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
 use crate::network::{HostNetwork, NetworkSettings, PathConfig, PathError, PathPorts, pages};
+use crate::nodes::declared::SimulatedNode;
 use crate::nodes::leftovers::Leftovers;
-use crate::nodes::local::{NodePorts, NodeShare, ProcessNode, RunningNode};
+use crate::nodes::local::{KILL_TIMEOUT, NodePorts, NodeShare, ProcessNode, RunningNode};
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
-use crate::simulation::SimulatedNode;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;

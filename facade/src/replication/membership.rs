@@ -4,7 +4,7 @@
 use super::promotion::is_healthy;
 use super::raft_handler::RaftHandler;
 use super::{GroupError, PEERS_DIR, POLL_INTERVAL, issue_certificate};
-use crate::cluster::StartError;
+use crate::error::StartError;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

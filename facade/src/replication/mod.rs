@@ -8,9 +8,8 @@ mod membership;
 mod partitions;
 mod promotion;
 mod raft_handler;
-mod servers;
 
-use crate::cluster::StartError;
+use crate::error::{GroupError, StartError};
 use crate::live::{OsEntropy, TokioSpawner};
 use identity::{FIRST_MEMBER_ID, Identity, MEMBER_FILE};
 pub(crate) use membership::Group;
@@ -18,7 +17,6 @@ use partitions::PartitionedPeers;
 pub(crate) use partitions::Partitions;
 pub(crate) use promotion::promote_learners;
 use raft_handler::RaftHandler;
-pub use servers::{Servers, ServersBuilder};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -27,7 +25,7 @@ use std::time::Duration;
 use steersman_domain::ports::{self, Clock, JoinBundle, Store as _};
 use steersman_http::auth::pki::{Authority, write_private};
 use steersman_http::serve::SniRouter;
-use steersman_http::{ApiService, ClientError, JoinToken, join_servers};
+use steersman_http::{ApiService, JoinToken, join_servers};
 use steersman_raft::{
     Disk as _, Host, LocalDisk, Member, MemberError, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers,
 };
@@ -41,103 +39,6 @@ const PEERS_DIR: &str = "peers";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between log lines while the server waits for the others.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The reason why a server cannot take part in its Raft cluster. Nothing is left running.
-#[derive(Debug, thiserror::Error)]
-pub enum GroupError {
-    /// The Raft log or its snapshots are unusable.
-    #[error(transparent)]
-    Member(#[from] MemberError),
-    /// A server rejected the join request, or was unreachable.
-    #[error("joining {server}: {source}")]
-    Join {
-        /// Address of that server.
-        server: String,
-        /// The error of the request.
-        source: ClientError,
-    },
-    /// There is neither a token nor the state of an earlier join.
-    #[error("joining needs a token: run `steer cluster add` on a running server")]
-    NoToken,
-    /// The directory belongs to another cluster.
-    #[error(
-        "{path} already holds the state of a cluster, and joining needs an empty directory: set another one with \
-            --data-dir, or remove --join"
-    )]
-    Occupied {
-        /// The data directory.
-        path: PathBuf,
-    },
-    /// A newer release wrote the directory. It is left unchanged.
-    #[error(
-        "{path} was written by a newer version of steer: it has format {found}, and this version supports up to \
-            {known}; install the newer version"
-    )]
-    Newer {
-        /// The data directory.
-        path: PathBuf,
-        /// Its format version.
-        found: u32,
-        /// The newest format version that this release supports.
-        known: u32,
-    },
-    /// The identity file is damaged.
-    #[error(
-        "{path} does not identify this server: join the cluster again with an empty directory and a token (`steer \
-            cluster add`)"
-    )]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The Raft log is missing, and with it the votes and entries that this server confirmed to the
-    /// others.
-    #[error(
-        "the Raft log of this server is missing in {path}: if there are other servers, join them again with an empty \
-            directory and a token (`steer cluster add`); a single server needs a backup of its whole data \
-            directory, or a saved state"
-    )]
-    Lost {
-        /// The data directory.
-        path: PathBuf,
-    },
-    /// This server was removed from the cluster.
-    #[error(
-        "this server was removed from the cluster: to return, it must join again with an empty directory and a token \
-            (`steer cluster add`)"
-    )]
-    Dismissed,
-    /// The other servers could not reach this one.
-    #[error(
-        "a server that joins must be reachable by the others: set --listen, to an address other than loopback if they \
-            run on other hosts"
-    )]
-    Unheard,
-    /// A file cannot be read or written.
-    #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The error of the operating system.
-        source: std::io::Error,
-    },
-}
-
-impl GroupError {
-    /// Returns the error of a server whose cluster was restored from a state older than its own.
-    pub(crate) fn replaced(reason: String) -> Self {
-        GroupError::Member(MemberError::Impossible(format!(
-            "{reason}. The data of this server is unchanged: `steer state save --data-dir` reads it, to compare. To \
-                return, the server must join again with an empty directory and a token (`steer cluster add`)"
-        )))
-    }
-}
-
-impl From<steersman_store::MigrationBackupError> for GroupError {
-    fn from(error: steersman_store::MigrationBackupError) -> Self {
-        Self::Io { path: error.path.clone(), source: std::io::Error::other(error) }
-    }
-}
 
 /// The configuration of a Raft member.
 pub(crate) struct GroupConfig<'a> {

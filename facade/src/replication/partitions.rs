@@ -11,11 +11,11 @@ use steersman_raft::{MemberId, Peer, Peers, Unreachable};
 pub(crate) struct Partitions(Arc<Mutex<BTreeSet<Str>>>);
 
 impl Partitions {
-    pub(super) fn cut_off(&self, names: BTreeSet<Str>) {
+    pub(crate) fn cut_off(&self, names: BTreeSet<Str>) {
         *self.0.lock() = names;
     }
 
-    pub(super) fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
+    pub(crate) fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
         let isolated = self.0.lock();
         isolated.contains(one) != isolated.contains(other)
     }

@@ -1,14 +1,15 @@
 //! The configuration of a simulation.
 
 use super::cluster::{RNG_STREAM_API, RNG_STREAM_FUNCTIONS, RNG_STREAM_REPOSITORIES};
-use super::nodes::{Nodes, SharedNodeConfig, SimulatedNode};
+use super::nodes::{Nodes, SharedNodeConfig};
 use super::record::{Recorder, RecorderOptions};
 use super::{Life, Resources, RuntimeFactory, RuntimeSeat, SimulatedCluster, Simulation, Stalled};
-use crate::cluster::error::describe_bootstrap;
 use crate::cluster::repositories::{HostRepositories, OpenRepositories};
-use crate::cluster::{Core, CorePorts};
+use crate::core::{Core, CorePorts};
+use crate::error::describe_bootstrap;
 use crate::functions::{self, FunctionEnvironment, Functions, Registry};
 use crate::nodes::adapters::NodeAdapters;
+use crate::nodes::declared::SimulatedNode;
 use crate::{Autoscaling, Healing, Metrics, Scheduling, Timeout};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -87,14 +88,14 @@ pub struct SimulationBuilder {
     provisioned: bool,
     functions: Option<Registry>,
     default_runtime: Str,
-    pub(crate) exempts_host: bool,
-    pub(crate) repositories: Option<HostRepositories>,
+    pub(super) exempts_host: bool,
+    pub(super) repositories: Option<HostRepositories>,
     /// A setting that cannot be simulated.
-    pub(crate) needs_machine: Option<&'static str>,
+    pub(super) needs_machine: Option<&'static str>,
     /// Runtimes and health monitors of the host program.
-    pub(crate) adapters: NodeAdapters,
+    pub(super) adapters: NodeAdapters,
     /// The consensus of the host program.
-    pub(crate) consensus: Option<Arc<dyn Consensus>>,
+    pub(super) consensus: Option<Arc<dyn Consensus>>,
 }
 
 impl std::fmt::Debug for SimulationBuilder {

@@ -2,12 +2,13 @@
 //! snapshots, and fault injection.
 
 use super::Resources;
-use super::nodes::{FaultError, Nodes, SimulatedNode};
+use super::nodes::{FaultError, Nodes};
 use super::provisioner::SimulatedProvisioner;
 use super::record::Recorder;
 use super::trace::{Names, Trace};
-use crate::cluster::Core;
+use crate::core::Core;
 use crate::functions::{Functions, Registry};
+use crate::nodes::declared::SimulatedNode;
 use crate::{Handle, Timeout};
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

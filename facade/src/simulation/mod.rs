@@ -49,20 +49,24 @@
 
 mod builder;
 mod cluster;
+mod from_cluster;
 mod lines;
 mod link;
 mod names;
 mod nodes;
 mod provisioner;
 mod record;
+#[cfg(all(feature = "raft", feature = "testing"))]
+mod servers;
 mod trace;
 
 use crate::Timeout;
-#[cfg(all(feature = "raft", feature = "testing"))]
-pub use crate::cluster::simulated_servers::{RaftSimulation, SimulatedServers, hooks};
+pub use crate::nodes::declared::SimulatedNode;
 pub use builder::{SimulationBuilder, StartError, size};
 pub use cluster::SimulatedCluster;
-pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat, SimulatedNode};
+pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat};
+#[cfg(all(feature = "raft", feature = "testing"))]
+pub use servers::{RaftSimulation, SimulatedServers, hooks};
 use std::time::Duration;
 use steersman_application::snapshot::Snapshot;
 pub use steersman_domain::ledger::Resources;
@@ -112,7 +116,7 @@ pub enum RunError {
 }
 
 /// Runs a closure on a thread with room for deeply nested futures, and passes on its panic.
-pub(crate) fn on_large_stack<T: Send>(run: impl FnOnce() -> T + Send) -> T {
+fn on_large_stack<T: Send>(run: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);
         let thread = thread.spawn_scoped(scope, run).expect("a thread can be started");

@@ -1,13 +1,8 @@
-//! The simulated part of a cluster: the size of its simulated nodes, and the whole of it in virtual time.
+//! The simulation of the cluster that a `ClusterBuilder` describes.
 
-use super::{ClusterBuilder, Storage};
-use crate::simulation::{Simulation, SimulationBuilder};
-use steersman_domain::ledger::Resources;
-
-/// Returns the resources of a simulated node.
-pub(super) fn simulated_size() -> Resources {
-    Resources { cpu_milli: 32_000, memory_bytes: 64 << 30, storage_bytes: 1 << 40, pods: 110, ..Resources::default() }
-}
+use super::{Simulation, SimulationBuilder};
+use crate::nodes::declared::simulated_size;
+use crate::{ClusterBuilder, Storage};
 
 impl ClusterBuilder {
     /// Returns a setting that virtual time cannot have.

@@ -6,18 +6,19 @@ mod clock;
 mod heartbeats;
 #[doc(hidden)]
 pub mod hooks;
+mod machine;
 mod network;
 mod server;
 
-use super::ClusterBuilder;
-use crate::Handle;
-use crate::compat::AsyncOrchestrator;
-use crate::simulation::{StartError, on_large_stack};
+use super::{StartError, on_large_stack};
+use crate::functions::Registry;
+use crate::{ClusterBuilder, Handle, ServersBuilder};
 use acknowledged::Acknowledged;
 use hooks::{Hooks, NoHooks};
+use machine::Machine;
 use network::{Network, Quality};
 use parking_lot::Mutex;
-use server::{Machine, member_id, peer};
+use server::{member_id, peer};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
@@ -32,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Default limit of a wait without a timeout. It is above the time until the pods of a lost node have moved.
 const WAIT_LIMIT: Duration = Duration::from_secs(600);
 
-/// Several servers in virtual time; see [`ServersBuilder::simulated_time`](crate::ServersBuilder::simulated_time).
+/// Several servers in virtual time; see [`ServersBuilder::simulated_time`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -58,8 +59,19 @@ impl Drop for RaftSimulation {
     }
 }
 
+impl ServersBuilder {
+    /// Starts the same servers in virtual time, as a deterministic function of `seed`. It needs the
+    /// feature `testing`.
+    ///
+    /// # Errors
+    /// When a setting needs the machine: see [`ClusterBuilder::simulated_time`].
+    pub fn simulated_time(self, seed: u64) -> Result<RaftSimulation, StartError> {
+        RaftSimulation::start(self.options, self.count.max(1).into(), seed)
+    }
+}
+
 impl RaftSimulation {
-    pub(crate) fn start(options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
+    fn start(options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
         if options.repositories.is_some() {
             let problem = "`repositories` are for a single server: leave out `servers`, or the repositories";
             return Err(ApiError::BadRequest(problem.into()).into());
@@ -147,12 +159,9 @@ impl SimulatedServers {
         Arc::new(self.network.server(number).expect("the server is running").member)
     }
 
-    /// Returns the interface of `KubernetesOrchestrator` on a running server.
-    ///
-    /// # Panics
-    /// When the server has crashed.
-    pub fn orchestrator(&self, number: usize) -> AsyncOrchestrator {
-        AsyncOrchestrator::new(&self.server(number), &self.options.functions, Some(&self.consensus(number)))
+    /// Returns the functions that the nodes of all servers can run.
+    pub(crate) fn functions(&self) -> &Registry {
+        &self.options.functions
     }
 
     /// Returns the server that takes itself for the leader, if one does. It may have been cut off a moment ago.

@@ -5,25 +5,25 @@ use super::acknowledged::NotingClient;
 use super::clock::SkewedClock;
 use super::heartbeats::LeaderLink;
 use super::network::Link;
+use super::server::{Server, member_id, peer};
 use crate::Handle;
-use crate::cluster::core::{CONTROLLER_USER, SCHEDULER_USER};
-use crate::cluster::simulated::simulated_size;
-use crate::cluster::{Core, CorePorts};
+use crate::core::{CONTROLLER_USER, Core, CorePorts, SCHEDULER_USER};
 use crate::functions::{self, FunctionEnvironment, Functions};
+use crate::nodes::declared::simulated_size;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::{ApiError, Client};
+use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Runtime, Spawner};
-use steersman_driver::api::{Api, ServiceCidr};
+use steersman_driver::api::ServiceCidr;
 use steersman_driver::leadership::Leading;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop,
 };
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
 use steersman_raft::testing::{SimulatedDisk, TaskGroup, slow_disk};
-use steersman_raft::{Host, Member, MemberId, Peer, Settings};
+use steersman_raft::{Host, Member, Settings};
 use steersman_store::HeartbeatStore;
 use tokio::sync::watch;
 
@@ -41,52 +41,21 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(clock: VirtualClock) -> Self {
+    fn new(clock: VirtualClock) -> Self {
         let clock = Arc::new(SkewedClock::new(clock));
         Machine { clock, disk: None, disk_delay: Arc::new(Mutex::new(DISK_DELAY)), handle: None, starts: 0 }
     }
 }
 
-/// A running server.
-#[derive(Clone)]
-pub struct Server {
-    /// Its number, which is also its address.
-    pub number: usize,
-    /// Its member of the Raft group.
-    pub member: Member,
-    /// Its tasks, which pause and end with it.
-    pub tasks: TaskGroup,
-    /// Its API without admission.
-    pub api: Arc<Api>,
-    /// A client of its API server.
-    pub client: Arc<dyn Client>,
-}
-
-impl std::fmt::Debug for Server {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Server").field("number", &self.number).finish_non_exhaustive()
-    }
-}
-
-/// Returns the ID of a server in the group.
-pub fn member_id(number: usize) -> MemberId {
-    number as MemberId + 1
-}
-
-pub(super) fn number_of(id: MemberId) -> usize {
-    id as usize - 1
-}
-
-/// Returns a server as other members know it.
-pub fn peer(number: usize) -> Peer {
-    Peer { name: format!("server-{number}").as_str().into(), address: "".into() }
-}
-
-pub(super) fn number_of_name(name: &str) -> Option<usize> {
-    name.strip_prefix("server-")?.parse().ok()
-}
-
 impl SimulatedServers {
+    /// Adds a server that is neither running nor a member, and returns its number.
+    #[doc(hidden)]
+    pub fn add_server(&self) -> usize {
+        let mut machines = self.machines.lock();
+        machines.push(Machine::new(self.clock.clone()));
+        machines.len() - 1
+    }
+
     /// Starts a server that has crashed, with the data on its disk. A running one stays as it is.
     ///
     /// # Errors

@@ -1,9 +1,10 @@
 //! Several servers of one cluster in one process, for tests of server failures and for
 //! demonstrations.
 
-use super::partitions::Partitions;
-use crate::cluster::StartError;
-use crate::{Cluster, ClusterBuilder, Handle, Storage};
+use super::{Cluster, ClusterBuilder, Storage};
+use crate::Handle;
+use crate::error::{GroupError, StartError};
+use crate::replication::Partitions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,8 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Configures and starts [`Servers`]. See [`ClusterBuilder::servers`]. Needs the feature `raft`.
 #[derive(Clone, Debug)]
 pub struct ServersBuilder {
-    options: ClusterBuilder,
-    count: u16,
+    pub(crate) options: ClusterBuilder,
+    pub(crate) count: u16,
 }
 
 /// Servers that replicate their store by Raft, numbered from 0. Needs the feature `raft`.
@@ -67,16 +68,6 @@ impl ClusterBuilder {
 }
 
 impl ServersBuilder {
-    /// Starts the same servers in virtual time, as a deterministic function of `seed`. It needs the
-    /// feature `testing`.
-    ///
-    /// # Errors
-    /// When a setting needs the machine: see [`ClusterBuilder::simulated_time`].
-    #[cfg(feature = "testing")]
-    pub fn simulated_time(self, seed: u64) -> Result<crate::simulation::RaftSimulation, crate::simulation::StartError> {
-        crate::simulation::RaftSimulation::start(self.options, self.count.max(1).into(), seed)
-    }
-
     /// Starts the servers one after the other. Returns once the cluster tolerates the loss of any
     /// minority.
     ///
@@ -87,8 +78,8 @@ impl ServersBuilder {
         let (dir, temporary) = match &options.data_dir {
             Some(dir) => (dir.clone(), None),
             None => {
-                let temp_dir = tempfile::tempdir()
-                    .map_err(|source| super::GroupError::Io { path: std::env::temp_dir(), source })?;
+                let temp_dir =
+                    tempfile::tempdir().map_err(|source| GroupError::Io { path: std::env::temp_dir(), source })?;
                 (temp_dir.path().to_owned(), Some(temp_dir))
             }
         };

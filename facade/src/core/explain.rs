@@ -1,7 +1,7 @@
 //! Explanations of scheduler and controller decisions for the API.
 
+use super::own_thread::on_own_thread;
 use crate::Scheduling;
-use crate::cluster::own_thread::on_own_thread;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 pub use super::network::Network;
 pub use super::server::{Server, member_id, peer};
-use super::{Machine, RaftSimulation, SimulatedServers};
+use super::{RaftSimulation, SimulatedServers};
 use crate::ClusterBuilder;
 use std::fmt::Arguments;
 use std::sync::Arc;
@@ -83,13 +83,6 @@ impl RaftSimulation {
 impl SimulatedServers {
     pub fn network(&self) -> &Network {
         &self.network
-    }
-
-    /// Adds a server that is neither running nor a member, and returns its number.
-    pub fn add_server(&self) -> usize {
-        let mut machines = self.machines.lock();
-        machines.push(Machine::new(self.clock.clone()));
-        machines.len() - 1
     }
 
     /// Returns the disk of a server that has ever started.

@@ -1,9 +1,12 @@
 //! Errors of starting a cluster, with messages that say how to fix them.
 
+#[cfg(feature = "raft")]
+mod group;
+
 use crate::data_dir::DataDirError;
 use crate::network::PathError;
 #[cfg(feature = "raft")]
-use crate::replication::GroupError;
+pub use group::GroupError;
 use std::net::SocketAddr;
 use std::{fmt, io};
 use steersman_application::client::ApiError;

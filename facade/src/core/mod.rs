@@ -1,10 +1,14 @@
 //! The core that every cluster has, live or simulated, whatever its store, clock and executor: the
 //! API and the loops that run on the leader.
 
-use super::gateway::GatewayCertificates;
-use super::own_thread::on_own_thread;
-use crate::explain::{MAX_DRY_RUNS, RecordExplainer};
+mod explain;
+mod gateway;
+mod own_thread;
+
 use crate::{Autoscaling, Healing, Scheduling};
+use explain::{MAX_DRY_RUNS, RecordExplainer};
+use gateway::GatewayCertificates;
+use own_thread::on_own_thread;
 use std::sync::Arc;
 use steersman_apiserver::ApiServer;
 use steersman_application::client::Client;
@@ -35,7 +39,7 @@ pub(crate) const SCHEDULER_USER: &str = "system:kube-scheduler";
 const SCHEDULER: &str = "scheduler";
 
 /// Returns the loops that call decisions of the host program: the scheduler, and controllers by their names.
-pub(super) fn custom_loops(scheduling: &Scheduling, autoscaling: &Autoscaling, healing: &Healing) -> Vec<&'static str> {
+pub(crate) fn custom_loops(scheduling: &Scheduling, autoscaling: &Autoscaling, healing: &Healing) -> Vec<&'static str> {
     let mut loops = Vec::new();
     if scheduling.is_custom {
         loops.push(SCHEDULER);
@@ -92,7 +96,7 @@ pub(crate) struct Core {
     pub(crate) meters: Meters,
     pub(crate) supervisor: Supervisor,
     /// The loops that get a thread each in a live cluster; see [`custom_loops`].
-    pub(super) custom_loops: Vec<&'static str>,
+    pub(crate) custom_loops: Vec<&'static str>,
     scheduling: Scheduling,
     records: Records,
     reasons: ReasonLog,
