@@ -1,12 +1,13 @@
 //! The network process itself.
 
-use super::api::ParentApi;
+use super::api_client::ParentApi;
+use super::protocol::{Attach, Call, Drain};
 use super::wire::{self, Wire};
-use super::{Call, Keys, Start, Status};
+use super::{Keys, Start, Status};
 use crate::live::{OsEntropy, SystemClock, spawn};
-use crate::network::PathPorts;
 use crate::network::handover::Sockets;
 use crate::network::path::{DataPath, PathError};
+use crate::network::{PathConfig, PathPorts};
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -26,14 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
 enum Phase {
+    /// The process accepts new connections.
     Serving,
+    /// A successor has taken the listening sockets. The process only serves its open connections.
     Retired,
-    /// With the connection of the caller, which waits for its end.
+    /// Holds the connection on which `Stop` arrived. The caller waits until that connection closes.
     Stopped(#[allow(dead_code, reason = "it is only held")] Arc<Wire>),
 }
 
 /// Runs a network process until it is stopped, or has neither `steer`, pods nor connections. The process must
-/// exit then. `detach` must close the standard error, for whose end the caller of `steer` may wait.
+/// exit when this function returns.
+///
+/// `detach` is called when `steer` has ended. It must close the standard error, because the program that started
+/// `steer` may wait for the end of that stream.
 ///
 /// # Errors
 /// When the standard input is not the socket of `steer`.
@@ -44,7 +50,7 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     let Start { id, config, keys } = parent.receive().await?;
     let sockets = Arc::new(Sockets::open(config.data_dir(), &id)?);
     let keys = Arc::new(TunnelKeys::new(&config.authority, &identity(keys)).map_err(io::Error::other)?);
-    let api = ParentApi(sockets.clone());
+    let api = ParentApi::new(sockets.clone());
     let ports = PathPorts {
         keys: keys.clone(),
         pages: config.nodes.iter().map(|(node, _)| (node.clone(), api.pages(node.clone()))).collect(),
@@ -61,24 +67,14 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     };
     let revoking = keys.clone();
     spawn(async move { drop(revoking.follow_revocations(&api, &SystemClock::new()).await) });
-    let _of_a_killed_one = std::fs::remove_file(sockets.process());
+    // A killed process with the same ID has left its socket behind.
+    let _absent = std::fs::remove_file(sockets.process());
     let listener = UnixListener::bind(sockets.process())?;
     let (phase, mut phases) = watch::channel(Phase::Serving);
     let working = async {
         let Err(_ended) = follow_parent(&mut parent, &path, &keys).await;
         detach();
-        let is_needed = || {
-            matches!(*phase.borrow(), Phase::Serving)
-                && path.is_successor.load(Ordering::Relaxed)
-                && config.running_pods(|pods| pods.next().is_some())
-        };
-        while is_needed() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        drop(path.retire().await);
-        while !path.proxy.is_idle() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        outlive_parent(&path, &config, &phase).await;
     };
     tokio::select! {
         () = working => {}
@@ -92,11 +88,29 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     Ok(())
 }
 
-fn identity([certificate, key]: Keys) -> Identity {
-    Identity { certificate, key }
+/// Keeps the data path running without `steer` for as long as pods need it. Returns after its last connection has ended.
+async fn outlive_parent(path: &DataPath, config: &PathConfig, phase: &watch::Sender<Phase>) {
+    while is_needed(path, config, phase) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    drop(path.retire().await);
+    while !path.proxy.is_idle() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
-/// Reports the status and takes certificates, until `steer` ends.
+/// Returns whether this process is the one that serves the host, and pods still run there.
+fn is_needed(path: &DataPath, config: &PathConfig, phase: &watch::Sender<Phase>) -> bool {
+    matches!(*phase.borrow(), Phase::Serving)
+        && path.is_successor.load(Ordering::Relaxed)
+        && config.running_pods(|pods| pods.next().is_some())
+}
+
+fn identity(keys: Keys) -> Identity {
+    Identity { certificate: keys.certificate, key: keys.key }
+}
+
+/// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends.
 async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
     let mut changes = path.pods.lacks_policies.subscribe();
     let mut conflicts = path.pods.route_conflicts.condition.subscribe();
@@ -112,14 +126,15 @@ async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) ->
     }
 }
 
+/// Handles a connection of `steer`, which carries one call.
 async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>) -> io::Result<()> {
     let pods = &path.pods;
     match wire.receive().await? {
         Call::EndpointDown(pod) => wire.respond(pods.endpoint_down(&pod)).await,
         Call::EndpointUp(pod) => wire.respond(pods.endpoint_up(&pod)).await,
-        Call::Drain(pod, deadline) => wire.respond(pods.drain(&pod, deadline)).await,
-        Call::DrainRequests(pod, deadline) => wire.respond(pods.drain_requests(&pod, deadline)).await,
-        Call::Attach(pod, address) => {
+        Call::Drain(Drain { pod, deadline }) => wire.respond(pods.drain(&pod, deadline)).await,
+        Call::DrainRequests(Drain { pod, deadline }) => wire.respond(pods.drain_requests(&pod, deadline)).await,
+        Call::Attach(Attach { pod, address }) => {
             wire.respond(async { pods.attach(&pod, address).await.map_err(|error| error.to_string()) }).await
         }
         Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.meter()])).await,

@@ -1,56 +1,55 @@
 //! The data path in a process of its own, which outlives `steer`.
 //!
-//! Every start of `steer` starts such a process. It lists all objects, and then takes the listening sockets
-//! and the router from its predecessor, which keeps its connections (`handover`). So a restart is the same
-//! as an update. A retired process still drains pods and follows revocations, so later releases must keep the
-//! requests of the last two sockets.
+//! Every start of `steer` starts such a process. The new process lists all objects, and then takes the listening
+//! sockets and the router from its predecessor (`handover`). So a restart is the same as an update.
 //!
-//! | Socket | Content |
-//! |---|---|
-//! | the standard input | [`Start`] and each renewed certificate; back come [`Status`]es. It closes when either side ends |
-//! | `network/ID.sock` | a [`Call`] of the node agents |
-//! | `network/api` | a list, a watch or a write of the data path, or the connection of a monitor (`api`) |
+//! The predecessor keeps its open connections until they end. Until then it drains pods when the new `steer` tells it
+//! to, and watches revoked certificates through the API of the new `steer`. After an update or a rollback, the two
+//! ends of those sockets therefore belong to different releases.
+//!
+//! | Socket | Content | Ends |
+//! |---|---|---|
+//! | the standard input | [`Start`] and each renewed certificate; the process responds with its [`Status`] | the same program |
+//! | `network/ID.sock` | a [`protocol::Call`] of `steer` | any two releases |
+//! | `network/api` | a [`protocol::Request`] of the data path | any two releases |
 
 mod api;
+mod api_client;
 mod child;
 mod parent;
+mod protocol;
 mod wire;
 
 use super::PathConfig;
 pub use child::{NETWORK_ARGUMENT, serve_network};
 pub(super) use parent::NetworkProcess;
 use serde::{Deserialize, Serialize};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
-use steersman_domain::{Condition, Pod, Str, Uid};
+use std::net::SocketAddr;
+use steersman_domain::{Condition, Str};
 
-/// A certificate and its key.
-type Keys = [String; 2];
+/// The certificate of the node and its private key, as PEM.
+#[derive(Serialize, Deserialize)]
+struct Keys {
+    certificate: String,
+    key: String,
+}
 
+/// The first message of `steer` to a process that it has started.
 #[derive(Serialize, Deserialize)]
 struct Start {
+    /// The name of the socket on which the process takes calls.
     id: String,
     config: PathConfig,
     keys: Keys,
 }
 
+/// The response to [`Start`]. A running process sends it again whenever its conditions change.
 #[derive(Serialize, Deserialize)]
 enum Status {
+    /// The data path runs. `nodes` has the port on which each node listens.
     Running { nodes: Vec<(Str, u16)>, conditions: Vec<Condition> },
+    /// An address is unavailable. `code` is the error number of the operating system.
     CannotListen { address: SocketAddr, code: i32 },
+    /// The data path did not start for another reason.
     Failed(String),
-}
-
-/// A method of `TrafficDrain` or `Meter`, or a request of `handover`.
-#[derive(Clone, Serialize, Deserialize)]
-enum Call {
-    EndpointDown(Uid),
-    EndpointUp(Uid),
-    Drain(Uid, Duration),
-    DrainRequests(Uid, Duration),
-    Attach(Arc<Pod>, Ipv4Addr),
-    Metrics,
-    Retire,
-    Stop,
 }

@@ -1,8 +1,9 @@
 //! The network process as `steer` sees it. It is started again if it is killed.
 
 use super::api;
+use super::protocol::{Attach, Call, Drain};
 use super::wire::{self, Wire};
-use super::{Call, Keys, NETWORK_ARGUMENT, Start, Status};
+use super::{Keys, NETWORK_ARGUMENT, Start, Status};
 use crate::live::spawn;
 use crate::network::handover::Sockets;
 use crate::network::{PathConfig, PathError, PathPorts};
@@ -31,7 +32,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// Time for a call beyond its own deadline. It only ends the wait for a process that was suspended.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// That time for metrics, whose reader blocks its thread.
+/// Time for a call for metrics. It is shorter, because the reader of metrics blocks its thread.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds of the delay before a process that has ended is started again.
 const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
@@ -50,12 +51,25 @@ fn failed(error: impl std::fmt::Display) -> PathError {
 
 fn keys(identity: &mut watch::Receiver<Identity>) -> Keys {
     let Identity { certificate, key } = identity.borrow_and_update().clone();
-    [certificate, key]
+    Keys { certificate, key }
 }
 
 async fn call<T: DeserializeOwned>(socket: PathBuf, call: Call, deadline: Duration) -> io::Result<T> {
     let response = async { Wire::call(&socket, &call).await?.receive().await };
     tokio::time::timeout(deadline.saturating_add(CALL_TIMEOUT), response).await?
+}
+
+/// Runs this program again as a network process, and returns the connection to its standard input.
+fn spawn_process(config: &PathConfig) -> io::Result<Wire> {
+    let (own, other) = UnixStream::pair()?;
+    // This path names the running program, even if an update has replaced its file.
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0(config.shim.first().cloned().unwrap_or_default()).arg(NETWORK_ARGUMENT).arg(&config.data_dir);
+    // In a process group of its own, the process does not receive the signals of a terminal.
+    command.stdin(OwnedFd::from(other.into_std()?)).stdout(Stdio::null()).process_group(0);
+    let mut child = command.spawn()?;
+    std::thread::Builder::new().name("network-reaper".into()).spawn(move || child.wait())?;
+    Ok(Wire::new(own))
 }
 
 impl NetworkProcess {
@@ -66,7 +80,8 @@ impl NetworkProcess {
     ) -> Result<(Arc<Self>, Vec<(Str, u16)>, JoinHandle<()>), PathError> {
         let id = format!("{:016x}", ports.entropy.random());
         let sockets = Sockets::open(config.data_dir(), &id).map_err(failed)?;
-        let _of_an_earlier_start = std::fs::remove_file(sockets.api());
+        // An earlier start of `steer` has left its socket behind.
+        let _absent = std::fs::remove_file(sockets.api());
         let listener = UnixListener::bind(sockets.api()).map_err(failed)?;
         let process =
             Arc::new(NetworkProcess { id, sockets, cluster_cidr: config.cluster_cidr, conditions: Mutex::default() });
@@ -83,33 +98,22 @@ impl NetworkProcess {
 
     /// Starts a process, and sets the ports in `config` to those that it has got.
     async fn launch(&self, config: &mut PathConfig, keys: Keys) -> Result<Wire, PathError> {
-        let spawned = async {
-            let (own, other) = UnixStream::pair()?;
-            // The file may have been replaced by another release.
-            let mut command = Command::new("/proc/self/exe");
-            command.arg0(config.shim.first().cloned().unwrap_or_default()).arg(NETWORK_ARGUMENT).arg(&config.data_dir);
-            // A group of its own keeps the signals of a terminal away.
-            command.stdin(OwnedFd::from(other.into_std()?)).stdout(Stdio::null()).process_group(0);
-            let mut child = command.spawn()?;
-            drop(command);
-            std::thread::Builder::new().name("network-reaper".into()).spawn(move || child.wait())?;
-            let mut wire = Wire::new(own);
-            wire.send(&Start { id: self.id.clone(), config: config.clone(), keys }).await?;
-            wire.receive().await.map(|status| (wire, status))
-        };
-        match spawned.await.map_err(failed)? {
-            (wire, Status::Running { nodes, conditions }) => {
+        let mut wire = spawn_process(config).map_err(failed)?;
+        wire.send(&Start { id: self.id.clone(), config: config.clone(), keys }).await.map_err(failed)?;
+        match wire.receive().await.map_err(failed)? {
+            Status::Running { nodes, conditions } => {
                 config.nodes = nodes;
                 *self.conditions.lock() = conditions;
                 Ok(wire)
             }
-            (_, Status::CannotListen { address, code }) => {
+            Status::CannotListen { address, code } => {
                 Err(PathError::Listen { address, source: io::Error::from_raw_os_error(code) })
             }
-            (_, Status::Failed(error)) => Err(failed(error)),
+            Status::Failed(error) => Err(failed(error)),
         }
     }
 
+    /// Passes renewed certificates to the process, records its conditions, and replaces it when it ends.
     async fn supervise(&self, mut child: Wire, mut config: PathConfig, mut identity: watch::Receiver<Identity>) {
         let mut delay = RESTART.first;
         loop {
@@ -138,8 +142,8 @@ impl NetworkProcess {
         }
     }
 
-    /// Tells all network processes, since retired ones have connections too. A failure changes nothing for
-    /// the agent: the next process reads the state of pods itself.
+    /// Sends a call to all network processes, since retired processes have connections too. A failure is only
+    /// logged: a process that replaces a failed one reads the state of the pods itself.
     async fn tell(&self, message: Call, deadline: Duration) {
         let mut calls = JoinSet::new();
         for socket in self.sockets.processes() {
@@ -180,11 +184,11 @@ impl TrafficDrain for NetworkProcess {
     }
 
     async fn drain(&self, pod: &Uid, deadline: Duration) {
-        self.tell(Call::Drain(pod.clone(), deadline), deadline).await;
+        self.tell(Call::Drain(Drain { pod: pod.clone(), deadline }), deadline).await;
     }
 
     async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
-        self.tell(Call::DrainRequests(pod.clone(), deadline), deadline).await;
+        self.tell(Call::DrainRequests(Drain { pod: pod.clone(), deadline }), deadline).await;
     }
 
     fn is_routed(&self) -> bool {
@@ -196,8 +200,8 @@ impl TrafficDrain for NetworkProcess {
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {
-        let attached: Result<(), String> =
-            call(self.sockets.process(), Call::Attach(pod.clone(), address), Duration::ZERO).await?;
+        let attach = Call::Attach(Attach { pod: pod.clone(), address });
+        let attached: Result<(), String> = call(self.sockets.process(), attach, Duration::ZERO).await?;
         attached.map_err(io::Error::other)
     }
 

@@ -1,4 +1,5 @@
-//! Messages as lines of JSON on a Unix socket. Each call has its own connection, and closing that cancels it.
+//! Messages as lines of JSON on a Unix socket. Each call has its own connection. The caller cancels a
+//! call by closing the connection.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,13 +35,15 @@ impl Wire {
     /// Connects, and sends a request.
     pub(super) async fn call(socket: &Path, request: &impl Serialize) -> io::Result<Self> {
         let request = line(request)?;
-        // Tokio would wait for a poll of its sockets first, which a busy runtime delays by milliseconds.
+        // The request is written without tokio. Tokio would first wait until it has polled the new socket, and a busy
+        // runtime delays that poll by milliseconds.
         let stream = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         stream.set_nonblocking(true)?;
         stream.connect(&SockAddr::unix(socket)?)?;
         let sent = (&stream).write(&request)?;
         let mut wire = Wire::new(UnixStream::from_std(stream.into())?);
-        wire.stream.write_all(&request[sent..]).await.map(|()| wire)
+        wire.stream.write_all(&request[sent..]).await?;
+        Ok(wire)
     }
 
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
@@ -56,14 +59,19 @@ impl Wire {
         Ok(serde_json::from_slice(&std::mem::take(&mut self.partial))?)
     }
 
-    /// Sends the result of some work, unless the caller stops waiting for it.
+    /// Sends the result of some work, unless the caller cancels its call first.
     pub(super) async fn respond<T: Serialize>(&mut self, work: impl Future<Output = T>) -> io::Result<()> {
-        let response = tokio::select! {
-            biased;
-            response = work => response,
-            _ = self.stream.fill_buf() => return Err(io::ErrorKind::BrokenPipe.into()),
-        };
+        let response = self.unless_cancelled(work).await?;
         self.send(&response).await
+    }
+
+    /// Returns the result of some work. If the caller closes the connection first, the work is dropped.
+    pub(super) async fn unless_cancelled<T>(&mut self, work: impl Future<Output = T>) -> io::Result<T> {
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            _ = self.stream.fill_buf() => Err(io::ErrorKind::BrokenPipe.into()),
+        }
     }
 }
 
