@@ -3,11 +3,14 @@
 //! Two files may import each other; a cycle of more files is a subject without an order to read it
 //! in. A module and the modules that it contains are one subject, so imports between them do not
 //! count. Neither do tests.
+//!
+//! Folders can form a cycle although none of their files do. [`top_level_cycles`] finds those.
 
 use crate::tree::File;
 use std::collections::{BTreeMap, BTreeSet};
+use syn::punctuated::Punctuated;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Item, ItemMod, ItemUse, UseTree};
+use syn::{Attribute, Expr, Item, ItemMod, ItemUse, Token, UseTree};
 
 /// Largest cycle that is allowed.
 const MAX_FILES: usize = 2;
@@ -19,28 +22,56 @@ type Path = Vec<String>;
 /// as `adapters/http/src/lib.rs`.
 #[must_use]
 pub fn import_cycles(files: &[File], root: &str) -> Vec<String> {
+    let mut errors = Vec::new();
+    for cycle in cycles_in(&imports_of_files(files, root)) {
+        if cycle.len() > MAX_FILES {
+            errors.push(format!("{root}: {} files import each other in a cycle: {}", cycle.len(), cycle.join(", ")));
+        }
+    }
+    errors
+}
+
+/// Returns a sentence for each cycle between the top-level modules of the crate with this root file. The imports of
+/// a module include those of all modules within it. Here even two modules must not import each other.
+#[must_use]
+pub fn top_level_cycles(files: &[File], root: &str) -> Vec<String> {
+    let mut imports: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
+    for (module, targets) in imports_of_files(files, root) {
+        // The root contains every module, so it is neither the source nor the target of an import.
+        for target in targets {
+            if module[0] != target[0] {
+                imports.entry(module[..1].to_vec()).or_default().insert(target[..1].to_vec());
+            }
+        }
+    }
+    let mut errors = Vec::new();
+    for cycle in cycles_in(&imports) {
+        let names = cycle.join(", ");
+        errors.push(format!("{root}: the modules {names} import each other: move what they share below them"));
+    }
+    errors
+}
+
+/// Returns for each file of a crate the other files whose items it names.
+fn imports_of_files(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>> {
     let texts: BTreeMap<&str, &str> = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
     let dir = root.rsplit_once('/').map_or("", |(dir, _)| dir);
     let mut modules = Modules { texts, found: BTreeMap::new() };
     modules.add(Path::new(), root, dir);
-    let imports = modules.imports();
-    let mut errors = Vec::new();
-    let mut done = BTreeSet::new();
+    modules.imports()
+}
+
+/// Returns the names in each largest group of modules that all reach each other.
+fn cycles_in(imports: &BTreeMap<Path, BTreeSet<Path>>) -> BTreeSet<Vec<String>> {
+    let mut cycles = BTreeSet::new();
     for module in imports.keys() {
-        if done.contains(module) {
-            continue;
-        }
-        let cycle: Vec<&Path> = reachable(&imports, module)
-            .into_iter()
-            .filter(|other| reachable(&imports, other).contains(module))
-            .collect();
-        done.extend(cycle.iter().copied());
-        if cycle.len() > MAX_FILES {
-            let names: Vec<String> = cycle.iter().map(|path| path.join("::")).collect();
-            errors.push(format!("{root}: {} files import each other in a cycle: {}", cycle.len(), names.join(", ")));
+        let mut cycle = reachable(imports, module);
+        cycle.retain(|other| reachable(imports, other).contains(module));
+        if !cycle.is_empty() {
+            cycles.insert(cycle.iter().map(|path| path.join("::")).collect());
         }
     }
-    errors
+    cycles
 }
 
 /// Returns the modules that a module imports, also through others.
@@ -173,6 +204,16 @@ impl<'ast> Visit<'ast> for References<'_> {
         self.import(&item.tree, &Path::new());
     }
 
+    /// Looks into the arguments of macros that take expressions, such as `vec!` and `format!`.
+    fn visit_macro(&mut self, call: &'ast syn::Macro) {
+        self.visit_path(&call.path);
+        if let Ok(arguments) = call.parse_body_with(Punctuated::<Expr, Token![,]>::parse_terminated) {
+            for argument in &arguments {
+                self.visit_expr(argument);
+            }
+        }
+    }
+
     fn visit_path(&mut self, path: &'ast syn::Path) {
         let segments: Path = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
         if segments.len() > 1
@@ -184,9 +225,12 @@ impl<'ast> Visit<'ast> for References<'_> {
     }
 }
 
+/// Returns whether a `cfg` names `test`. The feature `testing` does not count: its code is part of the library.
 fn is_test(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
-        syn::Meta::List(list) if list.path.is_ident("cfg") => list.tokens.to_string().contains("test"),
+        syn::Meta::List(list) if list.path.is_ident("cfg") => {
+            list.tokens.to_string().split(|ch: char| !ch.is_alphanumeric()).any(|word| word == "test")
+        }
         _ => false,
     })
 }
@@ -195,10 +239,12 @@ fn is_test(attributes: &[Attribute]) -> bool {
 mod tests {
     use super::*;
 
+    fn tree(files: &[(&str, &str)]) -> Vec<File> {
+        files.iter().map(|(path, text)| File { path: format!("src/{path}"), text: (*text).to_owned() }).collect()
+    }
+
     fn cycles(files: &[(&str, &str)]) -> Vec<String> {
-        let files: Vec<File> =
-            files.iter().map(|(path, text)| File { path: format!("src/{path}"), text: (*text).to_owned() }).collect();
-        import_cycles(&files, "src/lib.rs")
+        import_cycles(&tree(files), "src/lib.rs")
     }
 
     const LIB: (&str, &str) = ("lib.rs", "mod a; mod b; mod c;");
@@ -228,6 +274,39 @@ mod tests {
             ("a.rs", "use crate::b::B;"),
             ("b.rs", "use crate::c::C;"),
             ("c.rs", "use crate::A;"),
+        ]);
+        assert_eq!(errors.len(), 1, "{errors:?}");
+    }
+
+    #[test]
+    fn folders_that_import_each_other_through_different_files_are_found() {
+        let with_last_file = |text| {
+            tree(&[
+                LIB,
+                ("a.rs", "mod one; mod two;"),
+                ("a/one.rs", "use crate::b::B;"),
+                ("a/two.rs", "use super::one::One;"),
+                ("b.rs", "mod inner;"),
+                ("c.rs", "use crate::a::A;"),
+                ("b/inner.rs", text),
+            ])
+        };
+        let circular = with_last_file("use crate::a::two::Two;");
+        assert!(import_cycles(&circular, "src/lib.rs").is_empty());
+        assert_eq!(
+            top_level_cycles(&circular, "src/lib.rs"),
+            ["src/lib.rs: the modules a, b import each other: move what they share below them"]
+        );
+        assert!(top_level_cycles(&with_last_file("use super::B;"), "src/lib.rs").is_empty());
+    }
+
+    #[test]
+    fn arguments_of_macros_and_the_feature_testing_count() {
+        let errors = cycles(&[
+            ("lib.rs", r#"mod a; mod b; #[cfg(feature = "testing")] mod c;"#),
+            ("a.rs", "use crate::b::B;"),
+            ("b.rs", "use crate::c::C;"),
+            ("c.rs", "fn c() { vec![crate::a::one(), 2]; }"),
         ]);
         assert_eq!(errors.len(), 1, "{errors:?}");
     }
