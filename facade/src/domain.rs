@@ -1,9 +1,31 @@
 //! Objects and ports. The types in [`kinds`] are also available directly, as `domain::Pod`.
 
-// Everything else of the crate stays reachable for programs written for earlier versions.
+pub mod kinds;
+
 #[doc(hidden)]
-pub use steersman_domain::*;
+pub use kinds::*;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use steersman_domain::testing;
 pub use steersman_domain::{
     Condition, Extra, Key, Kind, LabelSelector, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference,
-    Quantity, Resource, Revision, Stored, Str, Time, Uid, healing, kinds, meter, ports, repository, selector, usage,
+    Quantity, Resource, Revision, Stored, Str, Time, Uid, healing, meter, ports, repository, selector, usage,
 };
+
+// These names stay reachable for programs written for earlier versions.
+#[doc(hidden)]
+pub use steersman_domain::{
+    Backoff, DEFAULT_REGISTRY, DEFAULT_TAG, DockerConfig, ImageReference, InvalidImageName, KindInfo, KindNames,
+    LabelSelectorRequirement, MAX_SERIES, REPORT_LIFETIME, ReportError, ReportedMetrics, ReportedValue, Series, Shared,
+    amounts, canonical_registry, container_network, cron, dynamic, fencing, indexes, is_digest, ledger, limits, map,
+    meta, names, network_policy, object, quantity, quota, recovery, reported, sharing, spans, time, validate,
+};
+#[allow(deprecated)]
+#[doc(hidden)]
+pub use steersman_domain::{MOST_SERIES, REPORT_LIFE, Reported};
+
+// Programs written for 0.1.0 and 0.1.1 enable the feature `testing` of `steersman-domain` directly, and use its module
+// as `domain::testing`. This crate cannot see that feature, and only a glob imports a name that may be absent.
+#[cfg(not(feature = "testing"))]
+#[doc(hidden)]
+pub use steersman_domain::*;

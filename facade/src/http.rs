@@ -1,9 +1,15 @@
 //! The HTTP API: mounting it in a host program, its users, and a client for remote clusters.
 
-// Everything else of the crate stays reachable for programs written for earlier versions.
-#[doc(hidden)]
-pub use steersman_http::*;
 pub use steersman_http::{
     AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, HttpApi, InvalidAuthentication,
     InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
+};
+
+// These names stay reachable for programs written for earlier versions.
+#[doc(hidden)]
+pub use steersman_http::{
+    ApiService, BoxError, ForeignClient, Joins, LinkIssuer, LogRelay, MessageLink, Mirrored, Peers, PodNames, REQUEST,
+    RemoteWorkers, RotatingFile, ServiceConfig, Transport, Uplink, WithoutStreams, api_server, auth, claim_for_server,
+    client, create_join_token, join_cluster, join_servers, k4s, keep_renewed, open_volume_restore, reader, serve,
+    tunnel,
 };

@@ -2,7 +2,9 @@
 
 use crate::tree::File;
 use syn::visit::{self, Visit};
-use syn::{Expr, FnArg, ImplItemFn, ItemFn, Local, LocalInit, Pat, Signature, Type, Visibility};
+use syn::{
+    Expr, FnArg, ImplItemFn, ItemFn, ItemMod, ItemUse, Local, LocalInit, Pat, Signature, Type, UseTree, Visibility,
+};
 
 /// Returns the Rust files that the rules apply to. Those of a release never change.
 fn sources(files: &[File]) -> impl Iterator<Item = &File> {
@@ -117,6 +119,66 @@ impl Visit<'_> for TupleBindings {
     }
 }
 
+/// The one permitted glob, with its file. The comment beside it gives the reason.
+const PERMITTED_GLOB: (&str, &str) = ("facade/src/domain.rs", "steersman_domain");
+
+/// Returns a sentence for each `pub use …::*` in the facade, unless the glob names a module that the same file
+/// declares. Any other glob can lead to another crate, and would release each name that the crate gains.
+///
+/// # Panics
+/// When a file is not valid Rust.
+#[must_use]
+pub fn glob_exports(files: &[File]) -> Vec<String> {
+    let mut errors = Vec::new();
+    for file in sources(files).filter(|file| file.path.starts_with("facade/src/")) {
+        let mut found = GlobExports::default();
+        found.visit_file(&parse(file));
+        for path in found.globs {
+            let is_own = found.modules.iter().any(|module| module == path.trim_start_matches("self::"));
+            if !is_own && (file.path.as_str(), path.as_str()) != PERMITTED_GLOB {
+                errors.push(format!("{}: `pub use {path}::*` releases every later name: list the names", file.path));
+            }
+        }
+    }
+    errors
+}
+
+#[derive(Default)]
+struct GlobExports {
+    /// The paths before the `*` of public imports.
+    globs: Vec<String>,
+    /// The names of the modules that the file declares.
+    modules: Vec<String>,
+}
+
+impl GlobExports {
+    fn add(&mut self, tree: &UseTree, prefix: &[String]) {
+        match tree {
+            UseTree::Path(path) => self.add(&path.tree, &[prefix, &[path.ident.to_string()]].concat()),
+            UseTree::Group(group) => {
+                for item in &group.items {
+                    self.add(item, prefix);
+                }
+            }
+            UseTree::Glob(_) => self.globs.push(prefix.join("::")),
+            UseTree::Name(_) | UseTree::Rename(_) => {}
+        }
+    }
+}
+
+impl Visit<'_> for GlobExports {
+    fn visit_item_mod(&mut self, module: &ItemMod) {
+        self.modules.push(module.ident.to_string());
+        visit::visit_item_mod(self, module);
+    }
+
+    fn visit_item_use(&mut self, item: &ItemUse) {
+        if matches!(item.vis, Visibility::Public(_)) {
+            self.add(&item.tree, &[]);
+        }
+    }
+}
+
 fn parse(file: &File) -> syn::File {
     syn::parse_file(&file.text).unwrap_or_else(|error| panic!("{}: {error}", file.path))
 }
@@ -136,6 +198,19 @@ mod tests {
             ["a.rs:5: remove the blank line between the imports"]
         );
         assert!(split_imports(&file("mod m;\n\nuse a;\nuse b;\n\npub use c;\n")).is_empty());
+    }
+
+    #[test]
+    fn public_globs_of_other_crates_are_found_in_the_facade() {
+        let in_facade = |text: &str| glob_exports(&[File { path: "facade/src/a.rs".into(), text: text.into() }]);
+        assert_eq!(
+            in_facade("#[doc(hidden)] pub use steersman_domain::*;"),
+            ["facade/src/a.rs: `pub use steersman_domain::*` releases every later name: list the names"]
+        );
+        assert_eq!(in_facade("pub mod old { pub use other::{A, api::*}; } pub use crate::alias::*;").len(), 2);
+        assert!(in_facade("use other::*; pub(crate) use other::*; pub use other::{A, api};").is_empty());
+        assert!(in_facade("mod own; pub use own::*; pub use self::own::*;").is_empty());
+        assert!(glob_exports(&file("pub use other::*;")).is_empty());
     }
 
     #[test]

@@ -46,6 +46,13 @@ fn there_are_no_large_import_cycles() {
 }
 
 #[test]
+fn top_level_modules_of_the_facade_and_the_client_have_one_direction() {
+    for root in ["facade/src/lib.rs", "facade/src/bin/steer/main.rs", "adapters/cli/src/lib.rs"] {
+        assert_none(&cycles::top_level_cycles(files(), root));
+    }
+}
+
+#[test]
 fn the_domain_depends_on_no_executor_or_system_crate() {
     assert_none(&dependencies::forbidden_in_domain(metadata()));
 }
@@ -115,4 +122,9 @@ fn private_functions_take_no_tuples() {
 #[test]
 fn statements_bind_one_value() {
     assert_none(&style::tuple_bindings(files()));
+}
+
+#[test]
+fn the_facade_lists_the_names_that_it_exports() {
+    assert_none(&style::glob_exports(files()));
 }
