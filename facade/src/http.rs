@@ -8,8 +8,8 @@ pub use steersman_http::{
 // These names stay reachable for programs written for earlier versions.
 #[doc(hidden)]
 pub use steersman_http::{
-    ApiService, BoxError, ForeignClient, Joins, LinkIssuer, LogRelay, MessageLink, Mirrored, Peers, PodNames, REQUEST,
-    RemoteWorkers, RotatingFile, ServiceConfig, Transport, Uplink, WithoutStreams, api_server, auth, claim_for_server,
-    client, create_join_token, join_cluster, join_servers, k4s, keep_renewed, open_volume_restore, reader, serve,
-    tunnel,
+    ApiService, ApiServiceBuilder, BoxError, ForeignClient, Joins, LinkIssuer, LogRelay, MessageLink, Mirrored, Peers,
+    PodNames, REQUEST, RemoteWorkers, RotatingFile, ServiceConfig, Transport, Uplink, WithoutStreams, api_server, auth,
+    claim_for_server, client, create_join_token, join_cluster, join_servers, k4s, keep_renewed, open_volume_restore,
+    reader, serve, tunnel,
 };
