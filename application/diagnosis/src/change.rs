@@ -1,88 +1,163 @@
-//! The change that has brought a failure. The history has its author; without one, the earlier revisions of a workload
-//! and the managed fields tell most of it.
+//! Finds the change that has brought a failure.
+//!
+//! The best source is the history of an object, which has each changed field and its author. Kubernetes keeps no
+//! history. There, the earlier revisions of a workload show what has changed, and the managed fields show who did it.
 
 use crate::edit::{Edit, Field};
 use crate::finding::{Suspect, named};
+use crate::kinds::embedded::{ManagedFields, RevisionData};
 use crate::scene::Want;
 use crate::view::View;
 use serde_json::{Value, json};
 use steersman_domain::{ControllerRevision, Key, Object, ObjectMeta, ReplicaSet, Time};
 use steersman_kubernetes::differences;
 
-/// Returns the last time and the manager of the fields whose names contain a word.
-fn manager(meta: &ObjectMeta, word: &str) -> Option<(Time, String)> {
-    let entries: Vec<Value> = serde_json::from_str(meta.extra.get("managedFields")?).ok()?;
-    let owns = |entry: &&Value| entry["subresource"] != "status" && entry["fieldsV1"].to_string().contains(word);
-    let dated = |entry: &Value| Some((Time::parse(entry["time"].as_str()?).ok()?, entry["manager"].as_str()?.into()));
-    entries.iter().filter(owns).filter_map(dated).max()
+/// A change that may have brought a failure.
+struct Change {
+    /// What has happened, such as `secret/tls was deleted`.
+    what: String,
+    time: Time,
+    /// The author, or empty if it is unknown.
+    by: String,
+}
+
+impl Change {
+    /// Returns the change that an edit has made, if the edit concerns the suspected fields.
+    fn of(edit: &Edit, suspect: &Suspect) -> Option<Self> {
+        Some(Change { what: edit.describe(suspect)?, time: edit.time, by: edit.by.clone() })
+    }
+}
+
+/// One version of the pod template of a workload.
+struct Revision {
+    number: i64,
+    created: Time,
+    template: Value,
+}
+
+impl Revision {
+    fn of_replica_set(set: &ReplicaSet) -> Option<Self> {
+        let number = set.metadata.annotations.get("deployment.kubernetes.io/revision")?.parse().ok()?;
+        // The controller adds this label, which differs in every revision.
+        let mut template = (*set.spec.template).clone();
+        template.metadata.labels.remove("pod-template-hash");
+        Some(Revision { number, created: set.metadata.creation_timestamp?, template: json!(template) })
+    }
+
+    fn of_controller_revision(revision: &ControllerRevision) -> Option<Self> {
+        let template = RevisionData::of(revision).spec.template?;
+        Some(Revision { number: revision.revision, created: revision.metadata.creation_timestamp?, template })
+    }
+}
+
+/// A write that the managed fields of an object record. Later writes are greater.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Write {
+    time: Time,
+    manager: String,
+}
+
+/// Returns the last write by a manager that owns a field with this name, or by any manager if there is no name. Writes
+/// of the status do not count.
+fn last_write(meta: &ObjectMeta, field: Option<&str>) -> Option<Write> {
+    let mut writes = Vec::new();
+    for entry in ManagedFields::of(meta) {
+        if entry.subresource != "status"
+            && field.is_none_or(|name| entry.owns(name))
+            && let Some(time) = entry.time
+            && let Some(manager) = entry.manager
+        {
+            writes.push(Write { time, manager });
+        }
+    }
+    writes.into_iter().max()
+}
+
+/// Returns the name of the field at the end of a path: `args` for `spec.containers[web].args[0]`.
+fn field_name(path: &str) -> &str {
+    let last = path.rsplit_once('.').map_or(path, |(_, last)| last);
+    last.split_once('[').map_or(last, |(name, _)| name)
 }
 
 impl<'a> View<'a> {
+    /// Describes the latest change of a suspected field. If none is known, it describes where a suspect came from.
     pub(crate) fn change(&self, suspects: &[Suspect]) -> Option<String> {
-        let latest = suspects.iter().filter_map(|suspect| self.last_edit(suspect)).max_by_key(|(_, edit)| edit.time);
-        let (what, Edit { time, by, .. }) = latest.or_else(|| suspects.iter().find_map(|it| self.origin(it)))?;
-        let by = if by.is_empty() { by } else { format!(" by {by}") };
-        Some(format!("{what}{by}, {} ago", self.age(Some(time))))
+        let latest = suspects.iter().filter_map(|suspect| self.last_change(suspect)).max_by_key(|change| change.time);
+        let change = match latest {
+            Some(change) => change,
+            None => suspects.iter().find_map(|suspect| self.origin(suspect))?,
+        };
+        let age = self.age(Some(change.time));
+        if change.by.is_empty() {
+            Some(format!("{}, {age} ago", change.what))
+        } else {
+            Some(format!("{} by {}, {age} ago", change.what, change.by))
+        }
     }
 
-    fn edits(&self, key: &Key) -> &'a [Edit] {
-        let edits = self.scene.edits.get(key).map(Vec::as_slice).unwrap_or_else(|| {
+    /// Returns the edits of an object, oldest first.
+    fn history(&self, key: &Key) -> &'a [Edit] {
+        let Some(edits) = self.scene.edits.get(key) else {
             self.want(Want::History(key.clone()));
-            &[]
-        });
-        // Earlier ones are of another object with that name.
-        &edits[edits.iter().rposition(|edit| edit.r#type == "ADDED").unwrap_or(0)..]
+            return &[];
+        };
+        // The edits before the last creation belong to an earlier object with the same name.
+        let creation = edits.iter().rposition(Edit::is_creation).unwrap_or(0);
+        &edits[creation..]
     }
 
-    fn last_edit(&self, suspect: &Suspect) -> Option<(String, Edit)> {
-        let mut edits = self.edits(&suspect.key).iter().rev().filter(|edit| suspect.is_in_time(edit.time));
-        let recorded = edits.find_map(|edit| Some((edit.describe(suspect)?, edit.clone())));
-        recorded.or_else(|| self.last_rollout(suspect).and_then(|edit| Some((edit.describe(suspect)?, edit))))
+    fn last_change(&self, suspect: &Suspect) -> Option<Change> {
+        for edit in self.history(&suspect.key).iter().rev() {
+            if suspect.is_in_time(edit.time)
+                && let Some(change) = Change::of(edit, suspect)
+            {
+                return Some(change);
+            }
+        }
+        Change::of(&self.last_rollout(suspect)?, suspect)
     }
 
-    /// Returns the difference between the last two templates of a workload.
+    /// Reconstructs the last edit of a workload from the difference between its last two templates.
     fn last_rollout(&self, suspect: &Suspect) -> Option<Edit> {
         let workload = self.scene.snapshot.object(&suspect.key)?;
-        let of_set = |set: &'a ReplicaSet| {
-            let mut template = (*set.spec.template).clone();
-            template.metadata.labels.remove("pod-template-hash");
-            let number = set.metadata.annotations.get("deployment.kubernetes.io/revision")?.parse().ok()?;
-            Some((number, &set.metadata, json!(template)))
-        };
-        let of_revision = |revision: &'a ControllerRevision| {
-            let mut data: Value = serde_json::from_str(revision.extra.get("data")?).ok()?;
-            Some((revision.revision, &revision.metadata, data.pointer_mut("/spec/template")?.take()))
-        };
-        let mut revisions: Vec<(i64, &ObjectMeta, Value)> = match workload {
-            Object::Deployment(it) => self.controlled(&it.metadata).into_iter().filter_map(of_set).collect(),
-            Object::StatefulSet(_) | Object::DaemonSet(_) => {
-                self.controlled(workload.meta()).into_iter().filter_map(of_revision).collect()
+        let mut revisions = self.revisions(workload);
+        revisions.retain(|revision| suspect.is_in_time(revision.created));
+        revisions.sort_by_key(|revision| revision.number);
+        let [.., old, new] = &revisions[..] else { return None };
+
+        let mut fields = Vec::new();
+        for difference in differences(&old.template, &new.template) {
+            let path = format!("spec.template.{}", difference.path);
+            fields.push(Field { path, from: difference.from, to: difference.to });
+        }
+        let write = last_write(workload.meta(), Some(field_name(&fields.first()?.path)));
+        let by = write.map(|write| write.manager).unwrap_or_default();
+        Some(Edit { r#type: "MODIFIED".into(), time: new.created, by, differences: fields })
+    }
+
+    fn revisions(&self, workload: &Object) -> Vec<Revision> {
+        match workload {
+            Object::Deployment(_) => {
+                self.controlled(workload.meta()).into_iter().filter_map(Revision::of_replica_set).collect()
             }
-            _ => return None,
-        };
-        revisions.retain(|(_, meta, _)| meta.creation_timestamp.is_some_and(|time| suspect.is_in_time(time)));
-        revisions.sort_by_key(|(number, ..)| *number);
-        let [.., (_, _, old), (_, meta, new)] = &revisions[..] else { return None };
-        let field = |it: steersman_kubernetes::Difference| Field {
-            path: format!("spec.template.{}", it.path),
-            from: it.from,
-            to: it.to,
-        };
-        let differences: Vec<Field> = differences(old, new).into_iter().map(field).collect();
-        let name = differences.first()?.path.rsplit('.').next()?.split('[').next()?;
-        let by = manager(workload.meta(), &format!("\"f:{name}\"")).map(|(_, by)| by).unwrap_or_default();
-        Some(Edit { r#type: "MODIFIED".into(), time: meta.creation_timestamp?, by, differences })
+            Object::StatefulSet(_) | Object::DaemonSet(_) => {
+                self.controlled(workload.meta()).into_iter().filter_map(Revision::of_controller_revision).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the creation of an object, or its last write if that is all that is known.
-    fn origin(&self, suspect: &Suspect) -> Option<(String, Edit)> {
+    fn origin(&self, suspect: &Suspect) -> Option<Change> {
         let meta = self.scene.snapshot.object(&suspect.key)?.meta();
         let object = named(&suspect.key);
-        if let Some(edit) = self.edits(&suspect.key).first().filter(|edit| edit.r#type == "ADDED") {
-            return Some((format!("{object} was created"), edit.clone()));
+        if let Some(first) = self.history(&suspect.key).first()
+            && first.is_creation()
+        {
+            return Some(Change { what: format!("{object} was created"), time: first.time, by: first.by.clone() });
         }
-        let (time, by) = manager(meta, "")?;
-        let verb = if meta.creation_timestamp == Some(time) { "created" } else { "last written" };
-        Some((format!("{object} was {verb}"), Edit { time, by, ..Edit::default() }))
+        let write = last_write(meta, None)?;
+        let verb = if meta.creation_timestamp == Some(write.time) { "created" } else { "last written" };
+        Some(Change { what: format!("{object} was {verb}"), time: write.time, by: write.manager })
     }
 }

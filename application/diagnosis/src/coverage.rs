@@ -19,20 +19,33 @@ pub struct Coverage {
     pub seen: Time,
     /// The reason why it is not current now.
     pub lost: Option<String>,
-    /// The earlier times in which it was not: start, end, and the kinds or `anything`.
+    /// The earlier spans in which it was not current: the start, the end, and the kinds that it missed or `anything`.
     pub gaps: Vec<(Time, Time, String)>,
 }
 
 impl Coverage {
     /// Returns why the mirror has nothing of a collection.
     pub fn refusal(&self, collection: &Collection) -> Option<String> {
-        let reason = |namespace: &str| self.unseen.get(&collection.within(namespace)).cloned();
-        reason("").or_else(|| match collection.namespace() {
-            _ if self.namespaces.is_empty() => None,
-            "" => self.namespaces.iter().map(|namespace| reason(namespace)).collect::<Option<Vec<_>>>()?.pop(),
-            own if self.namespaces.iter().any(|namespace| namespace == own) => reason(own),
+        if let Some(reason) = self.unseen.get(&collection.within("")) {
+            return Some(reason.clone());
+        }
+        if self.namespaces.is_empty() {
+            return None;
+        }
+        match collection.namespace() {
+            "" => self.refusal_in_every_namespace(collection),
+            own if self.namespaces.iter().any(|namespace| namespace == own) => self.unseen.get(collection).cloned(),
             _ => Some(self.confinement()),
-        })
+        }
+    }
+
+    /// Returns the reason of the last namespace, if the mirror can read the kind in none of its namespaces.
+    fn refusal_in_every_namespace(&self, collection: &Collection) -> Option<String> {
+        let mut last_reason = None;
+        for namespace in &self.namespaces {
+            last_reason = Some(self.unseen.get(&collection.within(namespace))?);
+        }
+        last_reason.cloned()
     }
 
     fn confinement(&self) -> String {
@@ -41,28 +54,35 @@ impl Coverage {
 
     /// Returns the reasons to doubt the mirror's objects of a kind with or without namespaces.
     pub fn doubts(&self, collection: &Collection, is_namespaced: bool) -> Vec<String> {
-        let is_wide = collection.namespace().is_empty();
-        let concerns = |other: &Collection| {
-            other.within("") == collection.within("")
-                && (is_wide || other.namespace().is_empty() || other == collection)
-        };
-        let flaws = self.flaws.iter().chain(&self.unseen).filter(|(other, _)| concerns(other));
-        let mut doubts: Vec<String> =
-            flaws.map(|(other, why)| format!("{}: {why}", other.key().qualified_plural())).collect();
-        doubts.extend((is_wide && is_namespaced && !self.namespaces.is_empty()).then(|| self.confinement()));
+        let mut doubts = Vec::new();
+        for (flawed, reason) in self.flaws.iter().chain(&self.unseen) {
+            if overlap(collection, flawed) {
+                doubts.push(format!("{}: {reason}", flawed.key().qualified_plural()));
+            }
+        }
+        if is_namespaced && collection.namespace().is_empty() && !self.namespaces.is_empty() {
+            doubts.push(self.confinement());
+        }
         doubts
     }
 
     /// Returns why the mirror's state of a time, or of the present, is older than that.
     pub fn staleness(&self, at: Option<Time>) -> Option<String> {
-        let current = self.lost.as_ref().filter(|_| at.is_none_or(|at| at > self.seen));
-        let current = current.map(|why| format!("this is the state of {}: {why}", self.seen));
-        current.or_else(|| {
-            let (from, to, what) =
-                self.gaps.iter().find(|(from, to, _)| at.is_some_and(|at| *from < at && at < *to))?;
-            Some(format!("the mirror did not record {what} from {from} to {to}: it dates those changes at the end"))
-        })
+        if let Some(reason) = &self.lost
+            && at.is_none_or(|at| at > self.seen)
+        {
+            return Some(format!("this is the state of {}: {reason}", self.seen));
+        }
+        let at = at?;
+        let (from, to, what) = self.gaps.iter().find(|(from, to, _)| *from < at && at < *to)?;
+        Some(format!("the mirror did not record {what} from {from} to {to}: it dates those changes at the end"))
     }
+}
+
+/// Returns whether an object can belong to both collections.
+fn overlap(one: &Collection, other: &Collection) -> bool {
+    let is_same_kind = one.within("") == other.within("");
+    is_same_kind && (one.namespace().is_empty() || other.namespace().is_empty() || one == other)
 }
 
 #[cfg(test)]
@@ -74,11 +94,14 @@ mod tests {
         Collection::of(&Key::new(Kind::Secret, namespace, ""))
     }
 
+    fn refusals(coverage: &Coverage) -> [bool; 4] {
+        ["", "a", "b", "c"].map(|namespace| coverage.refusal(&secrets(namespace)).is_some())
+    }
+
     #[test]
     fn a_collection_is_refused_only_if_no_part_of_it_is_seen() {
         let mut coverage = Coverage { namespaces: vec!["a".into(), "b".into()], ..Coverage::default() };
         coverage.unseen.insert(secrets("a"), "forbidden".into());
-        let refusals = |coverage: &Coverage| ["", "a", "b", "c"].map(|it| coverage.refusal(&secrets(it)).is_some());
         assert_eq!(refusals(&coverage), [false, true, false, true]);
         assert_eq!(
             coverage.doubts(&secrets(""), true),

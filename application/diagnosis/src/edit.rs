@@ -1,23 +1,26 @@
 //! A recorded change of an object, and its text.
 
-use crate::finding::{Suspect, named};
+use crate::finding::{Suspect, named, shortened};
 use serde::Deserialize;
 use serde_json::Value;
 use steersman_domain::Time;
 
-/// The characters of a value.
+/// The number of characters that a description shows of a value.
 const MAX_VALUE: usize = 60;
 
 /// A change of an object, with the fields of an item of the subresource `history`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Edit {
+    /// `ADDED`, `MODIFIED` or `DELETED`.
     pub(crate) r#type: String,
     pub(crate) time: Time,
+    /// The author, or empty if it is unknown.
     pub(crate) by: String,
     pub(crate) differences: Vec<Field>,
 }
 
+/// A field that an edit has changed. A value is null where the field is absent.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Field {
@@ -26,39 +29,44 @@ pub(crate) struct Field {
     pub(crate) to: Value,
 }
 
-fn shown(value: &Value) -> String {
-    let text = value.to_string();
-    text.char_indices().nth(MAX_VALUE).map_or(text.clone(), |(end, _)| format!("{}…", &text[..end]))
-}
-
 impl Edit {
-    /// The changes of an object that a diagnosis reads. Most are of its status.
+    /// The number of changes of an object that a diagnosis reads. Most changes concern only the status.
     pub const LIMIT: usize = 300;
 
-    /// Describes the edit if it concerns the suspected fields.
+    pub(crate) fn is_creation(&self) -> bool {
+        self.r#type == "ADDED"
+    }
+
+    /// Describes the edit if it has deleted the suspect, or has changed one of the suspected fields.
     pub(crate) fn describe(&self, suspect: &Suspect) -> Option<String> {
         let object = named(&suspect.key);
         if self.r#type == "DELETED" {
             return Some(format!("{object} was deleted"));
         }
-        let matters = |field: &&Field| {
-            !field.path.starts_with("status")
-                && !field.path.starts_with("metadata.annotations")
-                && suspect.fields.split('|').any(|part| field.path.contains(part))
-        };
-        let mut fields = self.differences.iter().filter(matters);
-        let Field { path, from, to } = fields.next()?;
-        let what = match (from, to) {
-            (Value::Null, _) => format!("was set to {}", shown(to)),
-            (_, Value::Null) => "was removed".to_owned(),
-            // The values of a Secret are hidden, and those of long texts may differ beyond their start.
-            _ if shown(from) == shown(to) => "was changed".to_owned(),
-            _ => format!("was changed from {} to {}", shown(from), shown(to)),
-        };
+        let mut fields = self.differences.iter().filter(|field| suspect.includes(&field.path));
+        let first = fields.next()?;
         let more = match fields.count() {
             0 => String::new(),
             count => format!(" (and {count} more)"),
         };
-        Some(format!("{path} of {object} {what}{more}"))
+        Some(format!("{} of {object} {}{more}", first.path, first.describe()))
+    }
+}
+
+impl Field {
+    /// Says what has happened to the field, such as `was set to 3`.
+    fn describe(&self) -> String {
+        let from = shortened(self.from.to_string(), MAX_VALUE);
+        let to = shortened(self.to.to_string(), MAX_VALUE);
+        if self.from.is_null() {
+            format!("was set to {to}")
+        } else if self.to.is_null() {
+            "was removed".to_owned()
+        } else if from == to {
+            // The values of a Secret are hidden, and long texts may differ only after the part that is shown.
+            "was changed".to_owned()
+        } else {
+            format!("was changed from {from} to {to}")
+        }
     }
 }

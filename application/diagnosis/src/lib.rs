@@ -6,10 +6,12 @@
 //!    └───── wants ─────┘
 //! ```
 //!
-//! The checks are a pure function of the scene. They note what they have looked for in vain, such as the Secrets of a
-//! namespace, and [`examine`] reads that and runs them again. So a diagnosis reads only what it needs (ADR 0042).
+//! The checks are a pure function of the scene, which holds all that has been read so far. When a check looks for
+//! something that the scene lacks, such as the Secrets of a namespace, it notes a want. [`examine`] reads what is
+//! wanted and runs the checks again. So a diagnosis reads only what it needs (ADR 0042).
 //!
-//! To add a failure, add a case to `tests/failures` of the workspace, and a check to the file of its kind in `checks`.
+//! To add a failure, add a case to `tests/failures` of the workspace, and a check to the file of its subject in
+//! `checks`.
 
 #![warn(missing_docs)]
 
@@ -19,6 +21,7 @@ mod coverage;
 mod edit;
 mod examine;
 mod finding;
+mod kinds;
 mod near;
 mod reader;
 mod scene;

@@ -23,7 +23,10 @@ impl Collection {
 
     /// Returns the objects of the same kind in a namespace, or in all.
     pub fn within(&self, namespace: &str) -> Self {
-        Collection(DynamicKind::of(&self.0).map_or(Key::new(self.0.kind, namespace, ""), |it| it.key(namespace, "")))
+        match DynamicKind::of(&self.0) {
+            Some(kind) => Collection(kind.key(namespace, "")),
+            None => Collection(Key::new(self.0.kind, namespace, "")),
+        }
     }
 
     /// Returns a key of the collection, without a name.
@@ -43,12 +46,15 @@ impl Collection {
 
     /// Returns the same objects for a [`Client`].
     pub fn selection(&self) -> Selection {
-        let namespace = Some(Str::from(self.namespace())).filter(|namespace| !namespace.is_empty());
+        let namespace = if self.namespace().is_empty() { None } else { Some(Str::from(self.namespace())) };
         let Some(kind) = DynamicKind::of(&self.0) else {
             return Selection { scope: Scope { namespace, ..Scope::kind(self.0.kind) }, ..Selection::default() };
         };
-        let field = |value| FieldRequirement { path: "metadata.namespace".into(), value, equal: true };
-        let fields = FieldSelector(namespace.map(field).into_iter().collect());
+        // The scope of a dynamic kind covers all namespaces, so a field selector has to narrow it.
+        let mut fields = FieldSelector(Vec::new());
+        if let Some(namespace) = namespace {
+            fields.0.push(FieldRequirement { path: "metadata.namespace".into(), value: namespace, equal: true });
+        }
         Selection { scope: kind.scope(), fields, ..Selection::default() }
     }
 
@@ -58,8 +64,10 @@ impl Collection {
     /// When it is malformed.
     pub fn decode(&self, mut json: Value) -> Result<Object, DecodeError> {
         let Some(kind) = DynamicKind::of(&self.0) else { return Object::from_value(self.0.kind, json) };
-        // The items in a list of a built-in kind have none.
-        if let Some((fields, version)) = json.as_object_mut().zip(builtin::api_version(&self.0)) {
+        // In a list of a built-in kind, the API leaves out the `apiVersion` of each item.
+        if let Some(fields) = json.as_object_mut()
+            && let Some(version) = builtin::api_version(&self.0)
+        {
             fields.entry("apiVersion").or_insert(version.as_str().into());
         }
         kind.object(json)
@@ -89,9 +97,10 @@ pub struct Log {
 }
 
 impl Log {
-    /// The last lines that a diagnosis reads. A stack trace can follow the message that matters.
+    /// The number of lines that a diagnosis reads from the end of a log. It allows for a stack trace after the message
+    /// that matters.
     pub const LINES: u64 = 60;
-    /// The bytes of those lines.
+    /// The limit for the size of those lines.
     pub const BYTES: u64 = 256 * 1024;
 
     /// Returns the path and the query of those lines in Kubernetes' API.

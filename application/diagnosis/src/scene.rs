@@ -20,24 +20,39 @@ pub enum Subject {
     Object(Object),
 }
 
-/// Something that a check has looked for, and the scene lacks.
+/// Something that a check has looked for, and that the scene lacks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Want {
+    /// The objects of a collection.
     List(Collection),
+    /// The last lines of a container.
     Log(Log),
-    Port(Key, u16),
+    /// Whether a pod accepts connections on a port.
+    Port(PodPort),
+    /// The recorded changes of an object.
     History(Key),
 }
 
+/// A TCP port of a pod.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PodPort {
+    pub(crate) pod: Key,
+    pub(crate) number: u16,
+}
+
+/// All that has been read for a diagnosis so far.
 #[derive(Debug, Default)]
 pub(crate) struct Scene {
     pub(crate) now: Time,
     pub(crate) snapshot: Snapshot,
+    /// The collections that were asked for. An error is the reason why the reader could not list one.
     pub(crate) listed: BTreeMap<Collection, Result<(), String>>,
-    /// The problems that Steersman's gateway reports for Ingresses.
+    /// The problems that Steersman's gateway reports for each Ingress.
     pub(crate) problems: BTreeMap<Key, Vec<Problem>>,
     pub(crate) logs: BTreeMap<Log, String>,
-    pub(crate) ports: BTreeMap<(Key, u16), Option<bool>>,
+    /// Whether each port accepts connections, or `None` if the reader cannot tell.
+    pub(crate) ports: BTreeMap<PodPort, Option<bool>>,
+    /// The changes of each object, oldest first.
     pub(crate) edits: BTreeMap<Key, Vec<Edit>>,
 }
 
@@ -45,25 +60,47 @@ impl Scene {
     /// Adds an object. Of a Secret it keeps only the keys, so that no finding can show a value.
     pub(crate) fn put(&mut self, mut object: Object) {
         if let Object::Secret(secret) = &mut object {
-            let entry = (secret.kind == ENTRY_TYPE).then(|| Entry::decode(secret).ok()).flatten();
-            self.problems
-                .extend(entry.filter(|it| it.source.kind == "Ingress").map(|it| (it.source.key(), it.problems)));
+            // The gateway keeps its routing table in Secrets, so their problems are taken out before the values go.
+            if secret.kind == ENTRY_TYPE
+                && let Ok(entry) = Entry::decode(secret)
+                && entry.source.kind == "Ingress"
+            {
+                self.problems.insert(entry.source.key(), entry.problems);
+            }
             let secret = Arc::make_mut(secret);
-            secret.data.values_mut().chain(secret.string_data.values_mut()).for_each(|value| *value = Str::default());
+            for value in secret.data.values_mut().chain(secret.string_data.values_mut()) {
+                *value = Str::default();
+            }
         }
         self.snapshot.insert(&object.key(), &object);
     }
 
+    /// Reads what a check wants. A failure is recorded too, so that the same want does not come up again.
     pub(crate) async fn read(&mut self, reader: &(impl Reader + ?Sized), want: Want) {
         match want {
-            Want::List(collection) => {
-                let listed = reader.list(&collection).await;
-                let listed = listed.map(|objects| objects.into_iter().for_each(|object| self.put(object)));
-                self.listed.insert(collection, listed);
+            Want::List(collection) => match reader.list(&collection).await {
+                Ok(objects) => {
+                    for object in objects {
+                        self.put(object);
+                    }
+                    self.listed.insert(collection, Ok(()));
+                }
+                Err(reason) => {
+                    self.listed.insert(collection, Err(reason));
+                }
+            },
+            Want::Log(log) => {
+                let text = reader.log(&log).await;
+                self.logs.insert(log, text);
             }
-            Want::Log(log) => _ = self.logs.insert(log.clone(), reader.log(&log).await),
-            Want::Port(pod, port) => _ = self.ports.insert((pod.clone(), port), reader.is_listening(&pod, port).await),
-            Want::History(key) => _ = self.edits.insert(key.clone(), reader.history(&key).await),
+            Want::Port(port) => {
+                let is_listening = reader.is_listening(&port.pod, port.number).await;
+                self.ports.insert(port, is_listening);
+            }
+            Want::History(key) => {
+                let edits = reader.history(&key).await;
+                self.edits.insert(key, edits);
+            }
         }
     }
 }

@@ -1,70 +1,120 @@
 //! RBAC: requests that were forbidden, and bindings that grant nothing.
 
-use super::containers::Observed;
-use super::{items, text};
+use super::messages::{before, quoted_after};
 use crate::finding::{Finding, named};
+use crate::kinds::content_of;
+use crate::kinds::rbac::{Binding, BindingSubject};
 use crate::near;
 use crate::view::View;
-use serde_json::Value;
-use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
-use steersman_domain::{Key, Kind, ServiceAccount};
+use steersman_domain::{Key, Kind, Object, Pod, ServiceAccount};
 
-/// Returns the quoted word after a phrase.
-pub(super) fn quoted<'t>(message: &'t str, phrase: &str) -> Option<&'t str> {
-    // Structured logs escape the quotes.
-    let rest = message.split_once(phrase)?.1.trim_start_matches([' ', '\\']).strip_prefix('"')?;
-    Some(rest.split_once('"')?.0.trim_end_matches('\\'))
+/// A request of a ServiceAccount that the API has refused.
+struct ForbiddenRequest<'l> {
+    account: Key,
+    verb: &'l str,
+    /// The resource with its group, such as `deployments.apps`.
+    resource: String,
+    /// The namespace that the request was for, or `None` for the whole cluster.
+    namespace: Option<&'l str>,
+}
+
+impl<'l> ForbiddenRequest<'l> {
+    /// Reads a message such as `User "system:serviceaccount:shop:web" cannot list resource "pods" in API group "" in
+    /// the namespace "shop"`.
+    fn parse(line: &'l str) -> Option<Self> {
+        let user = quoted_after(line, "User")?;
+        let (home, account) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
+        let (_, request) = line.split_once("\" cannot ")?;
+        let resource = quoted_after(request, "resource")?;
+        let group = quoted_after(request, "API group").unwrap_or_default();
+        Some(ForbiddenRequest {
+            account: Key::new(Kind::ServiceAccount, home, account),
+            verb: before(request, " "),
+            resource: if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") },
+            namespace: quoted_after(request, "in the namespace"),
+        })
+    }
+
+    /// Returns the commands that grant the permission.
+    fn remedy(&self) -> String {
+        let ForbiddenRequest { account, verb, resource, namespace } = self;
+        let role = if namespace.is_some() { "role" } else { "clusterrole" };
+        let flag = namespace.map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
+        format!(
+            "`kubectl create {role} NAME{flag} --verb={verb} --resource={resource}`, and \
+             `kubectl create {role}binding NAME{flag} --{role}=NAME --serviceaccount={}:{}`.",
+            account.namespace, account.name
+        )
+    }
 }
 
 impl View<'_> {
-    /// Explains the API server's refusal in the log of a container.
-    pub(super) fn forbidden(&self, it: Observed<'_>, line: &str) -> Option<Finding> {
-        let (namespace, account) = quoted(line, "User")?.strip_prefix("system:serviceaccount:")?.split_once(':')?;
-        let (_, request) = line.split_once("\" cannot ")?;
-        let verb = request.split(' ').next()?;
-        let resource = match (quoted(request, "resource")?, quoted(request, "API group").unwrap_or_default()) {
-            (resource, "") => resource.to_owned(),
-            (resource, group) => format!("{resource}.{group}"),
+    /// Explains a line of a pod's log in which the API refuses a request.
+    pub(super) fn forbidden(&self, pod: &Pod, line: &str) -> Option<Finding> {
+        let request = ForbiddenRequest::parse(line)?;
+        let finding = match self.broken_binding(&request) {
+            Some(finding) => finding.into_error(),
+            None => self.missing_permission(pod, &request),
         };
-        let (place, role, flag, bindings) = match quoted(request, "in the namespace") {
-            Some(target) => {
-                (format!("in the namespace {target}"), "role", format!(" -n {target}"), ROLE_BINDING.key(target, ""))
-            }
-            None => ("in all namespaces".to_owned(), "clusterrole", String::new(), CLUSTER_ROLE_BINDING.key("", "")),
-        };
-        let names_it = |subject: &Value| subject["kind"] == "ServiceAccount" && subject["name"] == account;
-        let own = self.objects(&bindings).into_iter().filter(|binding| {
-            Dynamic::of(binding).is_some_and(|binding| items(&binding.value()["subjects"]).iter().any(names_it))
-        });
-        let broken = own.flat_map(|binding| self.check(binding)).next();
-        let key = Key::new(Kind::ServiceAccount, namespace, account);
-        let cause = format!("it may not {verb} {resource} {place}, which {} needs", named(&self.workload(it.pod)));
-        let remedy = format!(
-            "`kubectl create {role} NAME{flag} --verb={verb} --resource={resource}`, and \
-             `kubectl create {role}binding NAME{flag} --{role}=NAME --serviceaccount={namespace}:{account}`."
-        );
-        let finding = broken.unwrap_or_else(|| Finding::error(&key, "Forbidden", cause).remedy(remedy).part(&resource));
-        let mut finding = self.blame_template(finding, it.pod, "serviceAccount|image");
-        finding.severity = crate::Severity::Error;
-        Some(finding)
+        Some(self.blame_template(finding, pod, &["serviceAccount", "image"]))
     }
 
-    pub(super) fn binding(&self, key: &Key, binding: &Value) -> Vec<Finding> {
-        let namespace = key.object_namespace();
-        let name = text(&binding["roleRef"]["name"]);
-        let role =
-            if binding["roleRef"]["kind"] == "Role" { ROLE.key(namespace, name) } else { CLUSTER_ROLE.key("", name) };
-        let missing = self.missing(&role, &format!("{} grants it", named(key)));
-        // Bindings for accounts that do not exist are common, so only a near miss counts.
-        let misspelt = |subject: &Value| {
-            let home = subject["namespace"].as_str().unwrap_or(namespace);
-            let name =
-                subject["name"].as_str().filter(|_| subject["kind"] == "ServiceAccount" && home != "kube-system")?;
-            near::name(name, self.all::<ServiceAccount>(home).into_iter().map(|it| it.metadata.name.as_str()))?;
-            self.missing(&Key::new(Kind::ServiceAccount, home, name), &format!("{} names it", named(key)))
+    /// Returns the fault of a binding that names the account, and was probably meant to allow the request.
+    fn broken_binding(&self, request: &ForbiddenRequest<'_>) -> Option<Finding> {
+        let bindings = match request.namespace {
+            Some(namespace) => self.dynamic(&ROLE_BINDING, namespace),
+            None => self.dynamic(&CLUSTER_ROLE_BINDING, ""),
         };
-        let found = missing.into_iter().chain(items(&binding["subjects"]).iter().filter_map(misspelt));
-        found.map(|finding| finding.minor_if(true).suspect(key, "subjects")).collect()
+        let account = request.account.name.as_str();
+        for object in bindings {
+            let binding: Binding = content_of(object);
+            if binding.subjects.iter().any(|subject| subject.service_account() == Some(account))
+                && let Some(finding) = self.check(object).into_iter().next()
+            {
+                return Some(finding);
+            }
+        }
+        None
+    }
+
+    fn missing_permission(&self, pod: &Pod, request: &ForbiddenRequest<'_>) -> Finding {
+        let place = match request.namespace {
+            Some(namespace) => format!("in the namespace {namespace}"),
+            None => "in all namespaces".to_owned(),
+        };
+        let workload = named(&self.workload(pod));
+        let cause = format!("it may not {} {} {place}, which {workload} needs", request.verb, request.resource);
+        Finding::error(&request.account, "Forbidden", cause).remedy(request.remedy()).part(&request.resource)
+    }
+
+    /// Checks that the role and the accounts of a RoleBinding or a ClusterRoleBinding exist.
+    pub(super) fn binding(&self, object: &Object) -> Vec<Finding> {
+        let key = object.key();
+        let binding: Binding = content_of(object);
+        let role = if binding.role_ref.kind == "Role" {
+            ROLE.key(key.object_namespace(), &binding.role_ref.name)
+        } else {
+            CLUSTER_ROLE.key("", &binding.role_ref.name)
+        };
+        let mut findings = Vec::from_iter(self.missing(&role, &format!("{} grants it", named(&key))));
+        for subject in &binding.subjects {
+            findings.extend(self.misspelt_account(&key, subject));
+        }
+        findings.into_iter().map(|finding| finding.into_warning().suspect(&key, &["subjects"])).collect()
+    }
+
+    /// Reports a missing ServiceAccount if another one has a similar name. Bindings for accounts that do not exist are
+    /// common, above all in kube-system, so an absence alone is no sign of a mistake.
+    fn misspelt_account(&self, binding: &Key, subject: &BindingSubject) -> Option<Finding> {
+        let name = subject.service_account()?;
+        let namespace = subject.namespace.as_deref().unwrap_or(binding.object_namespace());
+        if namespace == "kube-system" {
+            return None;
+        }
+        let accounts = self.all::<ServiceAccount>(namespace);
+        let similar = near::name(name, accounts.iter().map(|account| account.metadata.name.as_str()));
+        let key = Key::new(Kind::ServiceAccount, namespace, name);
+        if similar.is_some() { self.missing(&key, &format!("{} names it", named(binding))) } else { None }
     }
 }

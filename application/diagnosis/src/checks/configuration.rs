@@ -1,83 +1,141 @@
 //! The ConfigMaps and Secrets without which a pod cannot start.
 
+use super::pods::container_statuses;
 use crate::finding::{Finding, named};
 use crate::near;
 use crate::view::{GRACE, View};
-use steersman_domain::{Key, KeyToPath, Kind, Object, Pod, PodPhase, Str};
+use steersman_domain::{Container, Key, KeyToPath, Kind, Object, Pod, PodPhase, Str, Volume};
 
-/// A reference that is not optional.
-struct Need<'a> {
+/// A reference from a pod to a ConfigMap or a Secret.
+struct Reference<'a> {
     kind: Kind,
     name: &'a Str,
+    optional: Option<bool>,
+    /// The keys that the object must have.
     keys: Vec<&'a Str>,
-    /// The use, such as `volume "tls"`.
-    place: String,
+    /// What the pod uses it for, such as `the volume tls`.
+    purpose: String,
 }
 
-fn needs(pod: &Pod) -> Vec<Need<'_>> {
-    let mut all = Vec::new();
-    let mut add = |kind, name, optional: Option<bool>, keys, place: &str| {
-        all.extend((optional != Some(true)).then(|| Need { kind, name, keys, place: place.into() }));
-    };
+/// Returns the references of a pod that are not optional.
+fn required_references(pod: &Pod) -> Vec<Reference<'_>> {
+    let mut references = Vec::new();
     for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-        for from in &container.env_from {
-            for (kind, it) in [(Kind::ConfigMap, &from.config_map_ref), (Kind::Secret, &from.secret_ref)] {
-                it.iter().for_each(|it| add(kind, &it.name, it.optional, Vec::new(), "envFrom"));
-            }
-        }
-        for (name, from) in container.env.iter().filter_map(|env| Some((&env.name, env.value_from.as_ref()?))) {
-            for (kind, it) in [(Kind::ConfigMap, &from.config_map_key_ref), (Kind::Secret, &from.secret_key_ref)] {
-                it.iter()
-                    .for_each(|it| add(kind, &it.name, it.optional, vec![&it.key], &format!("the variable {name}")));
-            }
-        }
-    }
-    fn keys(items: &[KeyToPath]) -> Vec<&Str> {
-        items.iter().map(|item| &item.key).collect()
+        references.extend(references_of_container(container));
     }
     for volume in &pod.spec.volumes {
-        let place = format!("the volume {}", volume.name);
-        volume.config_map.iter().for_each(|it| add(Kind::ConfigMap, &it.name, it.optional, keys(&it.items), &place));
-        volume.secret.iter().for_each(|it| add(Kind::Secret, &it.secret_name, it.optional, keys(&it.items), &place));
-        for source in volume.projected.iter().flat_map(|projected| &projected.sources) {
-            for (kind, it) in [(Kind::ConfigMap, &source.config_map), (Kind::Secret, &source.secret)] {
-                it.iter().for_each(|it| add(kind, &it.name, it.optional, keys(&it.items), &place));
+        references.extend(references_of_volume(volume));
+    }
+    references.retain(|reference| reference.optional != Some(true));
+    references
+}
+
+fn references_of_container(container: &Container) -> Vec<Reference<'_>> {
+    let mut references = Vec::new();
+    for from in &container.env_from {
+        for (kind, source) in [(Kind::ConfigMap, &from.config_map_ref), (Kind::Secret, &from.secret_ref)] {
+            let Some(source) = source else { continue };
+            let purpose = "envFrom".to_owned();
+            references.push(Reference {
+                kind,
+                name: &source.name,
+                optional: source.optional,
+                keys: Vec::new(),
+                purpose,
+            });
+        }
+    }
+    for variable in &container.env {
+        let Some(from) = &variable.value_from else { continue };
+        for (kind, source) in [(Kind::ConfigMap, &from.config_map_key_ref), (Kind::Secret, &from.secret_key_ref)] {
+            let Some(source) = source else { continue };
+            let keys = vec![&source.key];
+            let purpose = format!("the variable {}", variable.name);
+            references.push(Reference { kind, name: &source.name, optional: source.optional, keys, purpose });
+        }
+    }
+    references
+}
+
+fn references_of_volume(volume: &Volume) -> Vec<Reference<'_>> {
+    let mut references = Vec::new();
+    if let Some(source) = &volume.config_map {
+        references.push(mounted(volume, Kind::ConfigMap, &source.name, source.optional, &source.items));
+    }
+    if let Some(source) = &volume.secret {
+        references.push(mounted(volume, Kind::Secret, &source.secret_name, source.optional, &source.items));
+    }
+    if let Some(projected) = &volume.projected {
+        for projection in &projected.sources {
+            if let Some(source) = &projection.config_map {
+                references.push(mounted(volume, Kind::ConfigMap, &source.name, source.optional, &source.items));
+            }
+            if let Some(source) = &projection.secret {
+                references.push(mounted(volume, Kind::Secret, &source.name, source.optional, &source.items));
             }
         }
     }
-    all
+    references
+}
+
+/// Returns the reference to an object whose keys become the files of a volume.
+fn mounted<'a>(
+    volume: &Volume,
+    kind: Kind,
+    name: &'a Str,
+    optional: Option<bool>,
+    items: &'a [KeyToPath],
+) -> Reference<'a> {
+    let keys = items.iter().map(|item| &item.key).collect();
+    Reference { kind, name, optional, keys, purpose: format!("the volume {}", volume.name) }
 }
 
 impl View<'_> {
     pub(super) fn configuration(&self, pod: &Pod) -> Vec<Finding> {
-        let mut statuses = pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses);
-        let is_refused = statuses.any(|it| it.state.waiting.as_ref().is_some_and(|it| it.reason.contains("Config")));
-        let waits = || {
-            self.is_older(pod.metadata.creation_timestamp, GRACE)
-                || self.warnings("Pod", &pod.metadata).iter().any(|event| event.reason == "FailedMount")
-        };
-        if !(is_refused || pod.status.phase == PodPhase::Pending && waits()) {
+        if !self.may_lack_configuration(pod) {
             return Vec::new();
         }
-        let found = needs(pod).into_iter().filter_map(|need| self.unmet(pod, &need));
-        found.map(|it| self.blame_template(it, pod, "env|volumes").since(pod.metadata.creation_timestamp)).collect()
+        let mut findings = Vec::new();
+        for reference in required_references(pod) {
+            if let Some(finding) = self.unmet(pod, &reference) {
+                let finding = self.blame_template(finding, pod, &["env", "volumes"]);
+                findings.push(finding.since(pod.metadata.creation_timestamp));
+            }
+        }
+        findings
     }
 
-    fn unmet(&self, pod: &Pod, need: &Need<'_>) -> Option<Finding> {
-        let key = Key::new(need.kind, &pod.metadata.namespace, need.name);
-        let user = format!("{} needs it for {}", named(&self.workload(pod)), need.place);
+    /// Returns whether the state of a pod is a reason to read the ConfigMaps and Secrets of its namespace.
+    fn may_lack_configuration(&self, pod: &Pod) -> bool {
+        // A container with a missing variable waits with the reason CreateContainerConfigError.
+        let mut waiting = container_statuses(pod).filter_map(|status| status.state.waiting.as_ref());
+        if waiting.any(|waiting| waiting.reason.contains("Config")) {
+            return true;
+        }
+        // A pod with a missing volume just stays pending, and only an event says why.
+        if pod.status.phase != PodPhase::Pending {
+            return false;
+        }
+        self.is_older(pod.metadata.creation_timestamp, GRACE)
+            || self.warnings("Pod", &pod.metadata).iter().any(|event| event.reason == "FailedMount")
+    }
+
+    /// Reports the object of a reference if it does not exist, or lacks one of the keys.
+    fn unmet(&self, pod: &Pod, reference: &Reference<'_>) -> Option<Finding> {
+        let key = Key::new(reference.kind, &pod.metadata.namespace, reference.name);
+        let need = format!("{} needs it for {}", named(&self.workload(pod)), reference.purpose);
         let present: Vec<&str> = match self.object(&key) {
             Some(Object::ConfigMap(map)) => map.data.keys().chain(map.binary_data.keys()).map(Str::as_str).collect(),
             Some(Object::Secret(secret)) => secret.data.keys().map(Str::as_str).collect(),
-            _ => return self.missing(&key, &user),
+            _ => return self.missing(&key, &need),
         };
-        let wanted = need.keys.iter().find(|wanted| !present.contains(&wanted.as_str()))?;
+        let wanted = reference.keys.iter().find(|wanted| !present.contains(&wanted.as_str()))?;
         let remedy = match near::name(wanted, present.iter().copied()) {
-            Some(other) => format!("Did you mean {other}? Correct the key, or add {wanted}."),
+            Some(similar) => format!("Did you mean {similar}? Correct the key, or add {wanted}."),
             None if present.is_empty() => "Add the key.".to_owned(),
             None => format!("Add the key, or use one of these: {}.", present.join(", ")),
         };
-        let finding = Finding::error(&key, "KeyNotFound", format!("it has no key {wanted}, but {user}"));
-        Some(finding.remedy(remedy).part(wanted).suspect(&key, "data"))
+        let finding = Finding::error(&key, "KeyNotFound", format!("it has no key {wanted}, but {need}"));
+        Some(finding.remedy(remedy).part(wanted).suspect(&key, &["data"]))
     }
 }

@@ -1,135 +1,136 @@
-//! Pods that the API refuses to create: quotas, admission and webhooks.
+//! Pods that the API refuses to create, because of a quota, a missing object or a rule of admission.
 
-use super::access::quoted;
-use super::{first_of, items, list, mentions, text};
-use crate::finding::{Finding, Severity, named};
+use super::messages::{after, mentions, quoted_after, word_after};
+use crate::finding::{Fields, Finding, named};
 use crate::view::{View, last_seen};
-use serde_json::Value;
-use steersman_domain::dynamic::Dynamic;
-use steersman_domain::dynamic::builtin::{MUTATING_WEBHOOK_CONFIGURATION, VALIDATING_WEBHOOK_CONFIGURATION};
-use steersman_domain::{Key, Kind, ObjectMeta, Pod, Resource as _, ResourceQuota, Service};
+use steersman_domain::{Key, Kind, ObjectMeta, Pod, Resource as _, ResourceQuota};
 
-/// The refusals whose messages say enough: their phrases, the reason, the suspected fields and the remedy.
-const REFUSALS: [[&str; 4]; 5] = [
-    [
-        "violates podsecurity",
-        "PodSecurity",
-        "ecurityContext|host|volumes",
-        "Set the fields that the message names, or lower the namespace's label pod-security.kubernetes.io/enforce.",
-    ],
-    [
-        "usage per container|usage per pod|request ratio",
-        "LimitRange",
-        "resources",
-        "Bring its requests and limits within the namespace's LimitRange.",
-    ],
-    [
-        "failed quota",
-        "QuotaNeedsRequests",
-        "resources",
-        "Set these requests and limits, or give the namespace a LimitRange with defaults.",
-    ],
-    [
-        "denied the request|denied request",
-        "AdmissionDenied",
-        "template",
-        "Meet that policy, or ask its owner for an exception.",
-    ],
-    ["is invalid", "InvalidTemplate", "template", "Correct that field of the template."],
+/// A kind of refusal whose message explains itself, and only lacks a remedy.
+struct Refusal {
+    /// The message contains one of these phrases, which are in lower case.
+    phrases: &'static [&'static str],
+    reason: &'static str,
+    /// The fields of the workload whose change may have led to the refusal.
+    fields: Fields,
+    remedy: &'static str,
+}
+
+const REFUSALS: &[Refusal] = &[
+    Refusal {
+        phrases: &["violates podsecurity"],
+        reason: "PodSecurity",
+        fields: &["securityContext", "SecurityContext", "host", "volumes"],
+        remedy: "Set the fields that the message names, or lower the namespace's label pod-security.kubernetes.io/enforce.",
+    },
+    Refusal {
+        phrases: &["usage per container", "usage per pod", "request ratio"],
+        reason: "LimitRange",
+        fields: &["resources"],
+        remedy: "Bring its requests and limits within the namespace's LimitRange.",
+    },
+    Refusal {
+        phrases: &["failed quota"],
+        reason: "QuotaNeedsRequests",
+        fields: &["resources"],
+        remedy: "Set these requests and limits, or give the namespace a LimitRange with defaults.",
+    },
+    Refusal {
+        phrases: &["denied the request", "denied request"],
+        reason: "AdmissionDenied",
+        fields: &["template"],
+        remedy: "Meet that policy, or ask its owner for an exception.",
+    },
+    Refusal {
+        phrases: &["is invalid"],
+        reason: "InvalidTemplate",
+        fields: &["template"],
+        remedy: "Correct that field of the template.",
+    },
 ];
+
+const UNKNOWN_REFUSAL: Refusal =
+    Refusal { phrases: &[], reason: "FailedCreate", fields: &["template"], remedy: "Resolve what the message names." };
 
 /// Reports the resources of a quota that are used up.
 pub(super) fn exhausted(quota: &ResourceQuota) -> Vec<Finding> {
-    let full = quota.status.hard.iter().filter(|(name, hard)| {
-        hard.milli() > 0 && quota.status.used.get(name).is_some_and(|used| used.milli() >= hard.milli())
-    });
-    let finding =
-        |(name, hard)| Finding::warning(&quota.key(), "QuotaFull", format!("all {hard} of {name} are used")).part(name);
-    full.map(|it| finding(it).remedy("Raise the quota, or free some of it.").suspect(&quota.key(), "hard")).collect()
+    let key = quota.key();
+    let mut findings = Vec::new();
+    for (resource, hard) in quota.status.hard.iter() {
+        let is_used_up = quota.status.used.get(resource).is_some_and(|used| used.milli() >= hard.milli());
+        // A limit of zero forbids a resource on purpose.
+        if is_used_up && hard.milli() > 0 {
+            let finding = Finding::warning(&key, "QuotaFull", format!("all {hard} of {resource} are used"))
+                .remedy("Raise the quota, or free some of it.")
+                .part(resource);
+            findings.push(finding.suspect(&key, &["hard"]));
+        }
+    }
+    findings
+}
+
+/// Explains a message such as `exceeded quota: NAME, requested: …, used: …, limited: …`.
+fn exceeded_quota(workload: &Key, message: &str) -> Option<Finding> {
+    let quota = Key::new(Kind::ResourceQuota, &workload.namespace, word_after(message, "exceeded quota: ")?);
+    let (_, amounts) = message.split_once(", ")?;
+    let cause = format!("it has no room for a pod of {}: {amounts}", named(workload));
+    let finding = Finding::error(&quota, "QuotaExceeded", cause)
+        .remedy("Raise the quota, or lower the requests or the replicas.")
+        .suspect(workload, &["replicas", "resources"]);
+    Some(finding.suspect(&quota, &["hard"]))
+}
+
+/// Returns the ServiceAccount, RuntimeClass or PriorityClass that a refusal names.
+fn named_dependency(namespace: &str, message: &str) -> Option<Key> {
+    if let Some(name) = quoted_after(message, "serviceaccount") {
+        return Some(Key::new(Kind::ServiceAccount, namespace, name));
+    }
+    if let Some(name) = quoted_after(message, "RuntimeClass") {
+        return Some(Key::cluster(Kind::RuntimeClass, name));
+    }
+    let name = word_after(message, "no PriorityClass with name ")?;
+    Some(Key::cluster(Kind::PriorityClass, name))
+}
+
+/// Quotes a refusal that leads to no other object.
+fn quoted_refusal(workload: &Key, message: &str) -> Finding {
+    let refusal = REFUSALS.iter().find(|refusal| mentions(message, refusal.phrases)).unwrap_or(&UNKNOWN_REFUSAL);
+    Finding::error(workload, refusal.reason, format!("its pods are refused: {message}"))
+        .remedy(refusal.remedy)
+        .suspect(workload, refusal.fields)
+        .suspect(&Key::cluster(Kind::Namespace, &workload.namespace), &["pod-security"])
 }
 
 impl View<'_> {
-    /// Explains the last failed creation of a controller that only reports it in events.
+    /// Explains the last refused creation of a controller that reports refusals only in events. A refusal is over once
+    /// the controller has created a pod after it.
     pub(super) fn refused_lately(&self, key: &Key, meta: &ObjectMeta) -> Vec<Finding> {
-        let newest = self.controlled::<Pod>(meta).into_iter().filter_map(|pod| pod.metadata.creation_timestamp).max();
-        let warnings = self.warnings(key.kind_names().kind, meta);
-        let event = warnings.iter().find(|event| event.reason == "FailedCreate" && Some(last_seen(event)) >= newest);
-        let found =
-            event.map(|event| self.refused(&self.workload_of(key.clone(), meta), &event.message)).unwrap_or_default();
-        found.into_iter().map(|finding| finding.since(event.and_then(|event| event.first_timestamp))).collect()
+        let pods = self.controlled::<Pod>(meta);
+        let last_creation = pods.iter().filter_map(|pod| pod.metadata.creation_timestamp).max();
+        for event in self.warnings(key.kind_names().kind, meta) {
+            if event.reason == "FailedCreate" && Some(last_seen(event)) >= last_creation {
+                let findings = self.refused(&self.workload_of(key.clone(), meta), &event.message);
+                return findings.into_iter().map(|finding| finding.since(event.first_timestamp)).collect();
+            }
+        }
+        Vec::new()
     }
 
     /// Follows the API's refusal of a pod to the object that has caused it.
     pub(super) fn refused(&self, workload: &Key, message: &str) -> Vec<Finding> {
-        // The name of the pod differs with each attempt.
-        let message = message.split_once("is forbidden: ").map_or(message, |(_, reason)| reason);
-        let message = message.trim_start_matches("Error creating: ");
-        let namespace = &workload.namespace;
-        let word_after = |phrase| message.split_once(phrase)?.1.split([' ', ',', ':']).next();
-        let quota = || {
-            let key = Key::new(Kind::ResourceQuota, namespace, word_after("exceeded quota: ")?);
-            let cause = format!("it has no room for a pod of {}: {}", named(workload), message.split_once(", ")?.1);
-            let finding = Finding::error(&key, "QuotaExceeded", cause)
-                .remedy("Raise the quota, or lower the requests or the replicas.");
-            Some(finding.suspect(workload, "replicas|resources").suspect(&key, "hard"))
-        };
-        let missing = || {
-            let key = (quoted(message, "serviceaccount").map(|name| Key::new(Kind::ServiceAccount, namespace, name)))
-                .or_else(|| quoted(message, "RuntimeClass").map(|name| Key::cluster(Kind::RuntimeClass, name)))
-                .or_else(|| {
-                    word_after("no PriorityClass with name ").map(|name| Key::cluster(Kind::PriorityClass, name))
-                })?;
-            Some(
-                self.missing(&key, &format!("the pods of {} need it", named(workload)))?
-                    .suspect(workload, "Name|Account"),
-            )
-        };
-        let other = || {
-            let known = REFUSALS.into_iter().find(|[phrases, ..]| mentions(message, phrases));
-            let [_, reason, fields, remedy] =
-                known.unwrap_or(["", "FailedCreate", "template", "Resolve what the message names."]);
-            let finding = Finding::error(workload, reason, format!("its pods are refused: {message}")).remedy(remedy);
-            finding.suspect(workload, fields).suspect(&Key::cluster(Kind::Namespace, namespace), "pod-security")
-        };
-        first_of(&[&|| list(quota()), &|| list(missing()), &|| self.failed_webhook(message), &|| vec![other()]])
-    }
-
-    fn failed_webhook(&self, message: &str) -> Vec<Finding> {
-        let Some(name) = quoted(message, "failed calling webhook") else { return Vec::new() };
-        let kinds = [&MUTATING_WEBHOOK_CONFIGURATION, &VALIDATING_WEBHOOK_CONFIGURATION];
-        let has_it = |json: Value| items(&json["webhooks"]).iter().any(|webhook| webhook["name"] == name);
-        let mut all = kinds.into_iter().flat_map(|kind| self.dynamic(kind, ""));
-        let Some(owner) = all.find(|it| Dynamic::of(it).is_some_and(|it| has_it(it.value()))) else {
-            return Vec::new();
-        };
-        let key = owner.key();
-        let own =
-            Finding::error(&key, "WebhookFailed", format!("its webhook {name} cannot be called, so pods are refused"));
-        let own = own.remedy("Check its address and its caBundle, or delete the configuration if its program is gone.");
-        let found = first_of(&[&|| self.check(owner), &|| vec![own.clone().suspect(&key, "webhooks")]]);
-        found.into_iter().map(|finding| finding.evidence([message])).collect()
-    }
-
-    pub(super) fn webhook(&self, configuration: &Key, webhook: &Value) -> Vec<Finding> {
-        let need = format!("{} sends requests for the webhook {} to it", named(configuration), text(&webhook["name"]));
-        let found = self.extension(&webhook["clientConfig"]["service"], &need).into_iter();
-        found
-            .map(|it| it.minor_if(webhook["failurePolicy"] == "Ignore").suspect(configuration, "clientConfig"))
-            .collect()
-    }
-
-    /// Returns why the Service that extends the API does not respond.
-    pub(super) fn extension(&self, reference: &Value, need: &str) -> Vec<Finding> {
-        let Some(name) = reference["name"].as_str() else { return Vec::new() };
-        let key = Key::new(Kind::Service, text(&reference["namespace"]), name);
-        let mut found = match self.get::<Service>(&key.namespace, name) {
-            Some(service) if self.has_ready_pod(service) => Vec::new(),
-            Some(service) => self.backend(service),
-            None => list(
-                self.missing(&key, need).map(|it| it.remedy("Install its program again, or delete what refers to it.")),
-            ),
-        };
-        found.iter_mut().for_each(|finding| finding.severity = Severity::Error);
-        found
+        // The start of the message names the pod, whose name differs with each attempt.
+        let message = after(message, "is forbidden: ").trim_start_matches("Error creating: ");
+        if let Some(finding) = exceeded_quota(workload, message) {
+            return vec![finding];
+        }
+        if let Some(dependency) = named_dependency(&workload.namespace, message)
+            && let Some(missing) = self.missing(&dependency, &format!("the pods of {} need it", named(workload)))
+        {
+            return vec![missing.suspect(workload, &["Name", "Account"])];
+        }
+        let of_webhook = self.failed_webhook(message);
+        if !of_webhook.is_empty() {
+            return of_webhook;
+        }
+        vec![quoted_refusal(workload, message)]
     }
 }

@@ -1,68 +1,96 @@
 //! Objects whose deletion does not end.
 
-use super::{first_of, list};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
-use steersman_domain::{CLAIM_PROTECTION, Namespace, Object, Pod, Resource as _, VOLUME_PROTECTION};
+use steersman_domain::{CLAIM_PROTECTION, Kind, Namespace, Object, Resource as _, VOLUME_PROTECTION};
+
+/// The start of the cause of each finding in this file.
+const PENDING: &str = "its deletion has been pending";
+
+/// Says what remains in a namespace, in the words of its conditions.
+fn remains(namespace: &Namespace) -> String {
+    let reported = namespace.status.conditions.iter().filter(|condition| condition.is_true());
+    let messages: Vec<&str> = reported.map(|condition| condition.message.as_str()).collect();
+    if messages.is_empty() { "its objects are still being deleted".to_owned() } else { messages.join("; ") }
+}
 
 impl View<'_> {
     pub(super) fn deletion(&self, object: &Object) -> Vec<Finding> {
-        let key = object.key();
-        let meta = object.meta();
-        // The time is the end of the grace period.
-        let since = meta.deletion_timestamp;
-        if !self.is_older(since, if self.is_subject(&key) { GRACE / 10 } else { GRACE * 2 }) {
+        // The deletion timestamp lies at the end of the object's own grace period, so this time comes on top of that.
+        let patience = if self.is_subject(&object.key()) { GRACE / 10 } else { GRACE * 2 };
+        if !self.is_older(object.meta().deletion_timestamp, patience) {
             return Vec::new();
         }
-        let stuck = |reason, why: &str| {
-            let cause = format!("its deletion has been pending for {}: {why}", self.age(since));
-            Finding::error(&key, reason, cause).since(since).suspect(&key, "deletionTimestamp")
-        };
-        let protected = || match object {
+        let obstacles = self.obstacles_to_deletion(object);
+        if !obstacles.is_empty() {
+            return obstacles;
+        }
+        match self.still_in_use(object) {
+            Some(finding) => vec![finding],
+            None => vec![self.not_finalized(object)],
+        }
+    }
+
+    /// Checks the other objects that a deletion waits for.
+    fn obstacles_to_deletion(&self, object: &Object) -> Vec<Finding> {
+        let meta = object.meta();
+        match object {
+            Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => self.lost_node(pod),
+            Object::Namespace(_) => {
+                let mut findings = self.check_all(&meta.name);
+                findings.retain(|finding| finding.cause.starts_with(PENDING));
+                findings
+            }
+            _ if meta.has_finalizer("foregroundDeletion") => self.dependents(object),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Explains a claim or a volume that is protected for as long as something uses it.
+    fn still_in_use(&self, object: &Object) -> Option<Finding> {
+        let meta = object.meta();
+        match object {
             Object::PersistentVolumeClaim(_) if meta.has_finalizer(CLAIM_PROTECTION) => {
-                self.all::<Pod>(&meta.namespace);
+                self.load(Kind::Pod, &meta.namespace);
                 let pod = self.scene.snapshot.pods_with(&meta.namespace, &meta.name).next()?;
-                Some(
-                    stuck("InUse", &format!("{} uses it", named(&pod.key())))
-                        .remedy("Delete that pod, or stop its workload."),
-                )
+                let why = format!("{} uses it", named(&pod.key()));
+                Some(self.stuck(object, "InUse", &why).remedy("Delete that pod, or stop its workload."))
             }
             Object::PersistentVolume(volume)
                 if meta.has_finalizer(VOLUME_PROTECTION) && volume.status.phase == "Bound" =>
             {
                 let claim = volume.spec.claim_ref.as_ref()?;
-                Some(
-                    stuck("InUse", &format!("the claim {}/{} is bound to it", claim.namespace, claim.name))
-                        .remedy("Delete that claim."),
-                )
+                let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
+                Some(self.stuck(object, "InUse", &why).remedy("Delete that claim."))
             }
             _ => None,
-        };
-        let own = || match (object, &meta.finalizers[..]) {
-            (Object::Namespace(namespace), []) => stuck("ContentRemains", &remains(namespace))
-                .remedy("Remove what remains, or restore the API that is unavailable."),
-            (_, []) => stuck("NotTerminated", "its node has not reported its end")
-                .remedy("See the log of the node's agent, or kubelet."),
-            (_, all) => stuck("Finalizer", &format!("it waits for the finalizer {}", all.join(", "))).remedy(format!(
+        }
+    }
+
+    /// Names the one who should end a deletion: the owner of a finalizer, the namespace's controller, or a node.
+    fn not_finalized(&self, object: &Object) -> Finding {
+        let finalizers = &object.meta().finalizers;
+        if !finalizers.is_empty() {
+            let why = format!("it waits for the finalizer {}", finalizers.join(", "));
+            let remedy = format!(
                 "Start the controller that owns it. If that is gone for good, skip its clean-up: \
                  `kubectl patch {} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}'`.",
-                argument(&key)
-            )),
-        };
-        let deeper = || match object {
-            Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => self.lost_node(pod),
-            Object::Namespace(_) => {
-                self.check_all(&meta.name).into_iter().filter(|it| it.cause.starts_with("its deletion")).collect()
-            }
-            _ if meta.has_finalizer("foregroundDeletion") => self.dependents(object),
-            _ => Vec::new(),
-        };
-        first_of(&[&deeper, &|| list(protected()), &|| vec![own()]])
+                argument(&object.key())
+            );
+            self.stuck(object, "Finalizer", &why).remedy(remedy)
+        } else if let Object::Namespace(namespace) = object {
+            self.stuck(object, "ContentRemains", &remains(namespace))
+                .remedy("Remove what remains, or restore the API that is unavailable.")
+        } else {
+            self.stuck(object, "NotTerminated", "its node has not reported its end")
+                .remedy("See the log of the node's agent, or kubelet.")
+        }
     }
-}
 
-fn remains(namespace: &Namespace) -> String {
-    let reported: Vec<&str> =
-        namespace.status.conditions.iter().filter(|it| it.is_true()).map(|it| &*it.message).collect();
-    if reported.is_empty() { "its objects are still being deleted".to_owned() } else { reported.join("; ") }
+    fn stuck(&self, object: &Object, reason: &str, why: &str) -> Finding {
+        let key = object.key();
+        let since = object.meta().deletion_timestamp;
+        let cause = format!("{PENDING} for {}: {why}", self.age(since));
+        Finding::error(&key, reason, cause).since(since).suspect(&key, &["deletionTimestamp"])
+    }
 }

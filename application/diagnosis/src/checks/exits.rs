@@ -1,175 +1,255 @@
-//! Containers that end, and what their logs say about it.
+//! Containers that end although they should not.
 
 use super::containers::Observed;
-use super::{first_of, list, mentions};
-use crate::finding::{Finding, argument};
-use crate::view::View;
+use super::logs::{FATAL_WORDS, telling_line, with_log};
+use super::messages::mentions;
+use crate::finding::{Fields, Finding, argument};
+use crate::view::{Run, View};
 use std::time::Duration;
 use steersman_domain::meta::condition;
-use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, ProbeKind, RestartPolicy};
+use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, Pod, ProbeKind, Resource as _, RestartPolicy};
 
-/// The lines of a log that are shown.
-const SHOWN_LINES: usize = 5;
-/// The time after which a crash is history, however long the container had run.
-const MEMORY: Duration = Duration::from_secs(3600);
-/// The phrases of lines that name a failure, the surest first.
-const FAILURES: [&str; 2] = ["fatal|panic|emerg|critical", "error|exception|fail|cannot|can't|unable|denied|not found"];
+/// The time after which a crash no longer matters, however long the container had run before it.
+const MAX_RECOVERY: Duration = Duration::from_secs(3600);
+/// The time that is added to a recovery, so that a container that crashes at once does not seem to have recovered.
+const MIN_RECOVERY: Duration = Duration::from_secs(5);
 
-/// Returns the line that most likely names the cause.
-fn telling<'l>(log: &[&'l str]) -> Option<&'l str> {
-    // Frames of stack traces are indented.
-    let lines = || log.iter().rev().copied().filter(|line| !line.starts_with([' ', '\t']));
-    FAILURES.into_iter().find_map(|phrases| lines().find(|line| mentions(line, phrases))).or(log.last().copied())
+/// A process that a signal has killed has the number of the signal plus this as its exit code.
+const SIGNAL_BASE: i32 = 128;
+const LAST_SIGNAL: i32 = 31;
+const SIGKILL: i32 = 9;
+const SIGSEGV: i32 = 11;
+const SIGTERM: i32 = 15;
+/// The exit codes of a shell for a program that it cannot execute, and for one that it cannot find.
+const NOT_EXECUTABLE: i32 = 126;
+const COMMAND_NOT_FOUND: i32 = 127;
+
+/// The reasons for an end that the node has caused, and not the container.
+const ENDED_BY_NODE: &[&str] = &["Unknown", "ContainerStatusUnknown", "AgentStopped", "Replaced"];
+
+/// The words by which programs report that they cannot change a user or an owner.
+const FAILED_USER_CHANGE: &[&str] =
+    &["chown", "setuid", "setgid", "setgroups", "setresuid", "ownership", "invalid argument"];
+
+/// The fields of a workload whose change can make a program crash.
+const CRASH_FIELDS: Fields = &["containers", "Containers", "volumes", "securityContext"];
+
+/// An end of a container that counts as a failure.
+struct Exit<'a> {
+    end: &'a ContainerStateTerminated,
+    /// The run that has ended so, and whose log has the cause.
+    run: Run,
+}
+
+/// The explanation of a crash.
+struct Crash {
+    reason: &'static str,
+    /// Completes the sentence "container NAME …".
+    what: String,
+    remedy: String,
+}
+
+/// Returns the signal that has killed a process with this exit code.
+fn signal_of(code: i32) -> Option<i32> {
+    code.checked_sub(SIGNAL_BASE).filter(|signal| (1..=LAST_SIGNAL).contains(signal))
+}
+
+/// Returns whether the ends of a container are its own fault, and frequent enough to be more than an accident.
+fn is_repeated_fault(end: &ContainerStateTerminated, restarts: i32) -> bool {
+    if ENDED_BY_NODE.contains(&end.reason.as_str()) {
+        return false;
+    }
+    let tolerated_restarts = if end.exit_code.0 == 0 { 2 } else { 1 };
+    end.reason == "OOMKilled" || restarts > tolerated_restarts
+}
+
+/// Returns how long a container must run after an end to count as recovered: clearly longer than it ran before.
+fn recovery_time(end: &ContainerStateTerminated) -> Duration {
+    let lasted = match (end.started_at, end.finished_at) {
+        (Some(started), Some(finished)) => finished.since(started),
+        _ => Duration::ZERO,
+    };
+    MAX_RECOVERY.min(lasted * 2 + MIN_RECOVERY)
+}
+
+/// Explains an exit whose code or message has a fixed meaning. `detail` is the message, or a line of the log.
+fn known_crash(end: &ContainerStateTerminated, detail: &str) -> Option<Crash> {
+    let code = end.exit_code.0;
+    if mentions(detail, &["exec format error"]) {
+        return Some(Crash {
+            reason: "ExecFormat",
+            what: "cannot run its program".into(),
+            remedy: "Build the image for the node's architecture. A script needs a first line such as #!/bin/sh."
+                .into(),
+        });
+    }
+    let has_not_started = matches!(end.reason.as_str(), "StartError" | "ContainerCannotRun");
+    if has_not_started || matches!(code, NOT_EXECUTABLE | COMMAND_NOT_FOUND) {
+        return Some(Crash {
+            reason: "CommandFailed",
+            what: "cannot run its command".into(),
+            remedy: "Check that the program of `command` is in the image and is executable.".into(),
+        });
+    }
+    if code == 0 {
+        return Some(Crash {
+            reason: "Completed",
+            what: "ends without an error, and is started again and again".into(),
+            remedy: "Keep its program in the foreground. Work that ends belongs in a Job.".into(),
+        });
+    }
+    let signal = signal_of(code)?;
+    let meaning = if signal == SIGSEGV { ", a segmentation fault" } else { "" };
+    Some(Crash {
+        reason: "Killed",
+        what: format!("was killed by signal {signal}{meaning}"),
+        remedy: "Look for a crash of the program, or for a lack of memory on the node.".into(),
+    })
+}
+
+/// Returns the ConfigMaps and Secrets whose content a container gets.
+fn configuration_of(container: Observed<'_>) -> Vec<Key> {
+    let mut keys = container.spec.env_references(&container.pod.metadata.namespace);
+    keys.extend(container.pod.volume_references());
+    // The cluster mounts its own certificate into every pod, and no user edits that.
+    keys.retain(|key| key.kind != Kind::PersistentVolumeClaim && key.name != "kube-root-ca.crt");
+    keys
 }
 
 impl View<'_> {
-    /// Returns the end of a container that still matters, and whether its log is the previous one.
-    fn last_end<'o>(&self, it: Observed<'o>) -> Option<(&'o ContainerStateTerminated, bool)> {
-        let status = it.status;
+    pub(super) fn exit(&self, container: Observed<'_>) -> Vec<Finding> {
+        let Some(exit) = self.last_exit(container) else { return Vec::new() };
+        let code = exit.end.exit_code.0;
+        let log = self.log(container.pod, &container.spec.name, exit.run, &code.to_string());
+        let restarts = container.status.restart_count.0;
+        let summary = format!("{} ended with code {code}; restarts: {restarts}", container.title());
+        let causes = self.causes_of_exit(container, exit.end, &log);
+        causes.into_iter().map(|cause| with_log(cause.evidence(&summary), &log)).collect()
+    }
+
+    /// Returns the last end of a container, if it is a failure that still matters.
+    fn last_exit<'c>(&self, container: Observed<'c>) -> Option<Exit<'c>> {
+        let status = container.status;
         let restarts = status.restart_count.0;
-        let must_stay = !it.is_init && it.pod.spec.restart_policy == RestartPolicy::Always;
-        let is_failure = |end: &ContainerStateTerminated| end.exit_code.0 != 0 || must_stay;
+        // For a container that is meant to keep running, even an end with the code 0 is a failure.
+        let must_stay = !container.is_init && container.pod.spec.restart_policy == RestartPolicy::Always;
         if let Some(end) = &status.state.terminated {
-            return (is_failure(end) && (end.exit_code.0 != 0 || restarts > 0)).then_some((end, false));
+            let is_failure = end.exit_code.0 != 0 || (must_stay && restarts > 0);
+            return if is_failure { Some(Exit { end, run: Run::Current }) } else { None };
         }
-        let end = status.last_state.terminated.as_ref().filter(|end| is_failure(end))?;
-        let Some(running) = &status.state.running else {
-            return status
-                .state
-                .waiting
-                .as_ref()
-                .is_some_and(|it| it.reason == "CrashLoopBackOff")
-                .then_some((end, true));
+        let end = status.last_state.terminated.as_ref()?;
+        if end.exit_code.0 == 0 && !must_stay {
+            return None;
+        }
+        let still_matters = match &status.state.running {
+            Some(running) => is_repeated_fault(end, restarts) && !self.is_older(running.started_at, recovery_time(end)),
+            None => status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff"),
         };
-        // It has recovered once it has run clearly longer than before.
-        let lasted = end.finished_at.zip(end.started_at).map(|(end, start)| end.since(start)).unwrap_or_default();
-        let is_recovered = self.is_older(running.started_at, MEMORY.min(lasted * 2 + Duration::from_secs(5)));
-        let is_own_fault = !matches!(&*end.reason, "Unknown" | "ContainerStatusUnknown" | "AgentStopped" | "Replaced");
-        let is_repeated = restarts > 1 && end.exit_code.0 != 0 || restarts > 2 || end.reason == "OOMKilled";
-        (!is_recovered && is_own_fault && is_repeated).then_some((end, true))
+        if still_matters { Some(Exit { end, run: Run::Previous }) } else { None }
     }
 
-    pub(super) fn exit(&self, it: Observed<'_>) -> Vec<Finding> {
-        let Some((end, previous)) = self.last_end(it) else { return Vec::new() };
-        let code = end.exit_code.0;
-        let log = self.log(it.pod, &it.spec.name, previous, &code.to_string());
-        let killed = || {
-            let is_signal = matches!(code, 0 | 137 | 143) || !mentions(telling(&log).unwrap_or_default(), FAILURES[0]);
-            let mut probes = [ProbeKind::Liveness, ProbeKind::Startup].into_iter().filter(|_| is_signal);
-            // A program that crashes at once cannot have failed a probe in that run.
-            probes.find_map(|kind| {
-                let probe = it.spec.probe(kind)?;
-                let earliest = end.started_at?.after(probe.initial_delay() + probe.period() * (probe.failures() - 1));
-                self.failed_probe(it, kind, end.started_at).filter(|_| end.finished_at >= Some(earliest.truncated()))
-            })
-        };
-        let found = first_of(&[
-            &|| list((end.reason == "OOMKilled").then(|| self.out_of_memory(it))),
-            &|| list(killed()),
-            &|| list(self.single_user(it, &log)),
-            &|| self.cause_in_log(it, &log),
-            &|| vec![self.crash(it, end, &log)],
-        ]);
-        let summary = format!("{} ended with code {code}; restarts: {}", it.title(), it.status.restart_count.0);
-        self.with_log(found.into_iter().map(|finding| finding.evidence([&summary])).collect(), &log)
+    fn causes_of_exit(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Vec<Finding> {
+        if end.reason == "OOMKilled" {
+            return vec![self.out_of_memory(container)];
+        }
+        if let Some(finding) = self.killed_by_probe(container, end, log) {
+            return vec![finding];
+        }
+        if let Some(finding) = self.single_user(container.pod, log) {
+            return vec![finding];
+        }
+        let in_log = self.cause_in_log(container.pod, log);
+        if !in_log.is_empty() {
+            return in_log;
+        }
+        vec![self.crash(container, end, log)]
     }
 
-    pub(super) fn with_log(&self, findings: Vec<Finding>, log: &[&str]) -> Vec<Finding> {
-        let last = log[log.len().saturating_sub(SHOWN_LINES)..].iter().map(|line| format!("log: {line}"));
-        findings.into_iter().map(|finding| finding.evidence(last.clone())).collect()
-    }
-
-    fn out_of_memory(&self, it: Observed<'_>) -> Finding {
-        let (cause, remedy) = match it.spec.resources.limits.get("memory") {
-            Some(limit) => (
-                format!("was killed for exceeding its memory limit of {limit}"),
-                "Raise resources.limits.memory, or make the program use less.",
-            ),
-            None => (
-                format!("was killed because node {} ran out of memory", it.pod.spec.node_name),
-                "Set resources.requests.memory to what it uses, so that the scheduler leaves room for it.",
-            ),
-        };
-        let has_recovered = it.status.ready.0 && it.status.restart_count.0 == 1;
-        self.of_container(it, "OOMKilled", &cause, "resources|image|command|args|env")
+    fn out_of_memory(&self, container: Observed<'_>) -> Finding {
+        let cause;
+        let remedy;
+        if let Some(limit) = container.spec.resources.limits.get("memory") {
+            cause = format!("was killed for exceeding its memory limit of {limit}");
+            remedy = "Raise resources.limits.memory, or make the program use less.";
+        } else {
+            cause = format!("was killed because node {} ran out of memory", container.pod.spec.node_name);
+            remedy = "Set resources.requests.memory to what it uses, so that the scheduler leaves room for it.";
+        }
+        let has_recovered = container.status.ready.0 && container.status.restart_count.0 == 1;
+        self.of_container(container, "OOMKilled", &cause, &["resources", "image", "command", "args", "env"])
             .remedy(remedy)
-            .minor_if(has_recovered)
+            .warning_if(has_recovered)
     }
 
-    /// Explains a failed change of a user on a node whose containers have only one.
-    fn single_user(&self, it: Observed<'_>, log: &[&str]) -> Option<Finding> {
-        log.iter().find(|line| mentions(line, "chown|setuid|setgid|setgroups|setresuid|ownership|invalid argument"))?;
-        let node = self.get::<Node>("", &it.pod.spec.node_name)?;
-        let lack = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
-        let (cause, remedy) =
-            lack.message.split_once(": ").unwrap_or((&lack.message, "see its condition ContainerUsers"));
-        let finding = Finding::error(&Key::cluster(Kind::Node, &node.metadata.name), "ContainerUsers", cause);
-        Some(finding.remedy(format!("On its host, {remedy}.")))
-    }
-
-    fn crash(&self, it: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
+    /// Explains a container that its node has stopped because its liveness probe or its startup probe has failed.
+    fn killed_by_probe(
+        &self,
+        container: Observed<'_>,
+        end: &ContainerStateTerminated,
+        log: &[&str],
+    ) -> Option<Finding> {
         let code = end.exit_code.0;
-        let detail =
-            Some(end.message.trim()).filter(|message| !message.is_empty()).or(telling(log)).unwrap_or_default();
-        let workload = self.workload(it.pod);
-        let (reason, what, remedy) = match code {
-            _ if mentions(detail, "exec format error") => (
-                "ExecFormat",
-                "cannot run its program".to_owned(),
-                "Build the image for the node's architecture. A script needs a first line such as #!/bin/sh."
-                    .to_owned(),
-            ),
-            _ if matches!(code, 126 | 127) || matches!(&*end.reason, "StartError" | "ContainerCannotRun") => (
-                "CommandFailed",
-                "cannot run its command".to_owned(),
-                "Check that the program of `command` is in the image and is executable.".to_owned(),
-            ),
-            0 => (
-                "Completed",
-                "ends without an error, and is started again and again".to_owned(),
-                "Keep its program in the foreground. Work that ends belongs in a Job.".to_owned(),
-            ),
-            129..=159 => (
-                "Killed",
-                format!(
-                    "was killed by signal {}{}",
-                    code - 128,
-                    if code == 139 { ", a segmentation fault" } else { "" }
-                ),
-                "Look for a crash of the program, or for a lack of memory on the node.".to_owned(),
-            ),
-            _ => (
-                "Crashed",
-                format!("exits with code {code}"),
-                match workload.kind {
-                    Kind::Deployment if self.has_earlier_revision(&workload) => {
-                        format!(
-                            "Correct what its log reports, or return with `kubectl rollout undo {}`.",
-                            argument(&workload)
-                        )
-                    }
-                    _ if log.is_empty() => "Check its command, its arguments and its configuration.".to_owned(),
-                    _ => "Correct what its log reports.".to_owned(),
-                },
-            ),
-        };
-        let cause = if detail.is_empty() || code == 0 { what } else { format!("{what}: {detail}") };
-        let finding = self.of_container(it, reason, &cause, "ontainers|volumes|securityContext").remedy(remedy);
-        let configuration =
-            it.spec.env_references(&it.pod.metadata.namespace).into_iter().chain(it.pod.volume_references());
-        let configuration =
-            configuration.filter(|key| key.kind != Kind::PersistentVolumeClaim && key.name != "kube-root-ca.crt");
-        configuration.fold(finding.since(end.finished_at), |finding, key| finding.suspect(&key, "data"))
+        // A program that is told to stop may end with any code. Only a fatal line shows that it gave up by itself.
+        let looks_stopped = code == 0 || matches!(signal_of(code), Some(SIGKILL | SIGTERM));
+        if !looks_stopped && telling_line(log).is_some_and(|line| mentions(line, FATAL_WORDS)) {
+            return None;
+        }
+        let started = end.started_at?;
+        for kind in [ProbeKind::Liveness, ProbeKind::Startup] {
+            let Some(probe) = container.spec.probe(kind) else { continue };
+            // If the run ended before the probe could have failed often enough, the probe has not ended it.
+            let earliest_kill = started.after(probe.initial_delay() + probe.period() * (probe.failures() - 1));
+            if let Some(finding) = self.failed_probe(container, kind, Some(started))
+                && end.finished_at >= Some(earliest_kill.truncated())
+            {
+                return Some(finding);
+            }
+        }
+        None
     }
 
-    /// Follows a failed request in a log to its cause.
-    pub(super) fn cause_in_log(&self, it: Observed<'_>, log: &[&str]) -> Vec<Finding> {
-        let explain = |line: &&str| {
-            first_of(&[&|| list(self.forbidden(it, line)), &|| self.unresolved(it, line), &|| {
-                self.unreachable(it, line)
-            }])
-        };
-        let lines = telling(log).into_iter().chain(log.iter().rev().take(SHOWN_LINES).copied()).collect::<Vec<_>>();
-        lines.iter().map(explain).find(|found| !found.is_empty()).unwrap_or_default()
+    /// Explains a failed change of the user on a node that can give its containers only one user.
+    fn single_user(&self, pod: &Pod, log: &[&str]) -> Option<Finding> {
+        if !log.iter().any(|line| mentions(line, FAILED_USER_CHANGE)) {
+            return None;
+        }
+        let node = self.get::<Node>("", &pod.spec.node_name)?;
+        let users = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
+        // The message has the form "cause: remedy".
+        let message = users.message.as_str();
+        let (cause, remedy) = message.split_once(": ").unwrap_or((message, "see its condition ContainerUsers"));
+        Some(Finding::error(&node.key(), "ContainerUsers", cause).remedy(format!("On its host, {remedy}.")))
+    }
+
+    /// Reports an exit for which no deeper cause was found, with the message or the line of the log that says most.
+    fn crash(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
+        let code = end.exit_code.0;
+        let message = end.message.trim();
+        let detail = if message.is_empty() { telling_line(log).unwrap_or_default() } else { message };
+        let crash = known_crash(end, detail).unwrap_or_else(|| Crash {
+            reason: "Crashed",
+            what: format!("exits with code {code}"),
+            remedy: self.remedy_for_crash(container.pod, log),
+        });
+        let cause = if detail.is_empty() || code == 0 { crash.what } else { format!("{}: {detail}", crash.what) };
+        let mut finding = self
+            .of_container(container, crash.reason, &cause, CRASH_FIELDS)
+            .remedy(crash.remedy)
+            .since(end.finished_at);
+        for key in configuration_of(container) {
+            finding = finding.suspect(&key, &["data"]);
+        }
+        finding
+    }
+
+    fn remedy_for_crash(&self, pod: &Pod, log: &[&str]) -> String {
+        let workload = self.workload(pod);
+        if self.can_roll_back(&workload) {
+            format!("Correct what its log reports, or return with `kubectl rollout undo {}`.", argument(&workload))
+        } else if log.is_empty() {
+            "Check its command, its arguments and its configuration.".to_owned()
+        } else {
+            "Correct what its log reports.".to_owned()
+        }
     }
 }

@@ -1,7 +1,15 @@
-//! The checks, by kind. Each returns the causes at the root of an object's failure, and follows references to find them.
+//! The checks, by subject.
+//!
+//! A check returns the causes at the root of an object's failure, and follows references to find them. The check of a
+//! Service, for example, checks its pods, and the check of a pod may find that a Secret is missing. Where several
+//! explanations are possible, a check tries the most specific one first and returns as soon as one applies.
 
 mod access;
+mod addresses;
 mod batch;
+mod blame;
+mod budgets;
+mod capacity;
 mod conditions;
 mod configuration;
 mod connections;
@@ -9,22 +17,31 @@ mod containers;
 mod creation;
 mod deletion;
 mod exits;
+mod extensions;
+mod images;
+mod ingresses;
+mod logs;
+mod messages;
+mod network_policies;
 mod nodes;
 mod placement;
 mod pods;
+mod probes;
+mod requirements;
 mod routes;
 mod scaling;
+mod selectors;
 mod services;
 mod storage;
+mod target_ports;
 mod workloads;
 
 use crate::finding::{Finding, ObjectRef, merge};
 use crate::view::View;
-use serde_json::Value;
-use steersman_domain::dynamic::{Dynamic, DynamicKind, builtin, definition};
+use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
 
-/// The kinds that can fail by themselves.
+/// The typed kinds that can fail by themselves. Other objects are only checked when something refers to them.
 const KINDS: [Kind; 14] = [
     Kind::Node,
     Kind::Namespace,
@@ -41,6 +58,8 @@ const KINDS: [Kind; 14] = [
     Kind::HorizontalPodAutoscaler,
     Kind::PodDisruptionBudget,
 ];
+
+/// The built-in dynamic kinds that can fail by themselves. All custom resources are checked too.
 static DYNAMIC_KINDS: [&DynamicKind; 7] = [
     &builtin::INGRESS,
     &builtin::NETWORK_POLICY,
@@ -51,106 +70,104 @@ static DYNAMIC_KINDS: [&DynamicKind; 7] = [
     &builtin::CUSTOM_RESOURCE_DEFINITION,
 ];
 
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Returns whether a text has one of some phrases in lower case, which are separated by `|`.
-fn mentions(text: &str, phrases: &str) -> bool {
-    let text = text.to_lowercase();
-    phrases.split('|').any(|phrase| text.contains(phrase))
-}
-
-/// Returns the findings of the first step that has any.
-fn first_of(steps: &[&dyn Fn() -> Vec<Finding>]) -> Vec<Finding> {
-    steps.iter().map(|step| step()).find(|found| !found.is_empty()).unwrap_or_default()
-}
-
-fn list(finding: Option<Finding>) -> Vec<Finding> {
-    finding.into_iter().collect()
-}
-
 impl View<'_> {
-    /// Checks all objects of a namespace, or of the cluster if it is empty.
+    /// Checks all objects of a namespace, or of the whole cluster if the namespace is empty.
     pub(crate) fn check_all(&self, namespace: &str) -> Vec<Finding> {
-        let is_in_scope = |is_namespaced: bool| is_namespaced || namespace.is_empty();
-        let typed = KINDS.into_iter().filter(|kind| is_in_scope(kind.info().namespaced));
-        let dynamic = DYNAMIC_KINDS.into_iter().cloned().chain(self.custom_kinds());
-        let dynamic = dynamic.filter(|kind| is_in_scope(kind.namespaced)).map(|kind| kind.key(namespace, ""));
-        let kinds = typed.map(|kind| Key::new(kind, namespace, "")).chain(dynamic);
-        kinds.flat_map(|like| self.objects(&like)).flat_map(|object| self.check(object)).collect()
+        let mut findings = Vec::new();
+        for like in self.kinds_to_check(namespace) {
+            for object in self.objects(&like) {
+                findings.extend(self.check(object));
+            }
+        }
+        findings
     }
 
-    fn custom_kinds(&self) -> Vec<DynamicKind> {
+    /// Returns a key without a name for each kind that is checked in a namespace, or in the whole cluster.
+    fn kinds_to_check(&self, namespace: &str) -> Vec<Key> {
+        let is_whole_cluster = namespace.is_empty();
+        let mut keys = Vec::new();
+        for kind in KINDS {
+            if is_whole_cluster || kind.info().namespaced {
+                keys.push(Key::new(kind, namespace, ""));
+            }
+        }
         let definitions = self.dynamic(&builtin::CUSTOM_RESOURCE_DEFINITION, "");
-        definitions.into_iter().filter_map(definition::defined_kind).collect()
+        let custom_kinds = definitions.into_iter().filter_map(definition::defined_kind);
+        for kind in DYNAMIC_KINDS.into_iter().cloned().chain(custom_kinds) {
+            if is_whole_cluster || kind.namespaced {
+                keys.push(kind.key(namespace, ""));
+            }
+        }
+        keys
     }
 
+    /// Checks the object with a key, if it exists.
     fn check_key(&self, key: &Key) -> Vec<Finding> {
-        self.object(key).map(|object| self.check(object)).unwrap_or_default()
+        match self.object(key) {
+            Some(object) => self.check(object),
+            None => Vec::new(),
+        }
     }
 
     fn check_each<'t, T: Resource>(&self, objects: impl IntoIterator<Item = &'t T>) -> Vec<Finding> {
         objects.into_iter().flat_map(|object| self.check_key(&object.key())).collect()
     }
 
+    /// Returns the causes of an object's failure. The object is listed as affected by the causes that lie elsewhere.
     pub(crate) fn check(&self, object: &Object) -> Vec<Finding> {
         let key = object.key();
-        if let Some(known) = self.checked.borrow().get(&key) {
-            return known.clone();
+        if let Some(findings) = self.checked.borrow().get(&key) {
+            return findings.clone();
         }
-        // Ends cycles of references.
+        // References can lead back to this object. It counts as healthy while it is checked, which ends such a cycle.
         self.checked.borrow_mut().insert(key.clone(), Vec::new());
-        let mut findings = merge(if object.meta().is_deleting() { self.deletion(object) } else { self.state(object) });
+        let findings = if object.meta().is_deleting() { self.deletion(object) } else { self.check_by_kind(object) };
         if findings.is_empty() {
             return findings;
         }
+        let mut findings = merge(findings);
         let own = ObjectRef::from(&key);
-        findings.iter_mut().filter(|it| it.object != own).for_each(|it| _ = it.affected.insert(own.clone()));
+        for finding in &mut findings {
+            if finding.object != own {
+                finding.affected.insert(own.clone());
+            }
+        }
         self.checked.borrow_mut().insert(key, findings.clone());
         findings
     }
 
-    fn state(&self, object: &Object) -> Vec<Finding> {
+    fn check_by_kind(&self, object: &Object) -> Vec<Finding> {
         match object {
             Object::Pod(pod) => self.pod(pod),
             Object::Node(node) => self.node(node),
-            Object::Namespace(it) if self.is_subject(&it.key()) => self.check_all(&it.metadata.name),
+            Object::Namespace(_) if self.is_subject(&object.key()) => self.check_all(&object.meta().name),
             Object::Deployment(deployment) => self.deployment(deployment),
             Object::ReplicaSet(set) => self.replica_set(set),
             Object::StatefulSet(set) => self.stateful_set(set),
             Object::DaemonSet(set) => self.daemon_set(set),
             Object::Job(job) => self.job(job),
-            Object::CronJob(job) => self.cron_job(job),
+            Object::CronJob(cron_job) => self.cron_job(cron_job),
             Object::Service(service) => self.service(service),
-            Object::PersistentVolumeClaim(claim) => self.claim(claim),
-            Object::PersistentVolume(volume) => list(self.volume(volume)),
+            Object::PersistentVolumeClaim(claim) => Vec::from_iter(self.claim(claim)),
+            Object::PersistentVolume(volume) => Vec::from_iter(self.volume(volume)),
             Object::HorizontalPodAutoscaler(scaler) => self.autoscaler(scaler),
             Object::PodDisruptionBudget(budget) => self.budget(budget),
             Object::ResourceQuota(quota) => creation::exhausted(quota),
-            _ => Dynamic::of(object).map(|dynamic| self.dynamic_state(object, dynamic)).unwrap_or_default(),
+            _ if object.key().is_dynamic() => self.check_dynamic(object),
+            _ => Vec::new(),
         }
     }
 
-    fn dynamic_state(&self, object: &Object, dynamic: Dynamic<'_>) -> Vec<Finding> {
+    fn check_dynamic(&self, object: &Object) -> Vec<Finding> {
         let key = object.key();
-        let content = || serde_json::from_str::<Value>(dynamic.content()).unwrap_or_default();
         let names = key.kind_names();
         match (names.group, names.kind) {
-            ("networking.k8s.io", "Ingress") => self.ingress(object, &content()["spec"], &dynamic.status_value()),
-            ("networking.k8s.io", "NetworkPolicy") => self.network_policy(&key, &content()["spec"]),
-            ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => self.binding(&key, &content()),
-            ("admissionregistration.k8s.io", kind) if kind.ends_with("WebhookConfiguration") => {
-                items(&content()["webhooks"]).iter().flat_map(|webhook| self.webhook(&key, webhook)).collect()
-            }
-            ("gateway.networking.k8s.io", kind) if kind.ends_with("Route") => {
-                self.route(object, &content()["spec"], &dynamic.status_value())
-            }
-            _ => self.by_conditions(object, &dynamic.status_value(), &content),
+            ("networking.k8s.io", "Ingress") => self.ingress(object),
+            ("networking.k8s.io", "NetworkPolicy") => self.network_policy(object),
+            ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => self.binding(object),
+            ("admissionregistration.k8s.io", kind) if kind.ends_with("WebhookConfiguration") => self.webhooks(object),
+            ("gateway.networking.k8s.io", kind) if kind.ends_with("Route") => self.route(object),
+            _ => self.by_conventions(object),
         }
     }
 }

@@ -1,127 +1,131 @@
-//! Autoscalers and disruption budgets.
+//! HorizontalPodAutoscalers that cannot scale their target.
 
-use super::{first_of, list};
 use crate::finding::{Finding, named};
-use crate::near;
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
-use steersman_domain::{
-    HorizontalPodAutoscaler, Key, Kind, Node, Object, Pod, PodDisruptionBudget, ReplicaSet, Resource as _,
-};
+use steersman_domain::{Container, HorizontalPodAutoscaler, Key, Kind, Object, Pod, ReplicaSet, Resource as _};
+
+/// The kinds of targets that are checked. For a target of another kind, only the autoscaler's conditions are reported.
+const TARGET_KINDS: [Kind; 3] = [Kind::Deployment, Kind::StatefulSet, Kind::ReplicaSet];
+
+fn target_of(scaler: &HorizontalPodAutoscaler) -> Option<Key> {
+    let reference = &scaler.spec.scale_target_ref;
+    let kind = TARGET_KINDS.into_iter().find(|kind| kind.info().kind == reference.kind)?;
+    Some(Key::new(kind, &scaler.metadata.namespace, &reference.name))
+}
+
+/// Returns whether a container requests a resource. A limit counts, since it is the default of the request.
+fn requests(container: &Container, resource: &str) -> bool {
+    container.resources.requests.contains_key(resource) || container.resources.limits.contains_key(resource)
+}
+
+/// Reports an autoscaler that would add replicas if its maximum allowed it.
+fn at_maximum(scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
+    let limited = condition(&scaler.status.conditions, "ScalingLimited")?;
+    if !limited.is_true() || limited.reason != "TooManyReplicas" {
+        return None;
+    }
+    let key = scaler.key();
+    let cause = format!("the load needs more than its maxReplicas of {}", scaler.spec.max_replicas);
+    let finding = Finding::warning(&key, "MaxReplicas", cause).remedy("Raise maxReplicas, or give each pod more.");
+    Some(finding.since(limited.last_transition_time).suspect(&key, &["spec"]))
+}
 
 impl View<'_> {
     pub(super) fn autoscaler(&self, scaler: &HorizontalPodAutoscaler) -> Vec<Finding> {
-        let key = scaler.key();
-        let reference = &scaler.spec.scale_target_ref;
-        let kind = [Kind::Deployment, Kind::StatefulSet, Kind::ReplicaSet]
-            .into_iter()
-            .find(|it| it.info().kind == reference.kind);
-        let target = kind.map(|kind| Key::new(kind, &key.namespace, &reference.name));
-        let missing = || self.missing(target.as_ref()?, &format!("{} scales it", named(&key)));
-        let rival = || {
-            let all = self.all::<HorizontalPodAutoscaler>(&key.namespace);
-            let has_target = |it: &HorizontalPodAutoscaler| {
-                it.spec.scale_target_ref.name == reference.name && it.spec.scale_target_ref.kind == reference.kind
-            };
-            let other = all.into_iter().find(|other| other.metadata.name != key.name && has_target(other))?;
-            let names = [&key.name, &other.metadata.name];
-            let cause =
-                format!("the autoscalers {} and {} both scale it", names[0].min(names[1]), names[0].max(names[1]));
-            Some(
-                Finding::error(target.as_ref()?, "TwoAutoscalers", cause)
-                    .remedy("Keep one, with the metrics of both.")
-                    .suspect(&key, "spec"),
-            )
-        };
-        let conditions = &scaler.status.conditions;
-        let inactive = || {
-            let failed = ["AbleToScale", "ScalingActive"].into_iter().filter_map(|kind| condition(conditions, kind));
-            let failure = failed.into_iter().find(|it| it.status == "False" && it.reason != "ScalingDisabled")?;
-            let finding = Finding::error(&key, &failure.reason, format!("it cannot scale: {}", failure.message));
-            if failure.reason == "InvalidDecision" {
-                let finding = finding.remedy("Correct the AutoScaler of the program that runs the cluster.");
-                return Some(finding.since(failure.last_transition_time));
+        let target = target_of(scaler);
+        if let Some(target) = &target
+            && let Some(finding) = self.unsuitable_target(scaler, target)
+        {
+            return vec![finding];
+        }
+        let Some(inactive) = self.inactive(scaler) else { return Vec::from_iter(at_maximum(scaler)) };
+        // Failing pods deliver no metrics, so a failure of the target is the deeper cause.
+        if let Some(target) = &target {
+            let of_target = self.check_key(target);
+            if !of_target.is_empty() {
+                return of_target;
             }
-            let finding =
-                finding.remedy("Check its target, and that the source of the metric, such as metrics-server, runs.");
-            // New pods have no metrics yet.
-            self.is_older(failure.last_transition_time, GRACE * 4)
-                .then(|| finding.since(failure.last_transition_time).suspect(&key, "spec"))
-        };
-        let limited = || {
-            let limit =
-                condition(conditions, "ScalingLimited").filter(|it| it.is_true() && it.reason == "TooManyReplicas")?;
-            let cause = format!("the load needs more than its maxReplicas of {}", scaler.spec.max_replicas);
-            let finding =
-                Finding::warning(&key, "MaxReplicas", cause).remedy("Raise maxReplicas, or give each pod more.");
-            Some(finding.since(limit.last_transition_time).suspect(&key, "spec"))
-        };
-        first_of(&[
-            &|| list(missing().map(|finding| finding.suspect(&key, "scaleTargetRef"))),
-            &|| list(rival()),
-            &|| list(target.as_ref().and_then(|target| self.without_request(scaler, target))),
-            &|| target.iter().filter(|_| inactive().is_some()).flat_map(|target| self.check_key(target)).collect(),
-            &|| list(inactive().or_else(limited)),
-        ])
+        }
+        vec![inactive]
     }
 
-    /// Finds a container without the request of which an autoscaler wants a percentage.
+    fn unsuitable_target(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
+        let key = scaler.key();
+        if let Some(missing) = self.missing(target, &format!("{} scales it", named(&key))) {
+            return Some(missing.suspect(&key, &["scaleTargetRef"]));
+        }
+        if let Some(finding) = self.second_autoscaler(scaler, target) {
+            return Some(finding);
+        }
+        self.without_request(scaler, target)
+    }
+
+    fn second_autoscaler(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
+        let name = &scaler.metadata.name;
+        let scalers = self.all::<HorizontalPodAutoscaler>(&scaler.metadata.namespace);
+        let rival =
+            scalers.iter().find(|other| other.metadata.name != *name && target_of(other).as_ref() == Some(target))?;
+        // The names are sorted, so that the checks of both autoscalers give the same text.
+        let first = name.min(&rival.metadata.name);
+        let second = name.max(&rival.metadata.name);
+        let cause = format!("the autoscalers {first} and {second} both scale it");
+        let finding = Finding::error(target, "TwoAutoscalers", cause);
+        Some(finding.remedy("Keep one, with the metrics of both.").suspect(&scaler.key(), &["spec"]))
+    }
+
+    /// Finds a container that lacks the request of which an autoscaler wants a percentage.
     fn without_request(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
-        // Pods have the defaults of a LimitRange, which their template lacks.
-        let pod = match self.object(target)? {
-            Object::Deployment(it) => self
-                .controlled::<ReplicaSet>(&it.metadata)
-                .into_iter()
-                .flat_map(|set| self.controlled::<Pod>(&set.metadata))
-                .next(),
-            other => self.controlled::<Pod>(other.meta()).into_iter().next(),
-        }?;
-        let sources = scaler.spec.metrics.iter().filter_map(|metric| metric.resource.as_ref());
-        sources.filter(|source| source.target.average_utilization.is_some()).find_map(|source| {
-            let name = &source.name;
-            let has = |it: &steersman_domain::Container| {
-                it.resources.requests.contains_key(name) || it.resources.limits.contains_key(name)
-            };
-            let container = pod.spec.containers.iter().find(|container| !has(container))?;
-            let cause = format!(
-                "container {} requests no {name}, so {} cannot compute a percentage of it",
-                container.name,
-                named(&scaler.key())
-            );
-            let finding = Finding::error(target, "NoRequest", cause).remedy(format!("Set resources.requests.{name}."));
-            Some(finding.suspect(target, "resources").suspect(&scaler.key(), "metrics"))
-        })
+        // This looks at a pod, since a pod has the defaults of a LimitRange and its template has not.
+        let pod = self.first_pod_of(self.object(target)?)?;
+        for metric in &scaler.spec.metrics {
+            if let Some(source) = &metric.resource
+                && source.target.average_utilization.is_some()
+                && let Some(container) = pod.spec.containers.iter().find(|it| !requests(it, &source.name))
+            {
+                let resource = &source.name;
+                let cause = format!(
+                    "container {} requests no {resource}, so {} cannot compute a percentage of it",
+                    container.name,
+                    named(&scaler.key())
+                );
+                let finding = Finding::error(target, "NoRequest", cause)
+                    .remedy(format!("Set resources.requests.{resource}."))
+                    .suspect(target, &["resources"]);
+                return Some(finding.suspect(&scaler.key(), &["metrics"]));
+            }
+        }
+        None
     }
 
-    pub(super) fn budget(&self, budget: &PodDisruptionBudget) -> Vec<Finding> {
-        let key = budget.key();
-        let status = &budget.status;
-        let labels = budget.spec.selector.as_ref().map(|selector| selector.match_labels.clone()).unwrap_or_default();
-        if let Some(near) = self.unmatched(&key.namespace, &labels) {
-            let cause = format!("it selects {}, which no pod has{near}", near::text(&labels));
-            let finding = Finding::warning(&key, "SelectorMismatch", cause).remedy("Correct the selector.");
-            return list(
-                self.is_older(budget.metadata.creation_timestamp, GRACE).then(|| finding.suspect(&key, "selector")),
-            );
+    fn first_pod_of(&self, workload: &Object) -> Option<&Pod> {
+        if let Object::Deployment(_) = workload {
+            let sets = self.controlled::<ReplicaSet>(workload.meta());
+            sets.iter().find_map(|set| self.controlled::<Pod>(&set.metadata).first().copied())
+        } else {
+            self.controlled::<Pod>(workload.meta()).first().copied()
         }
-        if status.disruptions_allowed.0 > 0 || status.expected_pods.0 == 0 {
-            return Vec::new();
+    }
+
+    /// Reports the condition by which an autoscaler says that it cannot scale.
+    fn inactive(&self, scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
+        let key = scaler.key();
+        // Scaling is disabled on purpose for a target without replicas.
+        let failure = ["AbleToScale", "ScalingActive"]
+            .into_iter()
+            .filter_map(|kind| condition(&scaler.status.conditions, kind))
+            .find(|condition| condition.status == "False" && condition.reason != "ScalingDisabled")?;
+        let since = failure.last_transition_time;
+        let cause = format!("it cannot scale: {}", failure.message);
+        let finding = Finding::error(&key, &failure.reason, cause).since(since);
+        if failure.reason == "InvalidDecision" {
+            return Some(finding.remedy("Correct the AutoScaler of the program that runs the cluster."));
         }
-        let mut pods =
-            if labels.is_empty() { self.all::<Pod>(&key.namespace) } else { self.selected(&key.namespace, &labels) };
-        pods.retain(|pod| budget.covers(pod));
-        let expected = status.expected_pods.0;
-        if status.desired_healthy.0 < expected {
-            return self.check_each(pods);
+        // It takes a while until new pods have metrics.
+        if !self.is_older(since, GRACE * 4) {
+            return None;
         }
-        let is_drained =
-            |pod: &&Pod| self.get::<Node>("", &pod.spec.node_name).is_some_and(|node| node.spec.unschedulable);
-        let drained = pods.into_iter().find(is_drained).map(|pod| &pod.spec.node_name);
-        let effect = drained.map_or("no node with one can be drained".to_owned(), |node| {
-            format!("the drain of node {node} cannot end")
-        });
-        let cause = format!("it allows none of its pods to be unavailable, so {effect}");
-        let finding = Finding::error(&key, "EvictionBlocked", cause).minor_if(drained.is_none()).suspect(&key, "spec");
-        vec![finding.remedy("Run more replicas, or allow one to be unavailable.")]
+        let remedy = "Check its target, and that the source of the metric, such as metrics-server, runs.";
+        Some(finding.remedy(remedy).suspect(&key, &["spec"]))
     }
 }

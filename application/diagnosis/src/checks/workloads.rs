@@ -1,7 +1,6 @@
 //! Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
-use super::placement::{is_selected, unselected};
-use super::{first_of, list};
+use super::requirements::{is_selected, unselected};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
@@ -9,137 +8,158 @@ use steersman_domain::{
     DaemonSet, Deployment, Key, Kind, Node, ObjectMeta, Pod, REVISION_HASH, ReplicaSet, Resource as _, StatefulSet,
 };
 
+/// Returns whether a failing pod holds up the rollout of a StatefulSet. The controller replaces no pod while one is not
+/// ready, even if the new template would correct that very pod.
+fn blocks_rollout(set: &StatefulSet, pod: &Pod) -> bool {
+    let is_outdated = pod.metadata.labels.get(REVISION_HASH).is_some_and(|hash| *hash != set.status.update_revision);
+    is_outdated && !pod.is_ready() && !pod.metadata.is_deleting() && set.status.updated_replicas == 0
+}
+
+fn blocked_rollout(set: &Key, pod: &Pod) -> Finding {
+    let cause = format!("its new template is not rolled out while the pod {} of the old one fails", pod.metadata.name);
+    Finding::error(set, "RolloutBlocked", cause)
+        .remedy(format!("If the new template corrects that: `kubectl delete {}`.", argument(&pod.key())))
+        .suspect(set, &["template"])
+}
+
 impl View<'_> {
+    /// Checks the pods that an object controls.
     pub(super) fn pods_of(&self, owner: &ObjectMeta) -> Vec<Finding> {
         self.check_each(self.controlled::<Pod>(owner))
     }
 
-    pub(super) fn has_earlier_revision(&self, deployment: &Key) -> bool {
-        self.object(deployment).is_some_and(|it| self.controlled::<ReplicaSet>(it.meta()).len() > 1)
+    /// Returns whether a workload is a Deployment with an earlier revision.
+    pub(super) fn can_roll_back(&self, workload: &Key) -> bool {
+        workload.kind == Kind::Deployment
+            && self.object(workload).is_some_and(|object| self.controlled::<ReplicaSet>(object.meta()).len() > 1)
     }
 
-    /// Explains a workload that no controller has ever looked at.
-    fn unobserved(&self, key: &Key, meta: &ObjectMeta, observed: i64) -> Option<Finding> {
-        let cause = format!("no controller has acted on it for {}", self.age(meta.creation_timestamp));
-        let finding = Finding::error(key, "NoController", cause)
-            .remedy("Check that the controller manager runs and has a leader.");
-        (observed == 0 && self.is_older(meta.creation_timestamp, GRACE * 2)).then_some(finding)
-    }
-
-    /// Reports an intended stop if the user has asked for this object.
-    pub(super) fn idle(&self, key: &Key, cause: &str, remedy: &str, field: &'static str) -> Option<Finding> {
-        self.is_subject(key).then(|| Finding::warning(key, "Stopped", cause).remedy(remedy).suspect(key, field))
+    /// Reports a workload without replicas, but only to a user who has asked for it, since that state is intended.
+    fn scaled_to_zero(&self, key: &Key, replicas: i32) -> Option<Finding> {
+        if replicas != 0 || !self.is_subject(key) {
+            return None;
+        }
+        let finding = Finding::warning(key, "Stopped", "it is scaled to 0 replicas");
+        Some(finding.remedy("Raise replicas.").suspect(key, &["replicas"]))
     }
 
     pub(super) fn deployment(&self, deployment: &Deployment) -> Vec<Finding> {
         let key = deployment.key();
         let status = &deployment.status;
-        let mut found = self.check_each(self.controlled::<ReplicaSet>(&deployment.metadata));
         let desired = deployment.replicas();
-        let stalled = condition(&status.conditions, "Progressing").filter(|it| it.reason == "ProgressDeadlineExceeded");
-        if let Some(stalled) = stalled {
-            let state = format!("the rollout has stalled with {} of {desired} pods updated", status.updated_replicas);
-            found.iter_mut().for_each(|finding| finding.evidence.insert(0, state.clone()));
-            let finding = Finding::error(&key, "RolloutStalled", state).since(stalled.last_transition_time);
-            let finding =
-                finding.remedy("Raise progressDeadlineSeconds if its pods need that long.").suspect(&key, "spec");
-            found.extend(found.is_empty().then_some(finding));
+        let mut findings = self.check_each(self.controlled::<ReplicaSet>(&deployment.metadata));
+        if let Some(progressing) = condition(&status.conditions, "Progressing")
+            && progressing.reason == "ProgressDeadlineExceeded"
+        {
+            let stall = format!("the rollout has stalled with {} of {desired} pods updated", status.updated_replicas);
+            // If pods fail, the stall is only a consequence. Otherwise it is all that can be said.
+            for finding in &mut findings {
+                finding.evidence.insert(0, stall.clone());
+            }
+            if findings.is_empty() {
+                let finding = Finding::error(&key, "RolloutStalled", stall)
+                    .remedy("Raise progressDeadlineSeconds if its pods need that long.")
+                    .since(progressing.last_transition_time);
+                findings.push(finding.suspect(&key, &["spec"]));
+            }
         }
         if deployment.spec.paused && status.updated_replicas < desired {
-            let finding = Finding::warning(
-                &key,
-                "RolloutPaused",
-                "its rollout is paused, so its last change has not reached all pods",
-            );
-            found.push(finding.remedy(format!("`kubectl rollout resume {}`.", argument(&key))).suspect(&key, "paused"));
+            let cause = "its rollout is paused, so its last change has not reached all pods";
+            let remedy = format!("`kubectl rollout resume {}`.", argument(&key));
+            findings.push(Finding::warning(&key, "RolloutPaused", cause).remedy(remedy).suspect(&key, &["paused"]));
         }
-        found.extend(
-            (desired == 0)
-                .then(|| self.idle(&key, "it is scaled to 0 replicas", "Raise replicas.", "replicas"))
-                .flatten(),
-        );
-        found.extend(self.unobserved(&key, &deployment.metadata, status.observed_generation));
-        found
+        findings.extend(self.scaled_to_zero(&key, desired));
+        findings.extend(self.unobserved(deployment));
+        findings
+    }
+
+    /// Explains a Deployment that no controller has ever looked at.
+    fn unobserved(&self, deployment: &Deployment) -> Option<Finding> {
+        let created = deployment.metadata.creation_timestamp;
+        if deployment.status.observed_generation != 0 || !self.is_older(created, GRACE * 2) {
+            return None;
+        }
+        let cause = format!("no controller has acted on it for {}", self.age(created));
+        let finding = Finding::error(&deployment.key(), "NoController", cause);
+        Some(finding.remedy("Check that the controller manager runs and has a leader."))
     }
 
     pub(super) fn replica_set(&self, set: &ReplicaSet) -> Vec<Finding> {
-        let mut found = self.pods_of(&set.metadata);
-        let failure = condition(&set.status.conditions, "ReplicaFailure").filter(|it| it.is_true());
-        if let Some(failure) = failure.filter(|_| set.status.replicas.0 < set.replicas()) {
-            let workload = self.workload_of(set.key(), &set.metadata);
-            // A rollout without a surge goes on although a quota has no room for one.
-            let is_passing = set.status.ready_replicas > 0 && !self.is_older(failure.last_transition_time, GRACE);
-            let refused = self.refused(&workload, &failure.message).into_iter().filter(|_| !is_passing);
-            found.extend(refused.map(|finding| finding.since(failure.last_transition_time)));
+        let mut findings = self.pods_of(&set.metadata);
+        findings.extend(self.refused_replicas(set));
+        findings
+    }
+
+    /// Explains the pods that a ReplicaSet lacks because the API refuses to create them.
+    fn refused_replicas(&self, set: &ReplicaSet) -> Vec<Finding> {
+        let Some(failure) = condition(&set.status.conditions, "ReplicaFailure") else { return Vec::new() };
+        if !failure.is_true() || set.status.replicas.0 >= set.replicas() {
+            return Vec::new();
         }
-        found
+        // A quota may refuse the extra pod of a rollout until an old pod has gone. Such a rollout still makes progress.
+        if set.status.ready_replicas > 0 && !self.is_older(failure.last_transition_time, GRACE) {
+            return Vec::new();
+        }
+        let refusals = self.refused(&self.workload_of(set.key(), &set.metadata), &failure.message);
+        refusals.into_iter().map(|finding| finding.since(failure.last_transition_time)).collect()
     }
 
     pub(super) fn stateful_set(&self, set: &StatefulSet) -> Vec<Finding> {
         let key = set.key();
-        let meta = &set.metadata;
-        let mut found = Vec::new();
-        for pod in self.controlled::<Pod>(meta) {
-            let own = self.check_each([pod]);
-            let is_outdated =
-                pod.metadata.labels.get(REVISION_HASH).is_some_and(|it| *it != set.status.update_revision);
-            if is_outdated
-                && !own.is_empty()
-                && !pod.is_ready()
-                && set.status.updated_replicas == 0
-                && !pod.metadata.is_deleting()
-            {
-                let cause = format!(
-                    "its new template is not rolled out while the pod {} of the old one fails",
-                    pod.metadata.name
-                );
-                let finding = Finding::error(&key, "RolloutBlocked", cause).suspect(&key, "template");
-                found.push(
-                    finding.remedy(format!(
-                        "If the new template corrects that: `kubectl delete {}`.",
-                        argument(&pod.key())
-                    )),
-                );
+        let mut findings = Vec::new();
+        for pod in self.controlled::<Pod>(&set.metadata) {
+            let of_pod = self.check_key(&pod.key());
+            if !of_pod.is_empty() && blocks_rollout(set, pod) {
+                findings.push(blocked_rollout(&key, pod));
             }
-            found.extend(own);
+            findings.extend(of_pod);
         }
         if set.status.replicas.0 < set.replicas() {
-            found.extend(self.refused_lately(&key, meta));
+            findings.extend(self.refused_lately(&key, &set.metadata));
         }
-        if !set.spec.service_name.is_empty() && self.is_older(meta.creation_timestamp, GRACE) {
-            let service = Key::new(Kind::Service, &meta.namespace, &set.spec.service_name);
-            let need = format!("the DNS names of the pods of {} need it", named(&key));
-            found.extend(
-                self.missing(&service, &need).map(|finding| finding.minor_if(true).suspect(&key, "serviceName")),
-            );
+        findings.extend(self.missing_governing_service(set));
+        findings.extend(self.scaled_to_zero(&key, set.replicas()));
+        findings
+    }
+
+    fn missing_governing_service(&self, set: &StatefulSet) -> Option<Finding> {
+        if set.spec.service_name.is_empty() || !self.is_older(set.metadata.creation_timestamp, GRACE) {
+            return None;
         }
-        found.extend(
-            (set.replicas() == 0)
-                .then(|| self.idle(&key, "it is scaled to 0 replicas", "Raise replicas.", "replicas"))
-                .flatten(),
-        );
-        found
+        let key = set.key();
+        let service = Key::new(Kind::Service, &key.namespace, &set.spec.service_name);
+        let missing = self.missing(&service, &format!("the DNS names of the pods of {} need it", named(&key)))?;
+        Some(missing.into_warning().suspect(&key, &["serviceName"]))
     }
 
     pub(super) fn daemon_set(&self, set: &DaemonSet) -> Vec<Finding> {
+        let mut findings = self.pods_of(&set.metadata);
+        if set.status.current_number_scheduled.0 < set.status.desired_number_scheduled.0 {
+            findings.extend(self.refused_lately(&set.key(), &set.metadata));
+        }
+        if findings.is_empty() {
+            findings.extend(self.selects_no_node(set));
+        }
+        findings
+    }
+
+    fn selects_no_node(&self, set: &DaemonSet) -> Option<Finding> {
+        if set.status.desired_number_scheduled.0 != 0 || set.status.observed_generation <= 0 {
+            return None;
+        }
         let key = set.key();
-        let status = &set.status;
-        let desired = status.desired_number_scheduled.0;
-        let refused = || match status.current_number_scheduled.0 < desired {
-            true => self.refused_lately(&key, &set.metadata),
-            false => Vec::new(),
-        };
-        let nowhere = || {
-            let spec = &set.spec.template.spec;
-            let nodes = (desired == 0 && status.observed_generation > 0).then(|| self.all::<Node>(""))?;
-            let why = unselected(spec, &nodes);
-            // DaemonSets for hardware that a cluster lacks are common.
-            let is_meant = self.is_subject(&key) || why.contains("instead of");
-            let finding = Finding::warning(&key, "NodeSelector", format!("it has no pods: {why}"))
-                .suspect(&key, "nodeSelector|nodeAffinity");
-            (is_meant && !nodes.iter().any(|node| is_selected(spec, node)))
-                .then(|| finding.remedy("Correct the selector, or label a node."))
-        };
-        first_of(&[&|| [self.pods_of(&set.metadata), refused()].concat(), &|| list(nowhere())])
+        let spec = &set.spec.template.spec;
+        let nodes = self.all::<Node>("");
+        if nodes.iter().any(|node| is_selected(spec, node)) {
+            return None;
+        }
+        let why = unselected(spec, &nodes);
+        // DaemonSets for hardware that a cluster lacks are common. A node with a similar label points to a mistake.
+        let has_similar_label = why.contains("instead of");
+        if !has_similar_label && !self.is_subject(&key) {
+            return None;
+        }
+        let finding = Finding::warning(&key, "NodeSelector", format!("it has no pods: {why}"));
+        Some(finding.remedy("Correct the selector, or label a node.").suspect(&key, &["nodeSelector", "nodeAffinity"]))
     }
 }

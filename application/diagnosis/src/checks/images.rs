@@ -1,0 +1,103 @@
+//! Images that a node cannot pull.
+
+use super::containers::Observed;
+use super::messages::{KnownFailure, recognize};
+use crate::finding::{Finding, named};
+use crate::view::View;
+use steersman_domain::{Key, Kind};
+
+const ACCESS_DENIED: &str = "ImageAccessDenied";
+
+/// The failures of a pull, in the words of registries and container runtimes. The first one that matches counts.
+const PULL_FAILURES: &[KnownFailure] = &[
+    KnownFailure {
+        phrases: &["toomanyrequests", "too many requests", "rate limit"],
+        reason: "RegistryRateLimit",
+        cause: "the registry limits the rate of pulls",
+        remedy: "Sign in with imagePullSecrets, or use a mirror.",
+    },
+    KnownFailure {
+        phrases: &["unauthorized", "denied", "forbidden", "authentication", "authorization", "credentials"],
+        reason: ACCESS_DENIED,
+        cause: "the registry denies access, or the repository does not exist",
+        remedy: "Check the image's name. For a private one, list a Secret with its credentials in imagePullSecrets.",
+    },
+    KnownFailure {
+        phrases: &["platform", "no matching manifest"],
+        reason: "ImagePlatform",
+        cause: "it is not built for the platform of the node",
+        remedy: "Build it for that platform, or select other nodes.",
+    },
+    KnownFailure {
+        phrases: &["x509", "certificate", "http response to https"],
+        reason: "RegistryCertificate",
+        cause: "the registry's TLS is not trusted",
+        remedy: "Give the registry a valid certificate, or make the nodes trust its authority.",
+    },
+    KnownFailure {
+        phrases: &[
+            "refused",
+            "no such host",
+            "timeout",
+            "timed out",
+            "unreachable",
+            "lookup",
+            "dial tcp",
+            "resolve the",
+            "cannot reach",
+            "cannot connect",
+        ],
+        reason: "RegistryUnreachable",
+        cause: "the registry cannot be reached",
+        remedy: "Check the registry's name and port, that it runs, and that the node can reach it.",
+    },
+    KnownFailure {
+        phrases: &["not found", "notfound", "manifest unknown", "name unknown", "does not exist", "404"],
+        reason: "ImageNotFound",
+        cause: "the registry does not have it",
+        remedy: "Correct the name or the tag, or push the image.",
+    },
+];
+
+impl View<'_> {
+    /// Explains a container that waits for its image. `message` is from the status of the container.
+    pub(super) fn failed_pull(&self, container: Observed<'_>, message: &str) -> Finding {
+        let image = &container.spec.image;
+        let error = self.pull_error(container, message);
+        // The name of the image is left out, since it may itself contain a phrase such as "platform".
+        let Some(failure) = recognize(&error.replace(image.as_str(), ""), PULL_FAILURES) else {
+            let cause = format!("cannot pull the image {image}: {error}");
+            let finding = self.of_container(container, "ImagePull", &cause, &["image"]);
+            return finding.remedy("Check the image and its registry.");
+        };
+        if failure.reason == ACCESS_DENIED
+            && let Some(missing) = self.missing_pull_secret(container)
+        {
+            return missing.evidence(error);
+        }
+        let cause = format!("cannot pull the image {image}: {}", failure.cause);
+        self.of_container(container, failure.reason, &cause, &["image"]).remedy(failure.remedy).evidence(error)
+    }
+
+    /// Returns the error of the last pull, without the words that the node has put before it.
+    fn pull_error<'m>(&'m self, container: Observed<'_>, mut message: &'m str) -> &'m str {
+        // While an older kubelet backs off, the status says only that. The error is then in an event.
+        if message.starts_with("Back-off")
+            && let Some(&event) = self.warnings_about(container, "Failed to pull").first()
+        {
+            message = &event.message;
+        }
+        message.rsplit_once("ErrImagePull: ").map_or(message, |(_, error)| error)
+    }
+
+    fn missing_pull_secret(&self, container: Observed<'_>) -> Option<Finding> {
+        let pod = container.pod;
+        let need = format!("{} needs it to pull {}", named(&self.workload(pod)), container.spec.image);
+        for name in pod.spec.image_pull_secrets() {
+            if let Some(missing) = self.missing(&Key::new(Kind::Secret, &pod.metadata.namespace, &name), &need) {
+                return Some(self.blame_template(missing, pod, &["image"]));
+            }
+        }
+        None
+    }
+}

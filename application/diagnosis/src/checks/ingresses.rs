@@ -1,0 +1,109 @@
+//! Ingresses: their Services, their certificates, and the controller that should serve them.
+
+use crate::finding::{Finding, named};
+use crate::kinds::ingress::{Ingress, IngressStatus, Tls};
+use crate::kinds::{content_of, status_of};
+use crate::view::{GRACE, View};
+use steersman_application::gateway::{ENTRY_NAMESPACE, INGRESS_SERVICE, Problem};
+use steersman_domain::dynamic::builtin::INGRESS_CLASS;
+use steersman_domain::{Key, Kind, Object, Service};
+
+/// Turns a problem that Steersman's gateway reports for an Ingress into a finding.
+fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
+    let remedy = match problem.reason.as_str() {
+        "AnnotationIgnored" | "RouteDisabled" => "Correct or remove the annotation.",
+        "HostConflict" => "Use another host, or have its owner share it.",
+        "InvalidCertificate" => "Put a valid certificate and its key into the Secret.",
+        _ => "Correct the Ingress.",
+    };
+    Finding::error(ingress, &problem.reason, &problem.message)
+        .warning_if(problem.reason == "AnnotationIgnored")
+        .remedy(remedy)
+        .part(&problem.message)
+        .suspect(ingress, &["spec"])
+}
+
+impl View<'_> {
+    pub(super) fn ingress(&self, object: &Object) -> Vec<Finding> {
+        let key = object.key();
+        let ingress: Ingress = content_of(object);
+        let status: IngressStatus = status_of(object);
+        let mut findings = Vec::new();
+        for backend in ingress.spec.services() {
+            let service = Key::new(Kind::Service, key.object_namespace(), &backend.name);
+            findings.extend(self.destination(&key, &service, backend.port().as_ref()));
+        }
+        if self.should_have_certificates(object) {
+            for tls in &ingress.spec.tls {
+                findings.extend(self.missing_certificate(&key, tls));
+            }
+        }
+        findings.extend(self.reported_by_gateway(&key));
+        // A conflict about a host already explains why the Ingress has no address.
+        let has_conflict = findings.iter().any(|finding| finding.reason == "HostConflict");
+        if !status.load_balancer.has_address() && !has_conflict {
+            findings.extend(self.unserved(object, ingress.spec.ingress_class_name.as_deref()));
+        }
+        findings
+    }
+
+    /// Returns whether the Secrets of an Ingress should exist by now. A controller needs some time to issue them.
+    fn should_have_certificates(&self, ingress: &Object) -> bool {
+        let meta = ingress.meta();
+        let has_issuer = meta.annotations.keys().any(|name| name.contains("cert-manager") || name.contains("acme"));
+        self.is_older(meta.creation_timestamp, GRACE * 4) || (self.is_subject(&ingress.key()) && !has_issuer)
+    }
+
+    fn missing_certificate(&self, ingress: &Key, tls: &Tls) -> Option<Finding> {
+        // The gateway makes the certificates for local names itself.
+        if tls.hosts.iter().any(|host| host.ends_with("localhost")) {
+            return None;
+        }
+        let secret = Key::new(Kind::Secret, ingress.object_namespace(), tls.secret_name.as_ref()?);
+        let missing = self.missing(&secret, &format!("{} needs its certificate", named(ingress)))?;
+        Some(missing.suspect(ingress, &["tls"]))
+    }
+
+    /// Returns the problems that only Steersman's gateway can see.
+    fn reported_by_gateway(&self, ingress: &Key) -> Vec<Finding> {
+        // The problems are in the Secrets of the routing table. Only a cluster with the gateway's Service has those.
+        if self.get::<Service>(ENTRY_NAMESPACE, INGRESS_SERVICE).is_some() {
+            self.load(Kind::Secret, ENTRY_NAMESPACE);
+        }
+        let Some(problems) = self.scene.problems.get(ingress) else { return Vec::new() };
+        let mut findings = Vec::new();
+        for problem in problems {
+            // The other checks of an Ingress find missing objects too, and can suggest a similar name.
+            let is_missing_object = problem.reason == "BackendNotFound" || problem.message.contains("does not exist");
+            if !is_missing_object {
+                findings.push(of_problem(ingress, problem));
+            }
+        }
+        findings
+    }
+
+    /// Explains an Ingress without an address.
+    fn unserved(&self, ingress: &Object, class: Option<&str>) -> Option<Finding> {
+        let key = ingress.key();
+        // Steersman serves its own class even without an IngressClass.
+        if let Some(class) = class
+            && class != "steersman"
+            && let Some(missing) = self.missing(&INGRESS_CLASS.key("", class), &format!("{} names it", named(&key)))
+        {
+            return Some(missing.suspect(&key, &["ingressClassName"]));
+        }
+        let since = ingress.meta().creation_timestamp;
+        if !self.is_older(since, GRACE * 4) {
+            return None;
+        }
+        let classes: Vec<&str> =
+            self.dynamic(&INGRESS_CLASS, "").into_iter().map(|class| class.meta().name.as_str()).collect();
+        let remedy = match class {
+            Some(class) => format!("Check that the controller of the class {class} runs."),
+            None if classes.is_empty() => "Install an ingress controller.".to_owned(),
+            None => format!("Set ingressClassName to one of these: {}.", classes.join(", ")),
+        };
+        let finding = Finding::warning(&key, "NotServed", "no controller has given it an address");
+        Some(finding.remedy(remedy).since(since).suspect(&key, &["ingressClassName"]))
+    }
+}

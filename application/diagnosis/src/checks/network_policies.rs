@@ -1,0 +1,160 @@
+//! NetworkPolicies that block a connection, or whose selectors miss their pods.
+
+use super::selectors::Unmatched;
+use super::target_ports::target_port;
+use crate::finding::{Finding, named};
+use crate::kinds::content_of;
+use crate::kinds::network_policy::NetworkPolicy;
+use crate::near;
+use crate::view::View;
+use std::net::Ipv4Addr;
+use steersman_application::network::policy::Policies;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::{End, allows};
+use steersman_domain::{Key, Namespace, Object, Pod, Protocol, Resource as _, Service};
+
+/// The reason of a finding about a blocked connection.
+pub(super) const CONNECTION_DENIED: &str = "ConnectionDenied";
+
+/// A connection from one pod to a port of another.
+#[derive(Clone, Copy)]
+struct Connection<'a> {
+    client: &'a Pod,
+    server: &'a Pod,
+    protocol: Protocol,
+    port: u16,
+}
+
+/// A connection has to pass the egress rules of its client and the ingress rules of its server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Egress,
+    Ingress,
+}
+
+impl Direction {
+    fn name(self) -> &'static str {
+        match self {
+            Direction::Egress => "egress",
+            Direction::Ingress => "ingress",
+        }
+    }
+}
+
+/// A connection that the rules of one direction do not allow.
+struct Denial<'a> {
+    connection: Connection<'a>,
+    direction: Direction,
+    /// The first of the policies that isolate the pod in that direction.
+    policy: Key,
+}
+
+/// Returns the address by which policies know a pod. They do not apply to a pod in the network of its host.
+fn address_of(pod: &Pod) -> Option<Ipv4Addr> {
+    let address: Ipv4Addr = pod.status.pod_ip.parse().ok()?;
+    if address.is_loopback() || pod.spec.host_network() { None } else { Some(address) }
+}
+
+/// Returns the denial of a connection by the rules of one direction.
+fn denial_in<'a>(policies: &Policies, connection: Connection<'a>, direction: Direction) -> Option<Denial<'a>> {
+    let mut source = End { address: address_of(connection.client)?, isolation: None };
+    let mut destination = End { address: address_of(connection.server)?, isolation: None };
+    let is_egress = direction == Direction::Egress;
+    let isolated = if is_egress { connection.client } else { connection.server };
+    let name = policies.isolating(isolated, is_egress).next()?;
+    let isolation = policies.isolation(isolated);
+    if is_egress {
+        source.isolation = Some(&isolation);
+    } else {
+        destination.isolation = Some(&isolation);
+    }
+    if allows(source, destination, Some((connection.protocol, connection.port))) {
+        return None;
+    }
+    Some(Denial { connection, direction, policy: NETWORK_POLICY.key(&isolated.metadata.namespace, name) })
+}
+
+/// Returns the labels by which a rule could select a pod. Hashes are left out, since they change with each rollout.
+fn lasting_labels(pod: &Pod) -> String {
+    let lasting = pod.metadata.labels.iter().filter(|(key, _)| !key.ends_with("-hash"));
+    near::text(&lasting.map(|(key, value)| (key.clone(), value.clone())).collect())
+}
+
+fn selector_mismatch(policy: &Key, holder: &str, unmatched: &Unmatched) -> Finding {
+    Finding::warning(policy, "SelectorMismatch", unmatched.cause(holder))
+        .remedy("Correct the podSelector.")
+        .part(&unmatched.selector)
+        .suspect(policy, &["Selector"])
+}
+
+impl View<'_> {
+    /// Finds the selectors of a policy that miss their pods.
+    pub(super) fn network_policy(&self, object: &Object) -> Vec<Finding> {
+        let key = object.key();
+        let policy: NetworkPolicy = content_of(object);
+        let mut findings = Vec::new();
+        if let Some(selector) = &policy.spec.pod_selector
+            && let Some(unmatched) = self.unmatched(key.object_namespace(), &selector.match_labels)
+        {
+            findings.push(selector_mismatch(&key, "it", &unmatched));
+        }
+        for selector in policy.spec.local_peers() {
+            // A rule may allow pods that do not exist yet, so only a near miss points to a mistake.
+            if let Some(unmatched) = self.unmatched(key.object_namespace(), &selector.match_labels)
+                && unmatched.near_miss.is_some()
+            {
+                findings.push(selector_mismatch(&key, "a rule", &unmatched));
+            }
+        }
+        findings
+    }
+
+    /// Returns a warning if policies keep a pod from a port of a Service. Without a port, they must block all ports.
+    pub(super) fn blocked(&self, client: &Pod, service: &Service, called_port: Option<u16>) -> Option<Finding> {
+        let pods = self.selected(&service.metadata.namespace, &service.spec.selector);
+        let server = pods.into_iter().find(|pod| pod.is_ready())?;
+        let mut denials = Vec::new();
+        for port in &service.spec.ports {
+            if called_port.is_none_or(|called| port.port == i32::from(called)) {
+                let connection =
+                    Connection { client, server, protocol: port.protocol, port: target_port(port, server)? };
+                // One port that is not denied is enough for the pod to reach the Service.
+                denials.push(self.denial(connection)?);
+            }
+        }
+        Some(self.denied(service, denials.first()?))
+    }
+
+    fn denial<'p>(&self, connection: Connection<'p>) -> Option<Denial<'p>> {
+        let of_client = self.dynamic(&NETWORK_POLICY, &connection.client.metadata.namespace);
+        let of_server = self.dynamic(&NETWORK_POLICY, &connection.server.metadata.namespace);
+        if of_client.is_empty() && of_server.is_empty() {
+            return None;
+        }
+        // Without the labels of the namespaces, a rule that selects namespaces would seem to allow nothing.
+        if self.all::<Namespace>("").is_empty() {
+            return None;
+        }
+        let policies = self.policies.get_or_init(|| Policies::resolved(&self.scene.snapshot));
+        denial_in(policies, connection, Direction::Egress)
+            .or_else(|| denial_in(policies, connection, Direction::Ingress))
+    }
+
+    fn denied(&self, service: &Service, denial: &Denial<'_>) -> Finding {
+        let Connection { client, server, port, .. } = denial.connection;
+        let workload = named(&self.workload(client));
+        let service = named(&service.key());
+        let direction = denial.direction.name();
+        let cause = format!("no {direction} rule allows {workload} to reach the pods of {service} on port {port}");
+        let peer = match denial.direction {
+            Direction::Egress => server,
+            Direction::Ingress => client,
+        };
+        let labels = lasting_labels(peer);
+        let namespace = &peer.metadata.namespace;
+        Finding::warning(&denial.policy, CONNECTION_DENIED, cause)
+            .remedy(format!("Add an {direction} rule for port {port} and pods with {labels} in {namespace}."))
+            .part(format!("{workload} {service}"))
+            .suspect(&denial.policy, &["spec"])
+    }
+}

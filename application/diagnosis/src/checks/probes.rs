@@ -1,0 +1,153 @@
+//! Probes that fail, and containers that run but are not ready.
+
+use super::containers::Observed;
+use super::logs::with_log;
+use super::messages::{after, mentions};
+use crate::finding::{Fields, Finding};
+use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
+use std::time::Duration;
+use steersman_domain::meta::condition;
+use steersman_domain::{Container, IntOrString, Probe, ProbeKind, Time};
+
+/// The fields of a workload whose change can make a probe fail.
+const PROBE_FIELDS: Fields = &["Probe", "image", "command", "args", "env", "ports"];
+
+/// The HTTP responses that show a wrong probe. A program that is merely still starting does not respond like this.
+const WRONG_REQUEST: &[&str] = &[": 404", "status 404", ": 401", ": 403", ": 405"];
+
+/// What a probe does.
+struct Action {
+    /// The action in words, such as `GET /healthz on port 8080`.
+    description: String,
+    port: Option<IntOrString>,
+}
+
+impl Action {
+    fn of(probe: &Probe) -> Self {
+        if let Some(get) = &probe.http_get {
+            Action { description: format!("GET {} on port {}", get.path, get.port), port: Some(get.port.clone()) }
+        } else if let Some(tcp) = &probe.tcp_socket {
+            Action { description: format!("a connection to port {}", tcp.port), port: Some(tcp.port.clone()) }
+        } else if let Some(grpc) = &probe.grpc {
+            Action { description: format!("gRPC on port {}", grpc.port), port: Some(IntOrString::Int(grpc.port)) }
+        } else {
+            let command = probe.exec.as_ref().map(|exec| exec.command.join(" ")).unwrap_or_default();
+            Action { description: format!("`{command}`"), port: None }
+        }
+    }
+}
+
+/// Returns the remedy for a probe that has failed with an error.
+fn remedy_for(container: &Container, kind: ProbeKind, probe: &Probe, error: &str) -> String {
+    if mentions(error, &["refused"]) {
+        remedy_for_closed_port(container, kind, probe)
+    } else if mentions(error, &[": 404", "status 404"]) {
+        "The program does not serve this path: correct the probe.".to_owned()
+    } else if mentions(error, &["timeout", "timed out", "deadline"]) {
+        format!("Raise timeoutSeconds of the probe, now {}, or give it more CPU.", probe.timeout().as_secs())
+    } else {
+        "The program reports that it is unhealthy: see its log, or correct the probe.".to_owned()
+    }
+}
+
+fn remedy_for_closed_port(container: &Container, kind: ProbeKind, probe: &Probe) -> String {
+    if let Some(IntOrString::Int(probed)) = Action::of(probe).port
+        && !container.ports.is_empty()
+        && container.ports.iter().all(|port| port.container_port != probed)
+    {
+        let declared: Vec<String> = container.ports.iter().map(|port| port.container_port.to_string()).collect();
+        format!("The container declares port {}: correct the port of the probe.", declared.join(", "))
+    } else if kind == ProbeKind::Readiness {
+        "Check the probe's port, and that the program listens on 0.0.0.0.".to_owned()
+    } else {
+        "Check the probe's port. If the program starts slowly, give it a startupProbe that waits long enough."
+            .to_owned()
+    }
+}
+
+/// Returns the time that the readiness probe of a container allows for its start.
+fn time_to_get_ready(container: &Container) -> Duration {
+    match &container.readiness_probe {
+        Some(probe) => probe.initial_delay() + probe.period() * probe.failures(),
+        None => Duration::ZERO,
+    }
+}
+
+impl View<'_> {
+    /// Explains a probe that has failed as often as its threshold, and at least once since a time.
+    pub(super) fn failed_probe(
+        &self,
+        container: Observed<'_>,
+        kind: ProbeKind,
+        since: Option<Time>,
+    ) -> Option<Finding> {
+        let probe = container.spec.probe(kind)?;
+        let warnings = self.warnings_about(container, &format!("{} probe ", kind.name()));
+        let last = warnings.first()?;
+        if since.is_some_and(|since| last_seen(last) < since.truncated()) {
+            return None;
+        }
+        let failures: u32 = warnings.iter().map(|event| event.count.max(1).unsigned_abs()).sum();
+        if failures < probe.failures() {
+            return None;
+        }
+        // The message has the form "Readiness probe failed: error".
+        let error = after(&last.message, ": ");
+        let effect = if kind == ProbeKind::Readiness { "is not ready" } else { "is restarted" };
+        let action = Action::of(probe).description;
+        let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
+        let finding = self.of_container(container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS);
+        Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp))
+    }
+
+    /// Explains a container that runs but is not ready, or an init container that does not complete.
+    pub(super) fn unready(&self, container: Observed<'_>) -> Vec<Finding> {
+        let status = container.status;
+        let Some(running) = &status.state.running else { return Vec::new() };
+        if status.ready.0 && !container.is_init {
+            return Vec::new();
+        }
+        // Until the startup probe has succeeded, that probe decides how long the start may take.
+        if status.started == Some(false) && container.spec.startup_probe.is_some() {
+            return Vec::new();
+        }
+        let containers_ready = condition(&container.pod.status.conditions, "ContainersReady");
+        let since = running.started_at.max(containers_ready.and_then(|ready| ready.last_transition_time));
+        let symptom = self.failed_readiness(container, running.started_at).or_else(|| self.overdue(container, since));
+        let Some(symptom) = symptom else { return Vec::new() };
+
+        let log = self.log(container.pod, &container.spec.name, Run::Current, "unready");
+        let mut findings = self.cause_in_log(container.pod, &log);
+        // An init container may just have much to do. Unless its log shows a cause, it gets more time.
+        let may_be_working = container.is_init && !self.is_older(since, LONG_GRACE);
+        if findings.is_empty() && !may_be_working {
+            findings.push(symptom);
+        }
+        findings.into_iter().map(|finding| with_log(finding, &log)).collect()
+    }
+
+    /// Reports a failing readiness probe, unless the program may just be starting.
+    fn failed_readiness(&self, container: Observed<'_>, started: Option<Time>) -> Option<Finding> {
+        let finding = self.failed_probe(container, ProbeKind::Readiness, started)?;
+        let is_late = self.is_older(started, time_to_get_ready(container.spec) + GRACE);
+        if is_late || mentions(&finding.cause, WRONG_REQUEST) { Some(finding) } else { None }
+    }
+
+    /// Reports a container that has taken too long, although no probe says why.
+    fn overdue(&self, container: Observed<'_>, since: Option<Time>) -> Option<Finding> {
+        let grace = if container.is_init { GRACE } else { LONG_GRACE };
+        if !self.is_older(since, grace) {
+            return None;
+        }
+        let age = self.age(since);
+        let finding = if container.is_init {
+            self.of_container(container, "InitRunning", &format!("has not completed in {age}"), &["initContainers"])
+                .remedy("The other containers wait for it: see in its log what it waits for.")
+                .into_warning()
+        } else {
+            self.of_container(container, "NotReady", &format!("has not been ready for {age}"), &["spec"])
+                .remedy("See its log, and check its readiness probe.")
+        };
+        Some(finding)
+    }
+}

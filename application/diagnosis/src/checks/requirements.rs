@@ -1,0 +1,191 @@
+//! Pods that fit on no node.
+//!
+//! The nodes pass through one requirement of the pod after the other: its selectors, its tolerations, the size of a
+//! node, the state of a node, and its free room. The first requirement that leaves no node is the cause. If nodes
+//! remain, the cause is a rule that only the scheduler evaluates, and its message tells which.
+
+use super::capacity::Room;
+use super::messages::{KnownFailure, mentions, recognize};
+use super::nodes::{ROUTER_REMEDY, cordoned};
+use crate::finding::{Fields, Finding};
+use crate::near::{self, Candidate};
+use crate::view::{View, has_labels};
+use steersman_application::network::policy::missing_router;
+use steersman_domain::{Kind, Node, Pod, PodSpec, Resource as _, Taint, untolerated};
+
+/// The rules that only the scheduler evaluates.
+const SCHEDULER_RULES: &[KnownFailure] = &[
+    KnownFailure {
+        phrases: &["free ports"],
+        reason: "HostPortInUse",
+        cause: "its hostPort is in use on every suitable node",
+        remedy: "Use a Service instead of hostPort, run fewer replicas, or add nodes.",
+    },
+    KnownFailure {
+        phrases: &["anti-affinity"],
+        reason: "PodAntiAffinity",
+        cause: "every suitable node has a pod that anti-affinity keeps it from",
+        remedy: "Add nodes, run fewer replicas, or make the rule preferred. A rollout needs maxUnavailable above 0.",
+    },
+    KnownFailure {
+        phrases: &["pod affinity"],
+        reason: "PodAffinity",
+        cause: "no suitable node has the pods that its podAffinity requires",
+        remedy: "Start those pods, or correct the rule.",
+    },
+    KnownFailure {
+        phrases: &["topology spread"],
+        reason: "TopologySpread",
+        cause: "every suitable node would break its topologySpreadConstraints",
+        remedy: "Add nodes with the topology's label where few pods are, raise maxSkew, or use ScheduleAnyway.",
+    },
+    KnownFailure {
+        phrases: &["volume node affinity", "persistent volumes to bind"],
+        reason: "VolumePlacement",
+        cause: "no suitable node can reach its volumes",
+        remedy: "Add a node where the volumes are, or volumes where the nodes are.",
+    },
+    KnownFailure {
+        phrases: &["networkpolicy"],
+        reason: "NetworkPolicyNotEnforced",
+        cause: "a NetworkPolicy selects it, and no suitable node has a router to enforce that",
+        remedy: ROUTER_REMEDY,
+    },
+];
+
+/// The fields of a workload that those rules depend on.
+const SCHEDULER_FIELDS: Fields =
+    &["affinity", "Affinity", "topologySpread", "ports", "resources", "replicas", "runtimeClass"];
+
+/// Returns whether a node meets the nodeSelector and the required nodeAffinity of a pod.
+pub(super) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
+    let labels = &node.metadata.labels;
+    let required = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref()?.required.as_ref());
+    has_labels(labels, &spec.node_selector)
+        && required.is_none_or(|required| required.matches(&node.metadata.name, labels))
+}
+
+/// Says why a pod selects none of the nodes.
+pub(super) fn unselected(spec: &PodSpec, nodes: &[&Node]) -> String {
+    let selector = &spec.node_selector;
+    if nodes.iter().any(|node| has_labels(&node.metadata.labels, selector)) {
+        return "no node matches its required nodeAffinity".to_owned();
+    }
+    let why = format!("no node has the labels {} of its nodeSelector", near::text(selector));
+    let candidates = nodes.iter().map(|node| Candidate { owner: &node.metadata.name, labels: &node.metadata.labels });
+    match near::labels(selector, candidates) {
+        Some(near) => format!("{why}; node {} has {}", near.owner, near.has),
+        None => why,
+    }
+}
+
+/// Returns a taint that keeps a pod off a node. The taints that Kubernetes sets itself do not count here: they mirror
+/// the state of the node, which has better explanations.
+fn repelling_taint<'n>(pod: &Pod, node: &'n Node) -> Option<&'n Taint> {
+    let mut custom = node.spec.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/"));
+    custom.find(|taint| untolerated(std::slice::from_ref(*taint), &pod.spec.tolerations).is_some())
+}
+
+/// Returns whether the state of a node allows it to take a pod.
+fn is_open(pod: &Pod, node: &Node) -> bool {
+    node.is_ready() && !node.spec.unschedulable && untolerated(&node.spec.taints, &pod.spec.tolerations).is_none()
+}
+
+/// Says why one of the nodes has no router.
+fn why_unrouted(nodes: &[&Node]) -> Option<String> {
+    for node in nodes {
+        if let Some(network) = missing_router(&node.status.conditions) {
+            return Some(format!("node {}: {}", node.metadata.name, network.message));
+        }
+    }
+    None
+}
+
+impl View<'_> {
+    /// Finds the requirement of a pod that no node meets. `message` is the explanation of the scheduler.
+    pub(super) fn unmet_requirement(&self, pod: &Pod, message: &str) -> Vec<Finding> {
+        if !self.knows(Kind::Node, "") {
+            return vec![self.scheduler_rule(pod, message)];
+        }
+        let all = self.all::<Node>("");
+        if all.is_empty() {
+            return vec![self.fits_nowhere(pod, "NoNodes", "the cluster has none", &["spec"]).remedy("Add a node.")];
+        }
+
+        let selected: Vec<&Node> = all.iter().copied().filter(|node| is_selected(&pod.spec, node)).collect();
+        let Some(first_selected) = selected.first() else {
+            let why = unselected(&pod.spec, &all);
+            let finding = self.fits_nowhere(pod, "NodeSelector", &why, &["nodeSelector", "nodeAffinity"]);
+            return vec![finding.remedy("Correct the selector, or label a node.")];
+        };
+
+        let tolerated: Vec<&Node> =
+            selected.iter().copied().filter(|node| repelling_taint(pod, node).is_none()).collect();
+        if tolerated.is_empty()
+            && let Some(taint) = repelling_taint(pod, first_selected)
+        {
+            return vec![self.tainted(pod, first_selected, taint)];
+        }
+
+        if let Some(too_large) = self.shortage(pod, &tolerated, Room::Allocatable) {
+            return vec![too_large];
+        }
+
+        let open: Vec<&Node> = tolerated.iter().copied().filter(|node| is_open(pod, node)).collect();
+        if open.is_empty() {
+            let of_nodes = self.closed_nodes(&tolerated);
+            if !of_nodes.is_empty() {
+                return of_nodes;
+            }
+        }
+
+        // The free room takes a list of all pods, so it is only computed if the scheduler speaks of a shortage.
+        if mentions(message, &["insufficient", "too many pods"])
+            && let Some(crowded) = self.shortage(pod, &open, Room::Free)
+        {
+            return vec![crowded];
+        }
+
+        let finding = self.scheduler_rule(pod, message);
+        if mentions(message, &["networkpolicy"])
+            && let Some(why) = why_unrouted(&open)
+        {
+            return vec![finding.evidence(why)];
+        }
+        vec![finding]
+    }
+
+    pub(super) fn fits_nowhere(&self, pod: &Pod, reason: &str, why: &str, fields: Fields) -> Finding {
+        self.of_pod(pod, reason, format!("a pod fits on no node: {why}"), fields)
+    }
+
+    fn tainted(&self, pod: &Pod, node: &Node, taint: &Taint) -> Finding {
+        let taint =
+            if taint.value.is_empty() { taint.key.to_string() } else { format!("{}={}", taint.key, taint.value) };
+        let why = format!("node {} has the taint {taint}, which it does not tolerate", node.metadata.name);
+        self.fits_nowhere(pod, "Tainted", &why, &["tolerations"])
+            .suspect(&node.key(), &["taints"])
+            .remedy("Add a toleration, or remove the taint.")
+    }
+
+    /// Explains why none of the nodes takes pods: they fail, or else one of them is cordoned.
+    fn closed_nodes(&self, nodes: &[&Node]) -> Vec<Finding> {
+        let mut findings = self.check_each(nodes.iter().copied());
+        if findings.is_empty()
+            && let Some(node) = nodes.iter().find(|node| node.spec.unschedulable)
+        {
+            findings.push(cordoned(node));
+        }
+        findings
+    }
+
+    /// Explains the rule that the message of the scheduler names, or quotes the message if the rule is unknown.
+    fn scheduler_rule(&self, pod: &Pod, message: &str) -> Finding {
+        match recognize(message, SCHEDULER_RULES) {
+            Some(rule) => self.fits_nowhere(pod, rule.reason, rule.cause, SCHEDULER_FIELDS).remedy(rule.remedy),
+            None => self
+                .fits_nowhere(pod, "Unschedulable", message, SCHEDULER_FIELDS)
+                .remedy("Relax its requirements, or add a node that meets them."),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Selectors that match no pod, whether they belong to a Service, a disruption budget or a NetworkPolicy.
+
+use super::blame::controller_key;
+use crate::finding::named;
+use crate::near::{self, Candidate, NearMiss};
+use crate::view::{View, has_labels};
+use steersman_domain::{CronJob, DaemonSet, Deployment, Key, Kind, Map, Pod, Resource as _, StatefulSet, Str};
+
+/// A selector that matches neither a pod nor the template of a workload.
+pub(super) struct Unmatched {
+    /// The selector as text, such as `app=web`.
+    pub(super) selector: String,
+    /// The workload or the pod that was probably meant.
+    pub(super) near_miss: Option<NearMiss<Key>>,
+}
+
+impl Unmatched {
+    /// Describes the mismatch. `holder` is the subject of the sentence, such as "it" or "a rule".
+    pub(super) fn cause(&self, holder: &str) -> String {
+        let cause = format!("{holder} selects {}, which no pod has", self.selector);
+        match &self.near_miss {
+            Some(near) => format!("{cause}; {} has {}", named(&near.owner), near.has),
+            None => cause,
+        }
+    }
+}
+
+impl<'a> View<'a> {
+    /// Returns the mismatch if a selector certainly matches no pod, and no workload would create a pod that it matches.
+    pub(super) fn unmatched(&self, namespace: &str, selector: &Map<Str>) -> Option<Unmatched> {
+        if !self.knows(Kind::Pod, namespace) || selector.is_empty() || !self.selected(namespace, selector).is_empty() {
+            return None;
+        }
+        let mut candidates = self.templates(namespace);
+        if candidates.iter().any(|template| has_labels(template.labels, selector)) {
+            return None;
+        }
+        for pod in self.all::<Pod>(namespace) {
+            // The other pods are represented by the templates of their workloads.
+            if controller_key(&pod.metadata).is_none() {
+                candidates.push(Candidate { owner: pod.key(), labels: &pod.metadata.labels });
+            }
+        }
+        Some(Unmatched { selector: near::text(selector), near_miss: near::labels(selector, candidates) })
+    }
+
+    /// Returns the workloads whose pods a selector matches, whether or not they have pods at present.
+    pub(super) fn selected_workloads(&self, namespace: &str, selector: &Map<Str>) -> Vec<Key> {
+        let templates = self.templates(namespace).into_iter();
+        templates.filter(|template| has_labels(template.labels, selector)).map(|template| template.owner).collect()
+    }
+
+    /// Returns the workloads of a namespace, each with the labels that it gives to its pods.
+    fn templates(&self, namespace: &str) -> Vec<Candidate<'a, Key>> {
+        let mut templates = Vec::new();
+        for deployment in self.all::<Deployment>(namespace) {
+            templates.push(Candidate { owner: deployment.key(), labels: &deployment.spec.template.metadata.labels });
+        }
+        for set in self.all::<StatefulSet>(namespace) {
+            templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
+        }
+        for set in self.all::<DaemonSet>(namespace) {
+            templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
+        }
+        for cron_job in self.all::<CronJob>(namespace) {
+            let labels = &cron_job.spec.job_template.spec.template.metadata.labels;
+            templates.push(Candidate { owner: cron_job.key(), labels });
+        }
+        templates
+    }
+}

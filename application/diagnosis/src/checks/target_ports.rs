@@ -1,0 +1,81 @@
+//! Ports of a Service that lead to a port on which its pods do not listen.
+
+use crate::finding::Finding;
+use crate::scene::Subject;
+use crate::view::View;
+use steersman_domain::{ContainerPort, IntOrString, Pod, Protocol, Resource as _, Service, ServicePort};
+
+/// Returns the number of the port of a pod to which a port of a Service leads.
+pub(super) fn target_port(port: &ServicePort, pod: &Pod) -> Option<u16> {
+    let number = match &port.target_port {
+        Some(IntOrString::Text(name)) => declared_ports(pod).find(|declared| declared.name == *name)?.container_port,
+        Some(IntOrString::Int(number @ 1..)) => *number,
+        _ => port.port,
+    };
+    number.try_into().ok()
+}
+
+fn declared_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    pod.spec.containers.iter().chain(&pod.spec.init_containers).flat_map(|container| &container.ports)
+}
+
+fn declares(pod: &Pod, number: u16) -> bool {
+    declared_ports(pod).any(|declared| declared.container_port == i32::from(number))
+}
+
+/// Returns whether any port of a Service leads to a port that a pod declares.
+fn leads_to_declared_port(service: &Service, pod: &Pod) -> bool {
+    service.spec.ports.iter().filter_map(|port| target_port(port, pod)).any(|number| declares(pod, number))
+}
+
+/// Returns a port as `8080`, or as `8080 (http)` if it has a name.
+fn title(port: &ContainerPort) -> String {
+    if port.name.is_empty() {
+        port.container_port.to_string()
+    } else {
+        format!("{} ({})", port.container_port, port.name)
+    }
+}
+
+impl View<'_> {
+    /// Checks one port of a Service against the pods that the Service selects.
+    pub(super) fn wrong_target_port(&self, service: &Service, port: &ServicePort, pods: &[&Pod]) -> Option<Finding> {
+        // One pod stands for all. During a rollout they differ, so this takes the one that is most likely to work.
+        let pod = pods.iter().max_by_key(|pod| (target_port(port, pod).is_some(), pod.is_ready()))?;
+        let Some(number) = target_port(port, pod) else {
+            let target = format!("the port named {}, which its pods do not have", port.target_port.as_ref()?);
+            return Some(self.leads_nowhere(service, port, pod, &target));
+        };
+        let is_suspicious = declared_ports(pod).next().is_some() && !pods.iter().any(|pod| declares(pod, number));
+        // A connection for every port would be too much for a whole cluster, so there only suspicious ports are tried.
+        let is_worth_trying = is_suspicious || matches!(self.subject, Subject::Object(_));
+        let can_be_tried = pod.is_ready() && port.protocol == Protocol::Tcp;
+        let is_listening = if is_worth_trying && can_be_tried { self.is_listening(pod, number) } else { None };
+        match is_listening {
+            Some(false) => {
+                let target = format!("port {number}, on which its pods do not listen");
+                Some(self.leads_nowhere(service, port, pod, &target))
+            }
+            // A program may listen on a port that its container does not declare, so this is only a warning.
+            None if is_suspicious && !leads_to_declared_port(service, pod) => {
+                let target = format!("port {number}, which its pods do not declare");
+                Some(self.leads_nowhere(service, port, pod, &target).into_warning())
+            }
+            _ => None,
+        }
+    }
+
+    fn leads_nowhere(&self, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
+        let key = service.key();
+        let mut cause = format!("its port {} leads to {target}", port.port);
+        let declared: Vec<String> = declared_ports(pod).map(title).collect();
+        if !declared.is_empty() {
+            cause = format!("{cause}; they declare {}", declared.join(", "));
+        }
+        let finding = Finding::error(&key, "TargetPort", cause)
+            .remedy("Set targetPort to the port on which the program listens.")
+            .part(port.port)
+            .suspect(&key, &["ports"]);
+        self.blame_template(finding, pod, &["ports"])
+    }
+}

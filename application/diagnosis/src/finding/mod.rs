@@ -1,0 +1,172 @@
+//! The result of a diagnosis.
+
+mod merge;
+mod object_ref;
+mod text;
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use steersman_domain::{Key, Time};
+use text::one_line;
+
+pub(crate) use merge::merge;
+pub use object_ref::ObjectRef;
+pub(crate) use object_ref::{argument, named};
+pub(crate) use text::shortened;
+
+/// The weight of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Severity {
+    /// Something does not work.
+    Error,
+    /// Something is probably a mistake, or will fail later.
+    Warning,
+}
+
+/// Words that select fields of an object. A field is selected if its path contains one of the words, so `"Probe"`
+/// selects `spec.containers[web].readinessProbe.periodSeconds`.
+pub(crate) type Fields = &'static [&'static str];
+
+/// Selects all fields, since every path contains the empty word.
+pub(crate) const ALL_FIELDS: Fields = &[""];
+
+/// An object whose change may be the cause of a finding.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Suspect {
+    pub(crate) key: Key,
+    /// The fields whose change could have this effect.
+    fields: Fields,
+    /// The time after which a change cannot be the cause.
+    before: Option<Time>,
+}
+
+impl Suspect {
+    /// Returns whether a change at this time is early enough to be the cause.
+    pub(crate) fn is_in_time(&self, time: Time) -> bool {
+        self.before.is_none_or(|before| time.truncated() <= before)
+    }
+
+    /// Returns whether the field with this path is suspected. The status and the annotations never are.
+    pub(crate) fn includes(&self, path: &str) -> bool {
+        if path.starts_with("status") || path.starts_with("metadata.annotations") {
+            return false;
+        }
+        self.fields.iter().any(|word| path.contains(word))
+    }
+}
+
+/// One cause, with all that fails because of it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Its weight.
+    pub severity: Severity,
+    /// The type of cause in CamelCase, such as `OOMKilled`.
+    pub reason: String,
+    /// The object at the root of the failure.
+    pub object: ObjectRef,
+    /// The cause, in one line.
+    pub cause: String,
+    /// The last change that fits the cause, with field, author and age; empty if none is known.
+    pub change: String,
+    /// The recommended action.
+    pub remedy: String,
+    /// The other objects that fail because of it.
+    pub affected: BTreeSet<ObjectRef>,
+    /// Messages and log lines that support it.
+    pub evidence: Vec<String>,
+    /// The time at which it was seen.
+    pub since: Option<Time>,
+    /// Keeps it apart from other findings with the same object and reason. An example is the name of a container.
+    #[serde(skip)]
+    part: String,
+    /// The objects in whose history the diagnosis looks for `change`.
+    #[serde(skip)]
+    pub(crate) suspects: Vec<Suspect>,
+}
+
+impl Finding {
+    pub(crate) fn error(object: &Key, reason: &str, cause: impl AsRef<str>) -> Self {
+        Finding {
+            severity: Severity::Error,
+            reason: reason.into(),
+            object: object.into(),
+            cause: one_line(cause.as_ref()),
+            change: String::new(),
+            remedy: String::new(),
+            affected: BTreeSet::new(),
+            evidence: Vec::new(),
+            since: None,
+            part: String::new(),
+            suspects: Vec::new(),
+        }
+    }
+
+    pub(crate) fn warning(object: &Key, reason: &str, cause: impl AsRef<str>) -> Self {
+        Finding::error(object, reason, cause).into_warning()
+    }
+
+    pub(crate) fn into_error(self) -> Self {
+        Finding { severity: Severity::Error, ..self }
+    }
+
+    pub(crate) fn into_warning(self) -> Self {
+        Finding { severity: Severity::Warning, ..self }
+    }
+
+    /// Lowers the finding to a warning if the condition holds, and otherwise leaves its severity as it is.
+    pub(crate) fn warning_if(self, condition: bool) -> Self {
+        if condition { self.into_warning() } else { self }
+    }
+
+    pub(crate) fn remedy(self, remedy: impl AsRef<str>) -> Self {
+        Finding { remedy: one_line(remedy.as_ref()), ..self }
+    }
+
+    /// Names the part of the object that fails. Findings about different parts are not merged.
+    pub(crate) fn part(self, part: impl ToString) -> Self {
+        Finding { part: part.to_string(), ..self }
+    }
+
+    pub(crate) fn since(self, since: Option<Time>) -> Self {
+        Finding { since, ..self }
+    }
+
+    /// Adds a line of evidence, unless the text is blank.
+    pub(crate) fn evidence(mut self, text: impl AsRef<str>) -> Self {
+        let line = one_line(text.as_ref());
+        if !line.is_empty() {
+            self.evidence.push(line);
+        }
+        self
+    }
+
+    /// Names an object and its fields whose change may be the cause.
+    pub(crate) fn suspect(self, key: &Key, fields: Fields) -> Self {
+        self.suspect_before(key, fields, None)
+    }
+
+    /// Works like [`Finding::suspect`], but rules out the changes after a time.
+    pub(crate) fn suspect_before(mut self, key: &Key, fields: Fields, before: Option<Time>) -> Self {
+        self.suspects.push(Suspect { key: key.clone(), fields, before });
+        self
+    }
+}
+
+/// The problems of an object or a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The causes, worst first.
+    pub findings: Vec<Finding>,
+    /// The kinds that it needed and could not read, one line for each reason.
+    pub unseen: Vec<String>,
+}
+
+impl Diagnosis {
+    /// Returns whether something does not work.
+    pub fn has_errors(&self) -> bool {
+        self.findings.iter().any(|finding| finding.severity == Severity::Error)
+    }
+}

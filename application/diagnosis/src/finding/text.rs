@@ -1,0 +1,86 @@
+//! Findings as text for a terminal.
+
+use super::{Diagnosis, Finding, ObjectRef};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The number of characters in a line. The messages and logs of other programs can have any length.
+const MAX_LINE: usize = 400;
+
+/// Cuts a text after a number of characters, and marks the cut with an ellipsis.
+pub(crate) fn shortened(text: String, max_characters: usize) -> String {
+    match text.char_indices().nth(max_characters) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
+
+/// Returns a text as one line of limited length.
+pub(super) fn one_line(text: &str) -> String {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    shortened(words.join(" "), MAX_LINE)
+}
+
+/// Returns the affected objects in brief, such as `2 pods, service/web`.
+fn summary(affected: &BTreeSet<ObjectRef>) -> String {
+    let mut by_kind: BTreeMap<&str, Vec<&ObjectRef>> = BTreeMap::new();
+    for object in affected {
+        // A ReplicaSet says nothing that its Deployment and its pods do not say.
+        if object.kind != "ReplicaSet" {
+            by_kind.entry(&object.kind).or_default().push(object);
+        }
+    }
+    let mut parts = Vec::new();
+    for (kind, objects) in by_kind {
+        if let [only] = objects[..] {
+            parts.push(only.to_string());
+        } else {
+            let ending = if kind.ends_with('s') { "es" } else { "s" };
+            parts.push(format!("{} {}{ending}", objects.len(), kind.to_lowercase()));
+        }
+    }
+    parts.join(", ")
+}
+
+/// The cause, the change, the remedy and the affected objects, in at most four lines. `{:#}` adds the evidence.
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} {}", self.severity, self.object)?;
+        if !matches!(self.object.namespace.as_str(), "" | "default") {
+            write!(f, " in {}", self.object.namespace)?;
+        }
+        writeln!(f, ": {}", self.cause)?;
+        if !self.change.is_empty() {
+            writeln!(f, "  Change:  {}", self.change)?;
+        }
+        if !self.remedy.is_empty() {
+            writeln!(f, "  Remedy:  {}", self.remedy)?;
+        }
+        let affected = summary(&self.affected);
+        if !affected.is_empty() {
+            writeln!(f, "  Affects: {affected}")?;
+        }
+        if f.alternate() {
+            for line in &self.evidence {
+                writeln!(f, "    | {line}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// All findings, and what was not seen. `{:#}` adds the evidence.
+impl fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, finding) in self.findings.iter().enumerate() {
+            if index > 0 {
+                writeln!(f)?;
+            }
+            finding.fmt(f)?;
+        }
+        for kinds in &self.unseen {
+            writeln!(f, "Not checked: {kinds}")?;
+        }
+        Ok(())
+    }
+}

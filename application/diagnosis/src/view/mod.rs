@@ -1,0 +1,117 @@
+//! The scene as the checks see it.
+//!
+//! A check asks the view for objects, events and logs as if everything had been read. If something has not been read
+//! yet, the view answers as if there were nothing, and notes a want. So an empty answer proves nothing by itself: a
+//! check that reports an absence uses [`View::missing`] or [`View::knows`].
+
+mod events;
+mod index;
+mod objects;
+mod pods;
+
+use crate::finding::Finding;
+use crate::reader::Log;
+use crate::scene::{Scene, Subject, Want};
+use index::Indexes;
+use pods::Symptom;
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use steersman_application::network::policy::Policies;
+use steersman_domain::ledger::Resources;
+use steersman_domain::{Event, Key, Pod, Time};
+use steersman_kubernetes::human_duration;
+
+pub(crate) use events::last_seen;
+pub(crate) use pods::{Run, has_labels};
+
+/// The time that a step of a healthy cluster may take without any sign of progress.
+pub(crate) const GRACE: Duration = Duration::from_secs(30);
+/// The time that a step may take if it waits for another system, such as a registry or a cloud provider.
+pub(crate) const LONG_GRACE: Duration = Duration::from_secs(300);
+
+/// The state of one run of the checks. Most fields are caches, without which a large cluster would take quadratic time.
+pub(crate) struct View<'a> {
+    pub(crate) scene: &'a Scene,
+    pub(crate) subject: &'a Subject,
+    wants: RefCell<Vec<Want>>,
+    /// The plurals of the kinds that a check has needed and the reader could not list, each with the reason.
+    unseen: RefCell<BTreeMap<String, &'a str>>,
+    /// The findings of each object that has been checked.
+    pub(crate) checked: RefCell<BTreeMap<Key, Vec<Finding>>>,
+    /// The results of [`View::once_per_controller`].
+    shared_findings: RefCell<BTreeMap<Symptom, Vec<Finding>>>,
+    /// The one log that is read for all containers of a controller that fail alike.
+    sample_logs: RefCell<BTreeMap<Symptom, Log>>,
+    /// The remedy for each missing object.
+    remedies: RefCell<BTreeMap<Key, String>>,
+    /// Events by the kind and the name of the object that they are about.
+    events: Indexes<'a, Event>,
+    /// Pods by the key and the value of each of their labels.
+    labels: Indexes<'a, Pod>,
+    /// The NetworkPolicies, with their selectors resolved to addresses.
+    pub(crate) policies: OnceCell<Policies>,
+    /// The sum of the requests of the pods on each node.
+    pub(crate) allocated: OnceCell<BTreeMap<&'a str, Resources>>,
+    /// The workloads with a pod that is being deleted.
+    pub(crate) shrinking: OnceCell<BTreeSet<Key>>,
+}
+
+impl<'a> View<'a> {
+    pub(crate) fn new(scene: &'a Scene, subject: &'a Subject) -> Self {
+        View {
+            scene,
+            subject,
+            wants: RefCell::default(),
+            unseen: RefCell::default(),
+            checked: RefCell::default(),
+            shared_findings: RefCell::default(),
+            sample_logs: RefCell::default(),
+            remedies: RefCell::default(),
+            events: Indexes::new(),
+            labels: Indexes::new(),
+            policies: OnceCell::new(),
+            allocated: OnceCell::new(),
+            shrinking: OnceCell::new(),
+        }
+    }
+
+    /// Notes something to read before the next run of the checks.
+    pub(crate) fn want(&self, want: Want) {
+        let mut wants = self.wants.borrow_mut();
+        // The pods of a workload ask for the same thing one after the other, so this keeps the list short.
+        if wants.last() != Some(&want) {
+            wants.push(want);
+        }
+    }
+
+    /// Returns the wants in the order in which they were noted. A want can occur several times.
+    pub(crate) fn into_wants(self) -> Vec<Want> {
+        self.wants.into_inner()
+    }
+
+    /// Returns the kinds that the checks have needed and could not read, with one line for each reason.
+    pub(crate) fn unseen(&self) -> Vec<String> {
+        let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (kind, reason) in self.unseen.borrow().iter() {
+            by_reason.entry(*reason).or_default().push(kind.clone());
+        }
+        by_reason.into_iter().map(|(reason, kinds)| format!("{}: {reason}", kinds.join(", "))).collect()
+    }
+
+    /// Returns whether the user has asked for this very object.
+    pub(crate) fn is_subject(&self, key: &Key) -> bool {
+        matches!(self.subject, Subject::Object(object) if object.key() == *key)
+    }
+
+    /// Returns whether at least `age` has passed since a time. An unknown time counts as recent.
+    pub(crate) fn is_older(&self, time: Option<Time>, age: Duration) -> bool {
+        time.is_some_and(|time| self.scene.now.since(time) >= age)
+    }
+
+    /// Returns how long ago a time was, such as `5m`.
+    pub(crate) fn age(&self, time: Option<Time>) -> String {
+        let seconds = time.map_or(0, |time| self.scene.now.since(time).as_secs());
+        human_duration(seconds.try_into().unwrap_or(0))
+    }
+}

@@ -1,0 +1,100 @@
+//! The objects of the scene, and whether the absence of one is certain.
+
+use super::View;
+use crate::finding::{ALL_FIELDS, Finding, named};
+use crate::near;
+use crate::reader::Collection;
+use crate::scene::{Subject, Want};
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Resource};
+
+impl<'a> View<'a> {
+    /// Returns whether the scene has all objects of a kind in a namespace, and asks for them if it has not. The empty
+    /// namespace stands for the whole cluster.
+    pub(crate) fn knows(&self, kind: Kind, namespace: &str) -> bool {
+        self.knows_collection(&Collection::of(&Key::new(kind, namespace, "")))
+    }
+
+    /// Asks for the objects of a kind in a namespace. A check calls this before it reads the snapshot directly.
+    pub(crate) fn load(&self, kind: Kind, namespace: &str) {
+        self.knows(kind, namespace);
+    }
+
+    fn knows_collection(&self, collection: &Collection) -> bool {
+        let everywhere = collection.within("");
+        let listed = &self.scene.listed;
+        match (listed.get(&everywhere), listed.get(collection)) {
+            (Some(Ok(())), _) | (_, Some(Ok(()))) => return true,
+            (_, Some(Err(reason))) => {
+                self.unseen.borrow_mut().insert(everywhere.names().plural.into(), reason);
+            }
+            (None, None) if self.lists_everywhere(everywhere.key().kind) => self.want(Want::List(everywhere)),
+            // A user who may not list a kind in the whole cluster may still be allowed to list it in this namespace.
+            (_, None) => self.want(Want::List(collection.clone())),
+        }
+        false
+    }
+
+    /// Returns whether one list of a kind for the whole cluster is better than a list for each namespace.
+    fn lists_everywhere(&self, kind: Kind) -> bool {
+        // Secrets and ConfigMaps are large, and only the few namespaces with a failing pod need them.
+        *self.subject == Subject::Cluster && !matches!(kind, Kind::Secret | Kind::ConfigMap)
+    }
+
+    /// Returns the objects with the kind and the namespace of a key.
+    pub(crate) fn objects(&self, like: &Key) -> Vec<&'a Object> {
+        let collection = Collection::of(like);
+        self.knows_collection(&collection);
+        collection.select(&self.scene.snapshot)
+    }
+
+    /// Returns the objects of a typed kind in a namespace, or in the whole cluster if the namespace is empty.
+    pub(crate) fn all<T: Resource>(&self, namespace: &str) -> Vec<&'a T> {
+        let objects = self.objects(&Key::new(T::KIND, namespace, ""));
+        objects.into_iter().filter_map(T::from_object).map(|object| &**object).collect()
+    }
+
+    /// Returns the objects of a dynamic kind in a namespace, or in the whole cluster if the namespace is empty.
+    pub(crate) fn dynamic(&self, kind: &DynamicKind, namespace: &str) -> Vec<&'a Object> {
+        self.objects(&kind.key(namespace, ""))
+    }
+
+    /// Returns an object. If the scene lacks it, this asks for its collection.
+    pub(crate) fn object(&self, key: &Key) -> Option<&'a Object> {
+        let object = self.scene.snapshot.object(key);
+        if object.is_none() {
+            self.knows_collection(&Collection::of(key));
+        }
+        object
+    }
+
+    pub(crate) fn get<T: Resource>(&self, namespace: &str, name: &str) -> Option<&'a T> {
+        let object = self.object(&Key::new(T::KIND, namespace, name))?;
+        Some(T::from_object(object)?)
+    }
+
+    /// Returns the objects of a kind that an object controls.
+    pub(crate) fn controlled<T: Resource>(&self, owner: &ObjectMeta) -> Vec<&'a T> {
+        self.load(T::KIND, &owner.namespace);
+        self.scene.snapshot.controlled::<T>(&owner.uid).map(|object| &**object).collect()
+    }
+
+    /// Returns a finding if an object certainly does not exist. `need` completes the sentence "it does not exist, but
+    /// …".
+    pub(crate) fn missing(&self, key: &Key, need: &str) -> Option<Finding> {
+        if self.object(key).is_some() || !self.knows_collection(&Collection::of(key)) {
+            return None;
+        }
+        let remedy = self.remedies.borrow_mut().entry(key.clone()).or_insert_with(|| self.remedy_for(key)).clone();
+        let finding = Finding::error(key, "NotFound", format!("it does not exist, but {need}"));
+        Some(finding.remedy(remedy).suspect(key, ALL_FIELDS))
+    }
+
+    fn remedy_for(&self, missing: &Key) -> String {
+        let existing = self.objects(missing).into_iter().map(|object| object.meta().name.as_str());
+        match near::name(missing.object_name(), existing) {
+            Some(similar) => format!("Did you mean {similar}? Correct the name, or create {}.", named(missing)),
+            None => format!("Create {}, or correct the name.", named(missing)),
+        }
+    }
+}

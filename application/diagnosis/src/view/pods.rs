@@ -1,0 +1,90 @@
+//! Pods by their labels, and what only their nodes can tell: their logs and their open ports.
+
+use super::View;
+use super::index::Index;
+use crate::finding::Finding;
+use crate::reader::Log;
+use crate::scene::{PodPort, Want};
+use steersman_domain::{Map, Pod, Resource as _, Str, Uid};
+
+/// Identifies the pods of one controller that fail in the same way. One of them is examined in place of all.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Symptom {
+    owner: Uid,
+    description: String,
+}
+
+/// A run of a container. A node keeps the logs of the last two.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Run {
+    Current,
+    Previous,
+}
+
+/// Returns whether labels include all entries of a selector.
+pub(crate) fn has_labels(labels: &Map<Str>, selector: &Map<Str>) -> bool {
+    selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+}
+
+impl<'a> View<'a> {
+    /// Returns the pods that match a selector and have not ended. An empty selector matches no pod.
+    pub(crate) fn selected(&self, namespace: &str, selector: &Map<Str>) -> Vec<&'a Pod> {
+        let index = self.labels.get_or_build(namespace, || self.index_labels(namespace));
+        let with_each_label = selector.iter().map(|(key, value)| index.get(key, value));
+        let mut pods = with_each_label.min_by_key(|pods| pods.len()).unwrap_or_default().to_vec();
+        pods.retain(|pod| !pod.is_terminal() && has_labels(&pod.metadata.labels, selector));
+        pods
+    }
+
+    fn index_labels(&self, namespace: &str) -> Index<'a, Pod> {
+        let mut index = Index::new();
+        for pod in self.all::<Pod>(namespace) {
+            for (key, value) in pod.metadata.labels.iter() {
+                index.insert(key, value, pod);
+            }
+        }
+        index
+    }
+
+    /// Runs a costly check for the first pod of a controller with a symptom, and reuses the result for the others.
+    pub(crate) fn once_per_controller(
+        &self,
+        pod: &Pod,
+        symptom: &str,
+        check: impl FnOnce() -> Vec<Finding>,
+    ) -> Vec<Finding> {
+        // Each pod of a DaemonSet is tied to another node, so its pods do not stand for each other.
+        let Some(owner) = pod.metadata.controller().filter(|owner| owner.kind != "DaemonSet") else { return check() };
+        let symptom = Symptom { owner: owner.uid.clone(), description: symptom.to_owned() };
+        if let Some(findings) = self.shared_findings.borrow().get(&symptom) {
+            return findings.clone();
+        }
+        let findings = check();
+        self.shared_findings.borrow_mut().insert(symptom, findings.clone());
+        findings
+    }
+
+    /// Returns the last lines of a container's log, without blank ones. If an earlier pod of the same controller has
+    /// shown the same symptom, it returns the log of that pod, which saves a request.
+    pub(crate) fn log(&self, pod: &Pod, container: &Str, run: Run, symptom: &str) -> Vec<&'a str> {
+        let owner = pod.metadata.controller().map_or(&pod.metadata.uid, |owner| &owner.uid);
+        let symptom = Symptom { owner: owner.clone(), description: format!("{container} {symptom}") };
+        let own = Log { pod: pod.key(), container: container.clone(), previous: run == Run::Previous };
+        let sample = self.sample_logs.borrow_mut().entry(symptom).or_insert(own).clone();
+        let Some(text) = self.scene.logs.get(&sample) else {
+            self.want(Want::Log(sample));
+            return Vec::new();
+        };
+        text.lines().filter(|line| !line.trim().is_empty()).collect()
+    }
+
+    /// Returns whether a pod accepts TCP connections on a port, or `None` if that is not known.
+    pub(crate) fn is_listening(&self, pod: &Pod, number: u16) -> Option<bool> {
+        let port = PodPort { pod: pod.key(), number };
+        let Some(is_listening) = self.scene.ports.get(&port) else {
+            self.want(Want::Port(port));
+            return None;
+        };
+        *is_listening
+    }
+}
