@@ -79,3 +79,10 @@ pub type Str = smol_str::SmolStr;
 /// A subtree that equal objects share (containers, tolerations, affinities). Cheap to clone, copied
 /// on write.
 pub type Shared<T> = std::sync::Arc<T>;
+
+/// The modules that depend on a feature. The facade imports them with a glob, since it cannot see the features of this crate.
+#[doc(hidden)]
+pub mod optional {
+    #[cfg(feature = "testing")]
+    pub use crate::testing;
+}

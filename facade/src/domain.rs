@@ -4,9 +4,6 @@ pub mod kinds;
 
 #[doc(hidden)]
 pub use kinds::*;
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub use steersman_domain::testing;
 pub use steersman_domain::{
     Condition, Extra, Key, Kind, LabelSelector, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference,
     Quantity, Resource, Revision, Stored, Str, Time, Uid, healing, meter, ports, repository, selector, usage,
@@ -26,6 +23,6 @@ pub use steersman_domain::{MOST_SERIES, REPORT_LIFE, Reported};
 
 // Programs written for 0.1.0 and 0.1.1 enable the feature `testing` of `steersman-domain` directly, and use its module
 // as `domain::testing`. This crate cannot see that feature, and only a glob imports a name that may be absent.
-#[cfg(not(feature = "testing"))]
+#[allow(unused_imports, unreachable_pub, reason = "the module is empty without that feature")]
 #[doc(hidden)]
-pub use steersman_domain::*;
+pub use steersman_domain::optional::*;

@@ -120,7 +120,7 @@ impl Visit<'_> for TupleBindings {
 }
 
 /// The one permitted glob, with its file. The comment beside it gives the reason.
-const PERMITTED_GLOB: (&str, &str) = ("facade/src/domain.rs", "steersman_domain");
+const PERMITTED_GLOB: (&str, &str) = ("facade/src/domain.rs", "steersman_domain::optional");
 
 /// Returns a sentence for each `pub use …::*` in the facade, unless the glob names a module that the same file
 /// declares. Any other glob can lead to another crate, and would release each name that the crate gains.
