@@ -47,7 +47,6 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
 use steersman_domain::ports::{ClusterAdmin, Consensus, Membership};
@@ -229,7 +228,7 @@ impl Cluster {
     /// # Errors
     /// When the store is not replicated ([`Storage::Raft`]), or the token cannot be written.
     #[cfg(feature = "raft")]
-    pub async fn invite(&self, lifetime: Duration) -> Result<steersman_http::JoinToken, ApiError> {
+    pub async fn invite(&self, lifetime: std::time::Duration) -> Result<steersman_http::JoinToken, ApiError> {
         let authority = self.authority.as_deref().filter(|_| self.membership.is_some());
         let authority = authority.ok_or_else(|| {
             ApiError::NotSupported(
