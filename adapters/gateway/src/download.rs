@@ -23,6 +23,8 @@ pub(crate) struct ResponseBody {
     silence: Option<Duration>,
     deadline: Option<Instant>,
     stall: Stall,
+    /// True once the end of the body or its trailers were read.
+    has_ended: bool,
     pub(crate) record: Option<Box<Record>>,
     /// The reason for the access log.
     pub(crate) failure: Option<String>,
@@ -73,6 +75,7 @@ impl Body for ResponseBody {
             Some(lent) => Pin::new(&mut lent.body).poll_frame(cx).map_err(with_cause),
         };
         let frame = ready!(this.stall.limit(polled, cx, || end_of_wait(Instant::now(), this.silence, this.deadline)));
+        this.has_ended |= matches!(&frame, Some(Ok(last)) if last.is_trailers()) || frame.is_none();
         match (&frame, &mut this.record) {
             (Some(Ok(frame)), Some(record)) => record.bytes += frame.data_ref().map_or(0, Bytes::len) as u64,
             (Some(Err(error)), Some(record)) => record.failure = Some(format!("the response is incomplete: {error}")),
@@ -100,7 +103,7 @@ impl Body for ResponseBody {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         if let Some(lent) = self.lent.take() {
-            lent.release();
+            lent.release(self.has_ended);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The idle connections to each endpoint. They close when the endpoint drains, and no drain waits for them.
 
 use crate::sender::Sender;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
@@ -160,10 +160,12 @@ pub(crate) struct Lent {
 }
 
 impl Lent {
-    /// Returns a connection with HTTP/1 to its pool. If the response is incomplete, hyper closes the connection, which
-    /// then never becomes ready for another request.
-    pub(crate) fn release(self) {
-        if matches!(self.sender, Sender::Http1(_)) {
+    /// Returns a connection with HTTP/1 to its pool, or closes it if the response is incomplete. `has_ended` says that
+    /// the end of the body was read, which a body of unknown length cannot tell.
+    pub(crate) fn release(self, has_ended: bool) {
+        if !has_ended && !self.body.is_end_stream() {
+            drop(self.sender.closer());
+        } else if matches!(self.sender, Sender::Http1(..)) {
             self.pool.put(self.sender);
         }
     }

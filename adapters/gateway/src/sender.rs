@@ -16,6 +16,7 @@ use std::time::Duration;
 use steersman_network::proxy::PodStream;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::AbortHandle;
 
 /// The size of a head, and of each buffer of a connection with HTTP/1. A request with a larger head gets the status
 /// 431, and a response with a larger head becomes a 502.
@@ -32,7 +33,8 @@ pub(crate) type Permits = [OwnedSemaphorePermit; 2];
 
 /// The handle by which requests are sent on a connection.
 pub(crate) enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
+    /// The second field ends the task of the connection.
+    Http1(http1::SendRequest<RequestBody>, AbortHandle),
     /// The pool and each stream hold one reference, so the references count the streams.
     Http2(Arc<http2::SendRequest<RequestBody>>),
 }
@@ -42,6 +44,25 @@ pub(crate) struct Unanswered {
     pub(crate) error: io::Error,
     /// True if no pod has seen the request, which then still has its body.
     pub(crate) is_unsent: bool,
+}
+
+/// Closes a connection with HTTP/1 when it is dropped. hyper would first write the rest of its buffer. If the pod does
+/// not read, that keeps the connection open without a limit, and with it the upload and the connection of the client.
+pub(crate) struct Closer(Option<AbortHandle>);
+
+impl Closer {
+    /// Leaves the connection open.
+    fn cancel(mut self) {
+        self.0.take();
+    }
+}
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
+    }
 }
 
 impl Sender {
@@ -54,8 +75,8 @@ impl Sender {
         let stream = TokioIo::new(Http1Stream { stream, _permits: permits });
         let (sender, connection) = builder.handshake(stream).await.map_err(with_cause)?;
         // An error of the connection also reaches the request that it concerns.
-        tokio::spawn(connection.with_upgrades());
-        Ok(Sender::Http1(sender))
+        let task = tokio::spawn(connection.with_upgrades());
+        Ok(Sender::Http1(sender, task.abort_handle()))
     }
 
     /// Begins to speak HTTP/2 on a new connection.
@@ -74,7 +95,7 @@ impl Sender {
     /// Returns another handle of the same connection, if the connection can carry several requests at once.
     pub(crate) fn share(&self) -> Option<Self> {
         match self {
-            Sender::Http1(_) => None,
+            Sender::Http1(..) => None,
             Sender::Http2(shared) => Some(Sender::Http2(shared.clone())),
         }
     }
@@ -83,23 +104,32 @@ impl Sender {
     /// and its response are both complete, and nothing else has arrived.
     pub(crate) fn is_ready(&self) -> bool {
         match self {
-            Sender::Http1(sender) => sender.is_ready(),
+            Sender::Http1(sender, _) => sender.is_ready(),
             Sender::Http2(shared) => !shared.is_closed() && Arc::strong_count(shared) <= MAX_STREAMS as usize,
         }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
         match self {
-            Sender::Http1(sender) => sender.is_closed(),
+            Sender::Http1(sender, _) => sender.is_closed(),
             Sender::Http2(shared) => shared.is_closed(),
+        }
+    }
+
+    /// Returns the guard for a request that may be given up. With HTTP/2 it does nothing, since hyper resets the stream.
+    pub(crate) fn closer(&self) -> Closer {
+        match self {
+            Sender::Http1(_, task) => Closer(Some(task.clone())),
+            Sender::Http2(_) => Closer(None),
         }
     }
 
     /// Takes the body of a request, and returns the response once its head has arrived. The request keeps its head, so
     /// that it can be repeated.
     pub(crate) async fn send(&mut self, request: &mut Request<RequestBody>) -> Result<Response<Incoming>, Unanswered> {
+        let closer = self.closer();
         let result = match self {
-            Sender::Http1(sender) => {
+            Sender::Http1(sender, _) => {
                 set_framing(request);
                 sender.try_send_request(take_with_body(request)).await
             }
@@ -107,9 +137,10 @@ impl Sender {
         };
         match result {
             Ok(mut response) => {
-                if matches!(self, Sender::Http1(_)) {
+                if matches!(self, Sender::Http1(..)) {
                     check_framing(response.headers_mut()).map_err(|error| Unanswered { error, is_unsent: false })?;
                 }
+                closer.cancel();
                 Ok(response)
             }
             Err(mut error) => {

@@ -1,6 +1,6 @@
 //! Where messages begin and end. In most of these tests, the test itself plays the pod.
 
-use crate::{OK, Site, get, read_until, response, target, within};
+use crate::{OK, SHORT, Site, get, read_until, response, target, within};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http1;
@@ -290,6 +290,16 @@ async fn a_pod_may_respond_and_close_without_reading_the_body() {
     drop(pod);
     let received = read_until(&mut client, &chunks).await;
     assert!(received.starts_with("HTTP/1.1 413") && received.ends_with(&chunks), "{received}");
+}
+
+#[tokio::test]
+async fn an_upload_that_its_pod_does_not_read_ends_with_its_request() {
+    // The kernel accepts the connection to the pod, and nothing reads from it.
+    let script = Script::start(51).await;
+    script.site.set_rule(|rule| rule.timeouts.silence = Some(SHORT));
+    let mut client = script.site.send("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1000000000000\r\n\r\n").await;
+    let mut zeros = tokio::io::repeat(0);
+    within(tokio::io::copy(&mut zeros, &mut client)).await.unwrap_err();
 }
 
 #[tokio::test]
