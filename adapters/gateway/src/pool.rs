@@ -1,6 +1,7 @@
 //! The idle connections to each endpoint. They close when the endpoint drains, and no drain waits for them.
 
 use crate::sender::Sender;
+use http::Version;
 use hyper::body::{Body as _, Incoming};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
@@ -153,6 +154,9 @@ impl Pool {
 /// The body of a pod's response, with the connection that it occupies.
 pub(crate) struct Lent {
     pub(crate) body: Incoming,
+    /// The version of the response. After one with HTTP/1.0, hyper would send further requests on the connection with
+    /// that version, and leave out a body of unknown length.
+    pub(crate) version: Version,
     /// Counts the request at its endpoint, so that a drain waits for it.
     pub(crate) exchange: Exchange,
     pub(crate) pool: Arc<Pool>,
@@ -160,12 +164,12 @@ pub(crate) struct Lent {
 }
 
 impl Lent {
-    /// Returns a connection with HTTP/1 to its pool, or closes it if the response is incomplete. `has_ended` says that
+    /// Returns a connection with HTTP/1.1 to its pool, or closes it if the response is incomplete. `has_ended` says that
     /// the end of the body was read, which a body of unknown length cannot tell.
     pub(crate) fn release(self, has_ended: bool) {
         if !has_ended && !self.body.is_end_stream() {
             drop(self.sender.closer());
-        } else if matches!(self.sender, Sender::Http1(..)) {
+        } else if self.version == Version::HTTP_11 {
             self.pool.put(self.sender);
         }
     }

@@ -188,7 +188,10 @@ impl Gateway {
                 }
             };
             let unanswered = match sender.send(request).await {
-                Ok(response) => return Ok(response.map(|body| Box::new(Lent { body, exchange, pool, sender }))),
+                Ok(response) => {
+                    let version = response.version();
+                    return Ok(response.map(|body| Box::new(Lent { body, version, exchange, pool, sender })));
+                }
                 Err(unanswered) => unanswered,
             };
             failure = Failure::of_backend(unanswered.error);

@@ -129,6 +129,7 @@ async fn responses_end_where_their_framing_says() {
         ("HEAD", OK.to_owned(), "200 ", false),
         ("GET", with_header(CHUNKED, "content-length: 99") + "2\r\nok\r\n0\r\n\r\n" + OK, "200 ok", false),
         ("GET", OK.replace("1.1", "1.0"), "200 ok", false),
+        ("GET", with_header(OK, "connection: keep-alive").replace("1.1", "1.0"), "200 ok", false),
         ("GET", with_header(OK, "connection: a, Close"), "200 ok", false),
     ] {
         for part_bytes in PART_BYTES {
