@@ -4,7 +4,7 @@ use super::testing::{api, handle, plain_client, serve, test_response};
 use super::*;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::TcpListener;
 
 #[tokio::test]
@@ -47,7 +47,12 @@ async fn connection_errors_name_the_address() {
 #[tokio::test]
 async fn client_fails_over_when_a_server_is_down_or_unavailable() {
     let (well, _) = serve(|method, _| test_response(200, &format!(r#"{{"method":"{method}"}}"#))).await;
-    let (unavailable, connections) = serve(|_, _| test_response(503, r#"{"message":"no quorum"}"#)).await;
+    static REFUSED: AtomicUsize = AtomicUsize::new(0);
+    let (unavailable, _) = serve(|_, _| {
+        REFUSED.fetch_add(1, Ordering::SeqCst);
+        test_response(503, r#"{"message":"no quorum"}"#)
+    })
+    .await;
     let servers = |first: &str, others: &[SocketAddr]| kubeconfig::ResolvedConfig {
         server: first.to_owned(),
         other_servers: others.iter().map(|other| format!("http://{other}")).collect(),
@@ -57,7 +62,7 @@ async fn client_fails_over_when_a_server_is_down_or_unavailable() {
     for call in [ApiRequest::get("/x"), ApiRequest::delete("/x", &Value::Null).idempotent()] {
         assert!(three.json(call).await.is_ok());
     }
-    assert_eq!(connections.load(Ordering::SeqCst), 1, "the client stays with the healthy server");
+    assert_eq!(REFUSED.load(Ordering::SeqCst), 1, "the client stays with the healthy server");
     let message =
         api(servers(&format!("http://{unavailable}"), &[well])).json(ApiRequest::post("/ask", &Value::Null)).await;
     assert!(has_status(&message.expect_err("a retry could deliver it twice"), 503));
