@@ -13,6 +13,7 @@ becomes rmmod nft_numgen
 steer check | tee report
 grep --quiet 'nftables .* rule 1 (.*numgen.*) to the nftables chain one-of-2: .*modprobe --all nft_numgen' report
 start root
+becomes has_condition node/machine Ready True
 becomes steer apply --filename=policy.yaml
 steer apply --filename=- <<< '{apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}},
     spec: {nodeName: machine, containers: [{name: web, image: "busybox:1", command: [sleep, "9999"]}]}}'
