@@ -146,8 +146,12 @@ fn the_ingress_serves_the_volume_with_the_stored_authority() {
         let mut why = Command::new(binary());
         why.env_clear().env("KUBECONFIG", up.kubeconfig());
         why.args(["why", "pod/keeper-0", "-n", "depot", "--to", "service/keeper", "--port", "80", "-o", "json"]);
-        let now: Value = serde_json::from_slice(&why.output().expect("steer starts").stdout).expect("it is JSON");
         let finding = json!({"message": "", "policies": ["depot/no-egress"], "reason": "Allowed", "works": true});
-        assert_eq!(missing_shape(&json!({"findings": [finding], "works": true}), &now), None, "{now}");
+        let released = json!({"findings": [finding], "works": true});
+        // The stored endpoint serves before the node has reported the new container as ready.
+        eventually(TIMEOUT, "the explanation has its fields", || {
+            let now: Value = serde_json::from_slice(&why.output().expect("steer starts").stdout).expect("it is JSON");
+            missing_shape(&released, &now).map_or(Ok(()), |path| Err(format!("{path} is missing in {now}")))
+        });
     });
 }
