@@ -5,7 +5,7 @@ use crate::gateway::RouteState;
 use crate::upstream::chance;
 use http::HeaderMap;
 use std::sync::Arc;
-use steersman_application::gateway::{Canary, Found, Route, Target};
+use steersman_application::gateway::{Allowance, Canary, Found, Route, Target, TooCostly};
 
 /// The end of a cookie for affinity that names a pod of the canary.
 pub(crate) const COOKIE_SUFFIX: &str = "|canary";
@@ -17,23 +17,28 @@ pub(crate) struct Diversion {
 }
 
 /// Returns the backend of a canary, if a request with these headers goes to it.
-pub(crate) fn divert(main: &Found<RouteState>, canary: &Found<RouteState>, all: &HeaderMap) -> Option<Diversion> {
+pub(crate) fn divert(
+    main: &Found<RouteState>,
+    canary: &Found<RouteState>,
+    all: &HeaderMap,
+) -> Result<Option<Diversion>, TooCostly> {
     let affinity = main.rule().cookie.as_ref().and_then(|cookie| headers::cookie(all, &cookie.name));
-    let is_diverted = match affinity {
-        Some(value) => value.ends_with(COOKIE_SUFFIX),
-        None => is_chosen(canary.rule().canary.as_ref()?, all),
+    let is_diverted = match (affinity, &canary.rule().canary) {
+        (Some(value), _) => value.ends_with(COOKIE_SUFFIX),
+        (None, Some(settings)) => is_chosen(settings, all)?,
+        (None, None) => false,
     };
     if !is_diverted {
-        return None;
+        return Ok(None);
     }
-    let mut target = target_of(canary)?.clone();
+    let Some(mut target) = target_of(canary).cloned() else { return Ok(None) };
     let inherits_protocol =
         main.route.data.options.read().names_protocol && !canary.route.data.options.read().names_protocol;
     if inherits_protocol && let Some(of_main) = target_of(main) {
         target.is_http2 |= of_main.is_http2;
         target.tls.clone_from(&of_main.tls);
     }
-    Some(Diversion { route: canary.route.clone(), target })
+    Ok(Some(Diversion { route: canary.route.clone(), target }))
 }
 
 /// Returns the only backend of the rule of an Ingress, if its Service exists.
@@ -46,18 +51,20 @@ fn header_text<'a>(all: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Returns whether a canary takes a request. Its condition decides first, then its header, its cookie and its share.
-fn is_chosen(canary: &Canary, all: &HeaderMap) -> bool {
-    if canary.condition.as_ref().is_some_and(|condition| condition.holds(|name: &str| header_text(all, name))) {
-        return true;
+fn is_chosen(canary: &Canary, all: &HeaderMap) -> Result<bool, TooCostly> {
+    if let Some(condition) = &canary.condition
+        && condition.holds(header_text(all, condition.name()).map(str::as_bytes), &mut Allowance::default())?
+    {
+        return Ok(true);
     }
     let by_header = canary.header.as_ref().and_then(|name| header_text(all, name));
     let by_cookie = canary.cookie.as_ref().and_then(|name| headers::cookie(all, name));
     for choice in [by_header, by_cookie] {
         match choice {
-            Some("always") => return true,
-            Some("never") => return false,
+            Some("always") => return Ok(true),
+            Some("never") => return Ok(false),
             Some(_) | None => {}
         }
     }
-    chance(canary.share)
+    Ok(chance(canary.share))
 }

@@ -169,7 +169,8 @@ async fn relay(
 ) -> io::Result<()> {
     let gateway = &client.gateway;
     let query = || Query { host, path: b"/", method: "", query: "", header: &|_| None };
-    let (found, _) = gateway.table.read().find(listener, &query()).ok_or(io::ErrorKind::NotFound)?;
+    let choice = gateway.table.read().find(listener, &query()).map_err(io::Error::other)?;
+    let found = choice.ok_or(io::ErrorKind::NotFound)?.found;
     let target = pick(&found.rule().backends).and_then(|backend| backend.target.as_ref().ok());
     let target = target.ok_or(io::ErrorKind::NotFound)?;
     let mut tried = Vec::new();

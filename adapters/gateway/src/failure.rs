@@ -4,6 +4,7 @@ use http::StatusCode;
 use std::borrow::Cow;
 use std::error::Error as _;
 use std::io;
+use steersman_application::gateway::TooCostly;
 
 /// Converts an error of hyper for the access log. The text of hyper alone does not name the cause.
 pub(crate) fn with_cause(error: hyper::Error) -> io::Error {
@@ -56,5 +57,11 @@ impl Failure {
 
     pub(crate) fn too_large() -> Self {
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "the body of the request is too large")
+    }
+}
+
+impl From<TooCostly> for Failure {
+    fn from(error: TooCostly) -> Self {
+        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
 }

@@ -26,7 +26,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_application::gateway::{
-    Filter, Found, Listener, Options, PathMatch, Protocol, Query, ServiceRef, Table, path,
+    Choice, Filter, Found, Listener, Options, PathMatch, Protocol, Query, ServiceRef, Table, path,
 };
 
 /// The length of a host name, with a port.
@@ -191,17 +191,20 @@ fn select(
         query: uri.query().unwrap_or_default(),
         header: &|name: &str| request.headers().get(name).map(HeaderValue::as_bytes),
     };
-    let found = table.find(listener, &query);
+    let choice = table.find(listener, &query)?;
     if let Some(text) = challenge(&table, &client.at, host, uri.path())
-        && !found.as_ref().is_some_and(|(found, _)| is_solver(found, uri))
+        && !choice.as_ref().is_some_and(|choice| is_solver(&choice.found, uri))
     {
         return Ok(Selection::Challenge(text));
     }
-    let (found, canary) = found.ok_or_else(not_found)?;
+    let Choice { found, canary } = choice.ok_or_else(not_found)?;
     if !client.may_ask(&found, host) {
         return Err(not_found());
     }
-    let canary = canary.and_then(|other| canary::divert(&found, &other, request.headers()));
+    let canary = match canary {
+        Some(other) => canary::divert(&found, &other, request.headers())?,
+        None => None,
+    };
     let options = found.route.data.options.read().clone();
     Ok(Selection::Rule { listener: listener.clone(), found, options, canary })
 }

@@ -13,6 +13,7 @@
 //! of [`Options`] in the controller, and apply that in `adapters/gateway/src/filters`. A host ignores an entry that it
 //! cannot decode, so an agent of an earlier release never serves half of a rule. It ignores options that it does not know.
 
+mod allowance;
 mod entry;
 pub mod hosts;
 pub(crate) mod limits;
@@ -25,6 +26,7 @@ mod table;
 mod trace;
 pub mod variables;
 
+pub use allowance::{Allowance, TooCostly};
 pub use entry::{
     Attachment, Certificates, ENTRY_NAMESPACE, Entry, HostCertificate, KeyPair, Listener, Order, Problem, Protocol,
     ServiceRef, Source, Validity,
@@ -38,7 +40,7 @@ pub use rule::{
 };
 pub use stored::{ENTRY_TYPE, GATEWAY_GROUP, all_entries};
 pub(crate) use stored::{kind_of, owned_hosts, source_of};
-pub use table::{Found, Query, Route, Table};
+pub use table::{Choice, Found, Query, Route, Table};
 pub use trace::{Step, Subject, Trace, trace};
 
 /// The name of the controller in IngressClasses, GatewayClasses and statuses.

@@ -1,24 +1,25 @@
 //! The regular expressions in rules.
 //!
-//! A search fills a cache, which for some short expressions grows to megabytes. The crate `regex` keeps such a cache for
-//! each expression and thread, so a few requests to one Ingress could take all memory of a host. Here each pattern has
-//! one cache, and drops it once it is large.
+//! The library compiles a pattern to an automaton, and finds its groups. Its searches can be neither counted nor
+//! interrupted, and one can take seconds. So this file follows the states of the automaton itself to decide whether a
+//! text matches, and charges each state to the [`Allowance`] of the request.
 
-use regex_automata::Input;
-use regex_automata::meta::{BuildError, Cache, Regex};
+use super::allowance::{Allowance, TooCostly};
+use regex_automata::nfa::thompson::pikevm::PikeVM;
+use regex_automata::nfa::thompson::{self, BuildError, State};
 use regex_automata::util::captures::Captures;
 use regex_automata::util::syntax;
 use serde::{Deserialize, Serialize};
+use std::error::Error as _;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-/// The largest size of a compiled pattern. Every host keeps each pattern in memory, and a larger one matches more
-/// slowly.
+/// The largest size of a compiled pattern. Every host keeps each pattern in memory.
 const MAX_COMPILED_BYTES: usize = 64 * 1024;
-/// The size of the table that finds groups faster. A pattern that needs a larger one works without it.
-const MAX_ONE_PASS_BYTES: usize = 32 * 1024;
-/// The size of a cache that is kept between two searches. Usual paths need a few kilobytes.
-const MAX_CACHE_BYTES: usize = 32 * 1024;
+/// The steps that stand for the allocations of a search.
+const STEPS_TO_BEGIN: usize = 16;
+/// The states that are initialized, or the ranges of bytes that are compared, in the time of one step.
+const ITEMS_PER_STEP: usize = 8;
 
 /// A regular expression over bytes, which matches in linear time.
 #[derive(Clone, Serialize, Deserialize)]
@@ -27,9 +28,16 @@ pub struct Pattern(Arc<Compiled>);
 
 struct Compiled {
     text: String,
-    regex: Regex,
-    /// `None` while a search uses the cache. Another search at the same time creates its own.
-    cache: Mutex<Option<Box<Cache>>>,
+    machine: PikeVM,
+}
+
+/// The kinds of searches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Search {
+    /// Ends at the first match.
+    Match,
+    /// Goes on to the longest match. Each state then carries the places of all groups.
+    Groups,
 }
 
 impl Pattern {
@@ -38,30 +46,68 @@ impl Pattern {
         &self.0.text
     }
 
-    pub(super) fn is_match(&self, text: &[u8]) -> bool {
-        let input = Input::new(text).earliest(true);
-        self.with_cache(|cache| self.0.regex.search_half_with(cache, &input)).is_some()
+    pub(super) fn is_match(&self, text: &[u8], allowance: &mut Allowance) -> Result<bool, TooCostly> {
+        self.follow(text, Search::Match, allowance)
+    }
+
+    /// Charges the work that [`groups`](Self::groups) takes at most for a text.
+    pub(super) fn charge_groups(&self, text: &[u8], allowance: &mut Allowance) -> Result<(), TooCostly> {
+        self.follow(text, Search::Groups, allowance).map(drop)
     }
 
     /// Returns the places of the groups in a text. If the text does not match, no group has a place.
     pub(super) fn groups(&self, text: &[u8]) -> Captures {
-        let mut groups = self.0.regex.create_captures();
-        self.with_cache(|cache| self.0.regex.search_captures_with(cache, &Input::new(text), &mut groups));
+        let machine = &self.0.machine;
+        let mut groups = machine.create_captures();
+        machine.captures(&mut machine.create_cache(), text, &mut groups);
         groups
     }
 
-    fn with_cache<T>(&self, search: impl FnOnce(&mut Cache) -> T) -> T {
-        let kept = self.kept_cache().take();
-        let mut cache = kept.unwrap_or_else(|| Box::new(self.0.regex.create_cache()));
-        let result = search(&mut cache);
-        if cache.memory_usage() <= MAX_CACHE_BYTES {
-            *self.kept_cache() = Some(cache);
+    /// Follows all states that a text reaches, byte by byte, and returns whether one of them is a match.
+    fn follow(&self, text: &[u8], search: Search, allowance: &mut Allowance) -> Result<bool, TooCostly> {
+        let automaton = self.0.machine.get_nfa();
+        let size = automaton.states().len();
+        let weight = match search {
+            Search::Match => 1,
+            Search::Groups => automaton.group_info().all_group_len(),
+        };
+        allowance.spend(STEPS_TO_BEGIN + size / ITEMS_PER_STEP)?;
+        if search == Search::Groups {
+            allowance.spend(size * weight)?;
         }
-        result
-    }
 
-    fn kept_cache(&self) -> MutexGuard<'_, Option<Box<Cache>>> {
-        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut is_match = false;
+        let mut last_visits = vec![usize::MAX; size];
+        let mut here = vec![automaton.start_unanchored()];
+        let mut after_byte = Vec::new();
+        for at in 0..=text.len() {
+            while let Some(state) = here.pop() {
+                allowance.spend(weight)?;
+                if std::mem::replace(&mut last_visits[state.as_usize()], at) == at {
+                    continue;
+                }
+                match automaton.state(state) {
+                    State::ByteRange { trans } if trans.matches(text, at) => after_byte.push(trans.next),
+                    State::Sparse(ranges) => {
+                        allowance.spend(ranges.transitions.len() / ITEMS_PER_STEP)?;
+                        after_byte.extend(ranges.matches(text, at));
+                    }
+                    State::Dense(table) => after_byte.extend(table.matches(text, at)),
+                    State::Look { look, next } if automaton.look_matcher().matches(*look, text, at) => here.push(*next),
+                    State::Union { alternates } => here.extend_from_slice(alternates),
+                    State::BinaryUnion { alt1, alt2 } => here.extend([*alt1, *alt2]),
+                    State::Capture { next, .. } => here.push(*next),
+                    State::Match { .. } if search == Search::Match => return Ok(true),
+                    State::Match { .. } => is_match = true,
+                    State::ByteRange { .. } | State::Look { .. } | State::Fail => {}
+                }
+            }
+            if after_byte.is_empty() {
+                break;
+            }
+            std::mem::swap(&mut here, &mut after_byte);
+        }
+        Ok(is_match)
     }
 }
 
@@ -70,12 +116,9 @@ impl TryFrom<String> for Pattern {
 
     fn try_from(text: String) -> Result<Self, String> {
         let dialect = syntax::Config::new().unicode(false).utf8(false).dot_matches_new_line(true);
-        let config = Regex::config()
-            .utf8_empty(false)
-            .nfa_size_limit(Some(MAX_COMPILED_BYTES))
-            .onepass_size_limit(Some(MAX_ONE_PASS_BYTES));
-        let regex = Regex::builder().syntax(dialect).configure(config).build(&text).map_err(|error| cause(&error))?;
-        Ok(Pattern(Arc::new(Compiled { text, regex, cache: Mutex::default() })))
+        let config = thompson::Config::new().utf8(false).nfa_size_limit(Some(MAX_COMPILED_BYTES));
+        let machine = PikeVM::builder().syntax(dialect).thompson(config).build(&text).map_err(|error| cause(&error))?;
+        Ok(Pattern(Arc::new(Compiled { text, machine })))
     }
 }
 
@@ -83,7 +126,7 @@ fn cause(error: &BuildError) -> String {
     if let Some(limit) = error.size_limit() {
         return format!("it takes more than {limit} bytes once it is compiled");
     }
-    let message = error.syntax_error().map_or_else(|| error.to_string(), ToString::to_string);
+    let message = error.source().map_or_else(|| error.to_string(), ToString::to_string);
     // The library's message repeats the pattern over several lines. Its last line has the cause.
     message.lines().last().unwrap_or_default().replace("error: ", "")
 }
@@ -109,20 +152,63 @@ impl fmt::Debug for Pattern {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     fn compile(text: &str) -> Result<Pattern, String> {
         Pattern::try_from(text.to_owned())
     }
 
-    #[test]
-    fn only_a_small_cache_outlives_its_search() {
-        let usual = compile("(?i)^(?:/api(/|$)(.*))").unwrap();
-        assert!(usual.is_match(b"/API/\xff\n") && !usual.is_match(b"/apiary"));
-        assert!(usual.kept_cache().is_some());
+    fn is_match(pattern: &Pattern, text: impl AsRef<[u8]>) -> Result<bool, TooCostly> {
+        pattern.is_match(text.as_ref(), &mut Allowance::default())
+    }
 
+    fn expression() -> impl Strategy<Value = String> {
+        let atoms = ["a", "b", "/", ".", "[ab]", "[^/]", r"\w", "^", "$", r"\b", r"\B", "(?i:A)", "(?m:$)", ""];
+        proptest::sample::select(atoms.to_vec()).prop_map(String::from).prop_recursive(4, 24, 2, |inner| {
+            let repetition = proptest::sample::select(vec!["*", "+", "?", "*?", "{2}", "{1,3}"]);
+            prop_oneof![
+                (inner.clone(), inner.clone()).prop_map(|(first, second)| format!("{first}{second}")),
+                (inner.clone(), inner.clone()).prop_map(|(first, second)| format!("({first}|{second}|ab/)")),
+                (inner, repetition).prop_map(|(repeated, repetition)| format!("(?:{repeated}){repetition}")),
+            ]
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_text_matches_if_the_library_finds_its_groups(
+            expression in expression(),
+            texts in proptest::collection::vec("[abA/\n\u{e9}]{0,6}", 20),
+        ) {
+            let pattern = compile(&expression).unwrap();
+            for text in texts {
+                let expected = pattern.groups(text.as_bytes()).is_match();
+                prop_assert_eq!(is_match(&pattern, &text), Ok(expected), "{:?}", text);
+            }
+        }
+    }
+
+    #[test]
+    fn a_usual_pattern_serves_the_longest_path() {
+        let usual = compile("(?i)^(?:/api(/|$)(.*))").unwrap();
+        assert_eq!(is_match(&usual, b"/API/\xff\n"), Ok(true));
+        assert_eq!(is_match(&usual, "/apiary"), Ok(false));
+        let longest = format!("/api/{}", "a".repeat(usize::from(u16::MAX)));
+        assert_eq!(usual.charge_groups(longest.as_bytes(), &mut Allowance::default()), Ok(()));
+    }
+
+    #[test]
+    fn a_search_ends_with_its_allowance() {
         let costly = compile("^/(.*)(a)(.{600})x").unwrap();
-        assert!(!costly.is_match(format!("/{}", "ab".repeat(400)).as_bytes()));
-        assert!(costly.kept_cache().is_none());
+        assert_eq!(is_match(&costly, "/ab"), Ok(false));
+        assert_eq!(is_match(&costly, format!("/{}", "ab".repeat(4000))), Err(TooCostly));
+
+        let many_groups = compile(&"()".repeat(800)).unwrap();
+        assert_eq!(is_match(&many_groups, "/"), Ok(true));
+        assert_eq!(many_groups.charge_groups(b"/", &mut Allowance::default()), Err(TooCostly));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A rule: the requests that it matches, their changes, and their backends.
 
+use super::allowance::{Allowance, TooCostly};
 use super::entry::ServiceRef;
 use super::pattern::Pattern;
 use serde::{Deserialize, Serialize};
@@ -118,11 +119,21 @@ pub enum Condition {
 }
 
 impl Condition {
-    /// Returns whether the condition holds for the value that `find` returns for its name.
-    pub fn holds<V: AsRef<[u8]>>(&self, find: impl Fn(&str) -> Option<V>) -> bool {
+    /// Returns the name of the header or the parameter.
+    pub fn name(&self) -> &str {
+        let (Condition::Exact(name, _) | Condition::Pattern(name, _)) = self;
+        name
+    }
+
+    /// Returns whether the condition holds for the value that a request has for its name.
+    ///
+    /// # Errors
+    /// When the pattern takes more than the allowance.
+    pub fn holds(&self, value: Option<&[u8]>, allowance: &mut Allowance) -> Result<bool, TooCostly> {
+        let Some(value) = value else { return Ok(false) };
         match self {
-            Condition::Exact(name, value) => find(name).is_some_and(|found| found.as_ref() == value.as_bytes()),
-            Condition::Pattern(name, pattern) => find(name).is_some_and(|found| pattern.is_match(found.as_ref())),
+            Condition::Exact(_, expected) => Ok(value == expected.as_bytes()),
+            Condition::Pattern(_, pattern) => pattern.is_match(value, allowance),
         }
     }
 }

@@ -154,7 +154,9 @@ pub(crate) fn prepare_response(response: &mut Response<ResponseBody>) {
     if hop.codings > 0 || has_wrong_length {
         headers.remove(CONTENT_LENGTH);
     }
-    restore_upgrade(headers, hop.protocols.filter(|_| names_protocols));
+    if names_protocols {
+        restore_upgrade(headers, hop.protocols);
+    }
 }
 
 /// Applies the changes of a rule. They cannot change the framing.

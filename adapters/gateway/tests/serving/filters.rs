@@ -2,7 +2,7 @@
 
 use crate::{Site, get, response, target};
 use std::collections::BTreeMap;
-use steersman_application::gateway::{ExternalAuth, Filter, Match, PathChange, PathMatch};
+use steersman_application::gateway::{Condition, ExternalAuth, Filter, Match, PathChange, PathMatch};
 
 /// Returns a filter that asks the pod of the site at a path.
 fn external_auth(path: &str) -> Filter {
@@ -79,4 +79,20 @@ async fn a_rewrite_has_variables_and_redirects_to_a_url() {
             assert!(site.heads().concat().starts_with(expected), "{:?}", site.heads());
         }
     }
+}
+
+#[tokio::test]
+async fn a_request_whose_rule_takes_too_long_to_select_is_refused() {
+    let site = Site::with_pods(65, &[2]).await;
+    let long = "ab".repeat(10_000);
+    let costly = || ".*a.{600}x|^b".to_owned().try_into().unwrap();
+    let in_header = |value: &str| format!("GET / HTTP/1.1\r\nhost: a\r\nx: {value}\r\n\r\n");
+
+    site.set_rule(|rule| rule.matches[0].headers = vec![Condition::Pattern("x".into(), costly())]);
+    assert_eq!(site.status(&in_header(&long)).await, 500);
+    assert_eq!(site.status(&in_header("b")).await, 200);
+
+    site.set_rule(|rule| rule.matches[0].query = vec![Condition::Exact("x".into(), "b".into()); 100]);
+    assert_eq!(site.status(&get(&format!("/?{long}&x=b"))).await, 500);
+    assert_eq!(site.status(&get("/?x=b")).await, 200);
 }

@@ -170,7 +170,8 @@ impl World {
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let table = self.table();
         let request = Query { host, path: &path::canonical(path), method: "GET", query, header: &|_| None };
-        table.find(table.listener(at, host)?, &request)
+        let choice = table.find(table.listener(at, host)?, &request).unwrap()?;
+        Some((choice.found, choice.canary))
     }
 
     /// Returns the Service to which a request leads, or its status.

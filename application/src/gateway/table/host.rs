@@ -1,11 +1,17 @@
 //! The rules of one host name on one listener, and the search for the rule of a request.
 
+use crate::gateway::allowance::{Allowance, TooCostly};
 use crate::gateway::entry::Entry;
 use crate::gateway::path;
-use crate::gateway::rule::{Filter, Match, PathMatch, Rule};
+use crate::gateway::rule::{Filter, Match, PathChange, PathMatch, Rule};
 use std::borrow::Cow;
 use std::cmp::{Ordering, Reverse};
 use std::sync::Arc;
+
+/// The steps that stand for a look at an alternative, or at one of its conditions.
+const STEPS_PER_LOOK: usize = 8;
+/// The bytes of a path that are compared in the time of one step.
+const BYTES_PER_STEP: usize = 256;
 
 /// An entry, with data of the table's user that outlives changes of the entry.
 #[derive(Debug)]
@@ -29,6 +35,15 @@ impl<T> Clone for Found<T> {
     fn clone(&self) -> Self {
         Found { route: self.route.clone(), ..*self }
     }
+}
+
+/// The result of the search for a request.
+#[derive(Debug)]
+pub struct Choice<T> {
+    /// The rule that serves the request.
+    pub found: Found<T>,
+    /// The canary of that rule.
+    pub canary: Option<Found<T>>,
 }
 
 /// How specific an alternative is. The fields are compared in this order, as the Gateway API defines it.
@@ -76,12 +91,31 @@ impl<T> Found<T> {
     }
 
     /// Returns whether a request meets all conditions other than the path. A canary accepts no request by itself.
-    fn accepts(&self, request: &Query<'_>) -> bool {
+    fn accepts(&self, request: &Query<'_>, allowance: &mut Allowance) -> Result<bool, TooCostly> {
+        allowance.spend(STEPS_PER_LOOK)?;
         let Match { method, headers, query, .. } = self.matched();
-        self.rule().canary.is_none()
-            && method.as_ref().is_none_or(|method| method == request.method)
-            && headers.iter().all(|condition| condition.holds(request.header))
-            && query.iter().all(|condition| condition.holds(|name| parameter(request.query, name)))
+        if self.rule().canary.is_some() || method.as_ref().is_some_and(|method| method != request.method) {
+            return Ok(false);
+        }
+        for condition in headers {
+            allowance.spend(STEPS_PER_LOOK + condition.name().len())?;
+            if !condition.holds((request.header)(condition.name()), allowance)? {
+                return Ok(false);
+            }
+        }
+        for condition in query {
+            allowance.spend(STEPS_PER_LOOK + request.query.len())?;
+            let value = parameter(request.query, condition.name());
+            if !condition.holds(value.as_deref().map(str::as_bytes), allowance)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the rule rewrites the path with the groups of its pattern.
+    fn uses_groups(&self) -> bool {
+        self.rule().filters.iter().any(|filter| matches!(filter, Filter::RewritePath(PathChange::Template(_))))
     }
 
     /// Returns whether this alternative is an enabled canary with the same path and namespace as `main`. A canary
@@ -96,9 +130,9 @@ impl<T> Found<T> {
 }
 
 /// Returns the first value of a parameter.
-fn parameter(query: &str, name: &str) -> Option<String> {
+fn parameter<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
     let (_, value) = form_urlencoded::parse(query.as_bytes()).find(|(found, _)| found == name)?;
-    Some(value.into_owned())
+    Some(value)
 }
 
 /// The parts of a request that select its rule.
@@ -177,47 +211,66 @@ impl<T> Host<T> {
     }
 
     /// Returns the rule for a request, and its canary.
-    pub(super) fn find(&self, request: &Query<'_>) -> Option<(Found<T>, Option<Found<T>>)> {
-        let by_path = self.find_by_path(request);
-        let main = self.find_by_pattern(request, by_path).or(by_path)?;
-        let key = match &main.found.matched().path {
-            pattern @ PathMatch::Pattern(..) => path::canonical(pattern.as_written().trim_end_matches('/')),
-            PathMatch::Exact(_) | PathMatch::Prefix(_) => Cow::Borrowed(&*main.path),
-        };
-        let mut candidates = self.slots_at(&key).chain(&self.by_pattern);
-        let canary = candidates.find(|slot| slot.found.is_canary_of(&main.found));
-        Some((main.found.clone(), canary.map(|slot| slot.found.clone())))
+    pub(super) fn find(&self, request: &Query<'_>, allowance: &mut Allowance) -> Result<Option<Choice<T>>, TooCostly> {
+        let by_path = self.find_by_path(request, allowance)?;
+        let Some(main) = self.find_by_pattern(request, by_path, allowance)?.or(by_path) else { return Ok(None) };
+        if let PathMatch::Pattern(pattern, _) = &main.found.matched().path
+            && main.found.uses_groups()
+        {
+            pattern.charge_groups(request.path, allowance)?;
+        }
+        Ok(Some(Choice { found: main.found.clone(), canary: self.find_canary(main, allowance)? }))
     }
 
     /// Returns the best alternative for the whole path, or else for the longest prefix that ends before a slash.
-    fn find_by_path(&self, request: &Query<'_>) -> Option<&Slot<T>> {
-        if let Some(slot) = self.slots_at(request.path).find(|slot| slot.found.accepts(request)) {
-            return Some(slot);
-        }
+    fn find_by_path(&self, request: &Query<'_>, allowance: &mut Allowance) -> Result<Option<&Slot<T>>, TooCostly> {
         let mut prefix = request.path;
-        while let Some(slash) = prefix.iter().rposition(|byte| *byte == b'/') {
-            prefix = &prefix[..slash];
-            if let Some(slot) = self.slots_at(prefix).find(|slot| !slot.found.is_exact() && slot.found.accepts(request))
-            {
-                return Some(slot);
+        loop {
+            allowance.spend(prefix.len() / BYTES_PER_STEP)?;
+            let is_whole = prefix.len() == request.path.len();
+            for slot in self.slots_at(prefix) {
+                if slot.found.accepts(request, allowance)? && (is_whole || !slot.found.is_exact()) {
+                    return Ok(Some(slot));
+                }
             }
+            let Some(slash) = prefix.iter().rposition(|byte| *byte == b'/') else { return Ok(None) };
+            prefix = &prefix[..slash];
         }
-        None
     }
 
     /// Returns the best pattern that matches a request and wins over `rival`, the result of the search by path.
     /// A pattern never wins over an exact path, and it wins over a prefix only if the pattern is longer.
-    fn find_by_pattern(&self, request: &Query<'_>, rival: Option<&Slot<T>>) -> Option<&Slot<T>> {
+    fn find_by_pattern(
+        &self,
+        request: &Query<'_>,
+        rival: Option<&Slot<T>>,
+        allowance: &mut Allowance,
+    ) -> Result<Option<&Slot<T>>, TooCostly> {
         for slot in &self.by_pattern {
+            allowance.spend(STEPS_PER_LOOK)?;
             if let PathMatch::Pattern(pattern, length) = &slot.found.matched().path
                 && rival.is_none_or(|rival| !rival.found.is_exact() && rival.path.len() < *length)
-                && slot.found.accepts(request)
-                && pattern.is_match(request.path)
+                && slot.found.accepts(request, allowance)?
+                && pattern.is_match(request.path, allowance)?
             {
-                return Some(slot);
+                return Ok(Some(slot));
             }
         }
-        None
+        Ok(None)
+    }
+
+    fn find_canary(&self, main: &Slot<T>, allowance: &mut Allowance) -> Result<Option<Found<T>>, TooCostly> {
+        let key = match &main.found.matched().path {
+            pattern @ PathMatch::Pattern(..) => path::canonical(pattern.as_written().trim_end_matches('/')),
+            PathMatch::Exact(_) | PathMatch::Prefix(_) => Cow::Borrowed(&*main.path),
+        };
+        for slot in self.slots_at(&key).chain(&self.by_pattern) {
+            allowance.spend(STEPS_PER_LOOK)?;
+            if slot.found.is_canary_of(&main.found) {
+                return Ok(Some(slot.found.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the alternatives whose exact path or prefix is `path`, the best one first.

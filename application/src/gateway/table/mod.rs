@@ -2,10 +2,11 @@
 
 mod host;
 
+use super::allowance::{Allowance, TooCostly};
 use super::entry::{Entry, HostCertificate, KeyPair, Listener, Protocol, ServiceRef, Source};
 use super::hosts;
 use host::Host;
-pub use host::{Found, Query, Route};
+pub use host::{Choice, Found, Query, Route};
 use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,15 +181,24 @@ impl<T> Table<T> {
     }
 
     /// Returns the rule for a request, and its canary.
-    pub fn find(&self, listener: &Listener, request: &Query<'_>) -> Option<(Found<T>, Option<Found<T>>)> {
-        let by_host = self.rules.get(&listener.id)?;
+    ///
+    /// # Errors
+    /// When the search takes more than the allowance of a request.
+    pub fn find(&self, listener: &Listener, request: &Query<'_>) -> Result<Option<Choice<T>>, TooCostly> {
+        let Some(by_host) = self.rules.get(&listener.id) else { return Ok(None) };
+        let mut allowance = Allowance::default();
         if listener.id == Listener::INGRESS {
             // Only the most specific host name counts, even if it has no rule for the path. A wildcard or a rule
             // without a host may belong to another namespace, which must not get the requests for this host name.
-            let host = hosts::keys(request.host, 1).find_map(|key| by_host.get(key))?;
-            return host.find(request);
+            let Some(host) = hosts::keys(request.host, 1).find_map(|key| by_host.get(key)) else { return Ok(None) };
+            return host.find(request, &mut allowance);
         }
-        hosts::keys(request.host, usize::MAX).find_map(|key| by_host.get(key)?.find(request))
+        for host in hosts::keys(request.host, usize::MAX).filter_map(|key| by_host.get(key)) {
+            if let Some(choice) = host.find(request, &mut allowance)? {
+                return Ok(Some(choice));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns whether an Ingress asks for TLS for a request to a rule. An Ingress counts if it is in the namespace of

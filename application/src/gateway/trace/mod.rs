@@ -7,9 +7,10 @@
 mod ports;
 mod rule;
 
+use super::allowance::TooCostly;
 use super::entry::{Entry, Listener, Protocol, ServiceRef, Source};
 use super::rule::Filter;
-use super::table::{Found, Query, Table};
+use super::table::{Choice, Found, Query, Table};
 use super::{ENTRY_NAMESPACE, path, source_of};
 use crate::network::connection::Passage;
 use crate::snapshot::Snapshot;
@@ -69,8 +70,7 @@ struct Tracer<'a> {
 /// A listener that could receive a request, with its rule for that request.
 struct Candidate {
     listener: Arc<Listener>,
-    found: Option<Found<()>>,
-    canary: Option<Found<()>>,
+    choice: Result<Option<Choice<()>>, TooCostly>,
     /// True if the Service of the listener has addresses on the hosts.
     is_published: bool,
 }
@@ -167,7 +167,7 @@ impl<'a> Tracer<'a> {
         let (raw_path, query) = target.split_once('?').unwrap_or((target, ""));
         let path = path::canonical(raw_path);
         let request = Query { host, path: &path, method: "GET", query, header: &|_| None };
-        let Some(Candidate { listener, found, canary, .. }) = self.best_candidate(is_secure, port, &request) else {
+        let Some(Candidate { listener, choice, .. }) = self.best_candidate(is_secure, port, &request) else {
             let scheme = if is_secure { "HTTPS" } else { "HTTP" };
             let message = format!("no Ingress or Gateway serves {scheme} for {host} on port {port}");
             self.step(false, "NoListener", message);
@@ -180,10 +180,19 @@ impl<'a> Tracer<'a> {
             let scheme = if is_secure { "https" } else { "http" };
             self.step(false, "OtherPort", format!("nothing listens on port {port}: use {scheme}://{host}:{open}"));
         }
-        let Some(found) = found else {
-            let message = format!("no rule of listener {} matches host {host} and path {raw_path}: 404", listener.id);
-            self.step(false, "NoRule", message);
-            return;
+        let Choice { found, canary } = match choice {
+            Ok(Some(choice)) => choice,
+            Ok(None) => {
+                let id = &listener.id;
+                let message = format!("no rule of listener {id} matches host {host} and path {raw_path}: 404");
+                self.step(false, "NoRule", message);
+                return;
+            }
+            Err(error) => {
+                let message = format!("{error}: 500. Give {host} fewer or simpler regular expressions and conditions");
+                self.step(false, "RulesTooCostly", message);
+                return;
+            }
         };
 
         let entry = &found.route.entry;
@@ -213,16 +222,14 @@ impl<'a> Tracer<'a> {
                 && let Some(listener) = self.table.listener(at, request.host)
                 && (listener.protocol != Protocol::Http) == is_secure
             {
-                let (found, canary) = self.table.find(listener, request).unzip();
                 candidates.push(Candidate {
                     listener: listener.clone(),
-                    found,
-                    canary: canary.flatten(),
+                    choice: self.table.find(listener, request),
                     is_published: !service.ingress_addresses().is_empty(),
                 });
             }
         }
-        candidates.into_iter().max_by_key(|candidate| (candidate.found.is_some(), candidate.is_published))
+        candidates.into_iter().max_by_key(|candidate| (!matches!(candidate.choice, Ok(None)), candidate.is_published))
     }
 
     fn redirects_to_https(&self, host: &str, found: &Found<()>) -> bool {

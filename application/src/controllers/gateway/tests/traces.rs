@@ -46,3 +46,30 @@ fn a_canary_without_pods_fails_no_url() {
     world.put("Ingress/a/next", annotated(ingress(&["shop.x/=other"]), &[("canary", "true"), ("canary-weight", "50")]));
     assert_eq!(failures(&world, false, "shop.x", "/"), [""; 0]);
 }
+
+/// Returns a world in which the host `x` has many regular expressions, each with its number in place of `N`.
+fn with_patterns(pattern: &str, count: usize) -> World {
+    let mut world = with_endpoint();
+    let paths = (0..count).map(|number| pattern.replace('N', &format!("{number:03}")));
+    let rules: Vec<String> = paths.map(|path| format!("x{path}=web")).collect();
+    let many = ingress(&Vec::from_iter(rules.iter().map(String::as_str)));
+    world.put("Ingress/a/many", annotated(many, &[("rewrite-target", "/$2")]));
+    world.put("Ingress/a/plain", ingress(&["y/=web"]));
+    world
+}
+
+#[test]
+fn the_last_of_many_usual_patterns_serves_a_long_path() {
+    let world = with_patterns("/api/v1/tenants/[^/]+/serviceN(/|$)(.*)", 999);
+    let path = format!("/api/v1/tenants/0b2e4bf0-5c1d-4c57-9d0e-3a1f6c7d8e9f/service998/{}", "a".repeat(8000));
+    assert_eq!(failures(&world, false, "x", &path), [""; 0]);
+}
+
+#[test]
+fn costly_patterns_fail_only_the_requests_that_they_would_stall() {
+    let world = with_patterns("/(.*)(a)(.{200})N", 20);
+    let path = format!("/{}", "ab".repeat(400));
+    assert_eq!(failures(&world, false, "x", &path), ["RulesTooCostly"]);
+    assert_eq!(failures(&world, false, "x", &format!("/a{}019", "b".repeat(200))), [""; 0]);
+    assert_eq!(failures(&world, false, "y", &path), [""; 0]);
+}
