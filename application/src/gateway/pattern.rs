@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(is_match(&costly, "/ab"), Ok(false));
         assert_eq!(is_match(&costly, format!("/{}", "ab".repeat(4000))), Err(TooCostly));
 
-        let many_groups = compile(&"()".repeat(800)).unwrap();
+        let many_groups = compile(&"()".repeat(550)).unwrap();
         assert_eq!(is_match(&many_groups, "/"), Ok(true));
         assert_eq!(many_groups.charge_groups(b"/", &mut Allowance::default()), Err(TooCostly));
     }

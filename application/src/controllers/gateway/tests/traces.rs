@@ -59,6 +59,7 @@ fn with_patterns(pattern: &str, count: usize) -> World {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn the_last_of_many_usual_patterns_serves_a_long_path() {
     let world = with_patterns("/api/v1/tenants/[^/]+/serviceN(/|$)(.*)", 999);
     let path = format!("/api/v1/tenants/0b2e4bf0-5c1d-4c57-9d0e-3a1f6c7d8e9f/service998/{}", "a".repeat(8000));
