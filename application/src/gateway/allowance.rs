@@ -4,8 +4,7 @@
 //! name and the size of a request, and one user can choose both. So the work is counted, as for CEL, and the same
 //! request to the same rules always gets the same result.
 
-/// The steps for one request. They take about as long as a TLS handshake with a large key, which a client can ask for
-/// anyway. A thousand usual patterns need a tenth of them.
+/// The steps for one request. They leave room for a thousand usual patterns, which is the most that an entry may have.
 const MAX_STEPS: usize = 1_000_000;
 
 /// The error of a request that has used up its [`Allowance`].
