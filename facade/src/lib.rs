@@ -125,7 +125,7 @@ pub use crate::options::autoscaling::Autoscaling;
 pub use crate::options::healing::Healing;
 pub use crate::options::metrics::Metrics;
 pub use crate::options::scheduling::Scheduling;
-pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Restored, Storage};
+pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, InvalidTlsSan, Restored, Storage, TlsSan};
 #[cfg(feature = "raft")]
 pub use cluster::{Servers, ServersBuilder};
 pub use compat as orchestrator;

@@ -1,7 +1,7 @@
 //! Settings by which a cluster stands in for a kube-apiserver in tests: no controllers, given
 //! certificates, and fewer admission steps.
 
-use super::{Cluster, ClusterBuilder};
+use super::{Cluster, ClusterBuilder, TlsSan};
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
 use steersman_application::snapshot::Snapshot;
@@ -19,6 +19,7 @@ const SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct ApiServerSettings {
     pub(super) is_alone: bool,
     pub(super) tls: Option<ServingTls>,
+    pub(super) tls_sans: Vec<TlsSan>,
     pub(super) service_cidr: Option<ServiceCidr>,
     pub(super) simulated_handlers: Vec<&'static str>,
     ignores_service_accounts: bool,
@@ -144,6 +145,20 @@ impl ClusterBuilder {
     #[must_use]
     pub fn service_cidr(mut self, range: ServiceCidr) -> Self {
         self.api_server.service_cidr = Some(range);
+        self
+    }
+
+    /// Adds DNS names and IP addresses to the certificate of the API, such as those of a load balancer. The
+    /// certificate always has the name and the addresses of the host, and the [advertised one](Self::address).
+    /// Each server of a cluster has a certificate of its own, so each needs this call.
+    ///
+    /// ```
+    /// let builder = steersman::Cluster::builder().tls_sans(["k8s.example.com".parse()?]);
+    /// # Ok::<(), steersman::InvalidTlsSan>(())
+    /// ```
+    #[must_use]
+    pub fn tls_sans(mut self, sans: impl IntoIterator<Item = TlsSan>) -> Self {
+        self.api_server.tls_sans.extend(sans);
         self
     }
 

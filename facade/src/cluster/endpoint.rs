@@ -3,6 +3,7 @@
 
 use super::addresses::{host_address, local_address};
 use super::kubeconfig::Kubeconfig;
+use super::tls_san::{Subject, TlsSan};
 use super::{ApiEndpoint, ApiListener, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::{CertificateEndpoint, Certificates};
 use crate::core::Core;
@@ -25,6 +26,8 @@ struct ApiCertificate {
     host: IpAddr,
     /// ClusterIP of the Service `kubernetes`.
     cluster_ip: IpAddr,
+    /// Further names and addresses, from the settings.
+    further: Vec<TlsSan>,
     /// IP addresses in the certificate.
     ip_sans: BTreeSet<IpAddr>,
 }
@@ -40,11 +43,17 @@ impl ApiCertificate {
     fn issue(&mut self) -> Result<String, PkiError> {
         let mut ip_sans = reachable_ips(self.listen, self.host);
         ip_sans.extend([self.cluster_ip, HOST_ALIAS.into(), NODE_LOOPBACK.into()]);
-        let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
         let hostname = machine::hostname();
         let service_names =
             ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
-        let names: Vec<&str> = ["localhost", &hostname].into_iter().chain(service_names).collect();
+        let mut names: Vec<&str> = ["localhost", &hostname].into_iter().chain(service_names).collect();
+        for TlsSan(subject) in &self.further {
+            match subject {
+                Subject::Name(name) => names.push(name),
+                Subject::Address(address) => ip_sans.extend([*address]),
+            }
+        }
+        let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
         let identity = self.authority.server(&names, &addresses)?;
         self.router.open(Arc::new(self.authority.serve(&identity)?), self.service.clone());
         self.ip_sans = ip_sans;
@@ -87,8 +96,9 @@ pub(super) fn open(
     let router = listener.router.clone();
     let ip_sans = BTreeSet::new();
     let cluster_ip = core.config.service_cidr.of_api().into();
-    let mut api =
-        ApiCertificate { authority, router, service: service.clone(), listen: address, host, cluster_ip, ip_sans };
+    let service = service.clone();
+    let further = options.api_server.tls_sans.clone();
+    let mut api = ApiCertificate { authority, router, service, listen: address, host, cluster_ip, further, ip_sans };
     let certificate = api.issue()?;
     certificates.add("api", &certificate, api);
     if path.is_some() {

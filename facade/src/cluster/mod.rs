@@ -30,6 +30,7 @@ mod start;
 mod storage;
 mod storage_kind;
 mod store_files;
+mod tls_san;
 
 use crate::Handle;
 use crate::error::StartError;
@@ -55,6 +56,7 @@ use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{ApiService, HttpApi};
 pub use storage_kind::{InvalidStorage, Storage};
+pub use tls_san::{InvalidTlsSan, TlsSan};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -105,7 +105,7 @@ fn explain_tls_error(error: &std::io::Error, host: &str) -> anyhow::Error {
         Some(Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         )) => format!(
-            "the server's certificate does not name {host}: start the server with --advertise-address {host}, or use an address that it names"
+            "the server's certificate does not name {host}: start the server with --tls-san {host}, or use an address that it names"
         ),
         Some(Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
             "the server's certificate has expired, or the clock of this machine is wrong".into()
@@ -186,7 +186,7 @@ mod tests {
             format!("{:#}", explain_tls_error(&error, "10.0.0.7"))
         };
         assert!(explain(CertificateError::BadSignature).starts_with("this kubeconfig belongs to another cluster"));
-        assert!(explain(CertificateError::NotValidForName).contains("--advertise-address 10.0.0.7"));
+        assert!(explain(CertificateError::NotValidForName).contains("--tls-san 10.0.0.7"));
         assert!(explain(CertificateError::Revoked).starts_with("TLS: "));
     }
 

@@ -224,7 +224,7 @@ impl Connection {
         let stream = TcpStream::from_std(stream).map_err(|e| fail(&e))?;
         let tls = self.tls.read().unwrap_or_else(PoisonError::into_inner).clone();
         let stream = TlsConnector::from(tls).connect(name.clone(), stream).await;
-        let stream = stream.map_err(|e| ApiError::Unavailable(handshake_message(authority.as_ref(), &e)))?;
+        let stream = stream.map_err(|e| ApiError::Unavailable(handshake_message(authority.as_ref(), host, &e)))?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
@@ -243,15 +243,15 @@ impl Connection {
 }
 
 /// Returns the message for a failed handshake.
-fn handshake_message(server: &str, reason: &std::io::Error) -> String {
+fn handshake_message(server: &str, host: &str, reason: &std::io::Error) -> String {
     match reason.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Error::General(rejection)) => format!("{server}: {rejection}"),
         Some(Error::InvalidCertificate(CertificateError::BadSignature | CertificateError::UnknownIssuer)) => {
             format!("{server} belongs to another cluster: its certificate is not signed by the expected CA ({reason})")
         }
         Some(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => format!(
-            "{server}: the server's certificate is not valid for this address: start the server with --advertise-address and \
-                the address that other hosts use, or connect to an address in the certificate ({reason})"
+            "{server}: the server's certificate is not valid for this address: start the server with --tls-san {host}, \
+                or connect to an address in the certificate ({reason})"
         ),
         _ => format!("cannot reach {server}: {reason}"),
     }

@@ -55,7 +55,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
 const OPTIONS: [(&str, &str); 9] = [
-    ("Cluster", "join token server advertise listen dashboard node-ip"),
+    ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction system-reserved metrics usage horizontal rebalance"),
     ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),

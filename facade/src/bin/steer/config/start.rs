@@ -22,8 +22,17 @@ pub(crate) const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The record in the data directory.
 const FILE: &str = "last-start.json";
 /// The settings that the next start keeps.
-const KEPT: [&str; 8] =
-    ["listen", "advertise-address", "dashboard", "tunnel-port", "server-name", "node-name", "server", "node-ip"];
+const KEPT: [&str; 9] = [
+    "listen",
+    "advertise-address",
+    "tls-san",
+    "dashboard",
+    "tunnel-port",
+    "server-name",
+    "node-name",
+    "server",
+    "node-ip",
+];
 /// The settings that are not recorded: the place of the record, and what a start does only once.
 const UNRECORDED: [&str; 6] = ["data-dir", "filename", "wait", "strict", "join", "token"];
 

@@ -13,7 +13,7 @@ use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
 use steersman::{
     Autoscaling, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics, Rebalancing, Retention, Settings,
-    Storage,
+    Storage, TlsSan,
 };
 
 /// Storage and network options of a server.
@@ -58,6 +58,9 @@ pub(crate) struct Serve {
     /// default route, or the only one of this host
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
+    /// Further DNS names and IP addresses for the certificate of the API, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    tls_san: Vec<TlsSan>,
     /// Range of a new cluster's containers, of which each node gets a /24. Default: 10.216.0.0/13, or
     /// another if this host has a route there
     #[arg(long, value_name = "CIDR")]
@@ -210,6 +213,7 @@ pub(crate) struct ServeOptions {
     /// `None`: the default address, or a free port.
     pub(crate) dashboard: Option<DashboardAddress>,
     pub(crate) address: Option<IpAddr>,
+    tls_sans: Vec<TlsSan>,
     cluster_cidr: Option<ClusterCidr>,
     /// `task`, `process`, `container` or `simulated`; `None` decides by whether a pod has an image.
     pub(crate) default_runtime: Option<String>,
@@ -269,6 +273,7 @@ impl ServeOptions {
         workers::register(&functions).expect("all names are free in an empty registry");
         let builder = Cluster::builder()
             .settings(self.settings())
+            .tls_sans(self.tls_sans.clone())
             .program_name(PROGRAM)
             .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
             .healing(self.healing())
@@ -372,6 +377,7 @@ impl Serve {
             listen,
             dashboard,
             address,
+            tls_sans: self.tls_san,
             cluster_cidr: self.cluster_cidr,
             default_runtime,
             autoscaling,
