@@ -46,3 +46,5 @@ pub mod scheduling;
 pub mod service_account;
 pub mod snapshot;
 pub mod storage;
+#[doc(hidden)]
+pub mod wall_clock;

@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use steersman_application::wall_clock::CHECK_INTERVAL;
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, Family, Meter, Page, Value};
 use steersman_http::auth::pki::validity;
 
-/// Interval between expiry checks. Short, because the wall clock may jump or the machine may have
-/// been suspended.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before a failed renewal is retried. An hour is harmless: the old certificate is valid for
 /// months.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3600);
@@ -76,8 +74,8 @@ impl<F: FnMut() -> Result<String, String> + Send> CertificateEndpoint for F {
 struct Entry {
     name: &'static str,
     valid: (Time, Time),
-    /// Earliest time of the next attempt, after a failed one.
-    retry_at: Time,
+    /// Earliest time of the next attempt after a failed one, by the monotonic clock.
+    retry_at: Duration,
     endpoint: Box<dyn CertificateEndpoint>,
 }
 
@@ -116,17 +114,14 @@ impl Certificates {
     pub(crate) fn add(&mut self, name: &'static str, certificate: &str, endpoint: impl CertificateEndpoint + 'static) {
         let Some(valid) = validity(certificate) else { return };
         self.expiries.put(name, certificate);
-        self.entries.push(Entry { name, valid, retry_at: valid.0, endpoint: Box::new(endpoint) });
+        self.entries.push(Entry { name, valid, retry_at: Duration::ZERO, endpoint: Box::new(endpoint) });
     }
 
     /// Renews all certificates that are due.
     fn renew(&mut self) {
         let now = self.clock.now();
         for entry in &mut self.entries {
-            let needs_renewal = entry.is_due(now) || now >= entry.retry_at && entry.endpoint.is_outdated();
-            // A clock that was set back must not extend the delay.
-            let is_waiting = now < entry.retry_at && entry.retry_at.since(now) <= RETRY_INTERVAL;
-            if !needs_renewal || is_waiting {
+            if self.clock.monotonic() < entry.retry_at || !(entry.is_due(now) || entry.endpoint.is_outdated()) {
                 continue;
             }
             match entry.endpoint.renew() {
@@ -136,7 +131,7 @@ impl Certificates {
                     tracing::info!(certificate = entry.name, until = %entry.valid.1, "certificate renewed");
                 }
                 Err(error) => {
-                    entry.retry_at = now.after(RETRY_INTERVAL);
+                    entry.retry_at = self.clock.monotonic() + RETRY_INTERVAL;
                     tracing::warn!(certificate = entry.name, ends = %entry.valid.1, %error, "certificate renewal failed");
                 }
             }
@@ -203,5 +198,7 @@ mod tests {
         assert_eq!((after(3600).0, after(3600).0), (4, 4));
         clock.set(-(400 * i64::try_from(DAY).expect("small")));
         assert_eq!(after(0).0, 5, "a certificate of the future is of no use");
+        clock.set(-5400);
+        assert_eq!(after(0).0, 6, "also if its validity begins soon");
     }
 }

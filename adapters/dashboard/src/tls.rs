@@ -6,19 +6,16 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 use steersman_http::pki::Authority;
 use steersman_network::http_server::TlsSource;
-
-/// Interval between certificate renewals. Certificates are valid for a year.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// TLS configuration that renews its certificate while the server runs.
 pub struct Tls {
     authority: Arc<Authority>,
     names: Vec<String>,
     addresses: Vec<IpAddr>,
-    current: Mutex<Option<(Instant, Arc<ServerConfig>)>>,
+    /// The certificate (PEM), and the configuration that presents it.
+    current: Mutex<Option<(String, Arc<ServerConfig>)>>,
 }
 
 impl std::fmt::Debug for Tls {
@@ -46,17 +43,18 @@ impl Tls {
     /// If a name is not valid in a certificate.
     pub(crate) fn config(&self) -> Result<Arc<ServerConfig>, String> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((issued_at, config)) = &*current
-            && issued_at.elapsed() < RENEWAL_INTERVAL
+        if let Some((certificate, config)) = &*current
+            && !self.authority.is_due(certificate)
         {
             return Ok(config.clone());
         }
-        let config = Arc::new(self.build_config()?);
-        *current = Some((Instant::now(), config.clone()));
+        let (certificate, config) = self.issue()?;
+        let config = Arc::new(config);
+        *current = Some((certificate, config.clone()));
         Ok(config)
     }
 
-    fn build_config(&self) -> Result<ServerConfig, String> {
+    fn issue(&self) -> Result<(String, ServerConfig), String> {
         let fail = |error: &dyn std::fmt::Display| format!("creating the dashboard's certificate failed: {error}");
         let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
         let identity = self.authority.server(&names, &self.addresses).map_err(|error| fail(&error))?;
@@ -73,6 +71,6 @@ impl Tls {
             .with_single_cert(chain.map_err(|error| fail(&error))?, key)
             .map_err(|error| fail(&error))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(config)
+        Ok((identity.certificate, config))
     }
 }

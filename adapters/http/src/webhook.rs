@@ -32,7 +32,8 @@ const GET_TIMEOUT: Duration = Duration::from_secs(10);
 struct Credentials {
     server_name: String,
     trusted: Option<Arc<[u8]>>,
-    has_identity: bool,
+    /// The certificate that this server presents.
+    certificate: Option<String>,
 }
 
 struct KeptClient {
@@ -113,7 +114,7 @@ impl Webhooks {
         let credentials = Credentials {
             server_name: config.server_name(),
             trusted: config.trusted.clone(),
-            has_identity: identity.is_some(),
+            certificate: identity.map(|identity| identity.certificate.clone()),
         };
         let now = Instant::now();
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);

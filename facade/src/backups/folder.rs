@@ -99,8 +99,15 @@ impl BackupFolder {
     /// # Errors
     /// When the directory cannot be read, or a file cannot be removed.
     pub fn prune(&self, series: &str, retention: usize) -> io::Result<Vec<Backup>> {
+        self.prune_as_of(series, retention, Time::from_micros(i64::MAX))
+    }
+
+    /// Prunes as [`BackupFolder::prune`] does. Backups with a time after `now` count as the oldest, since they were
+    /// written before the clock was set back.
+    pub(super) fn prune_as_of(&self, series: &str, retention: usize, now: Time) -> io::Result<Vec<Backup>> {
         let series = sanitize(series);
         let mut old: Vec<Backup> = self.list()?.into_iter().filter(|backup| backup.series == series).collect();
+        old.sort_by_key(|backup| backup.time <= now);
         old.truncate(old.len().saturating_sub(retention));
         for backup in &old {
             remove_if_present(VolumeArchives::of(&backup.path).path())?;

@@ -5,12 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
+use steersman_application::wall_clock::CHECK_INTERVAL;
 use steersman_domain::Time;
 use steersman_domain::cron::{Cron, TimeZone};
 use steersman_domain::ports::{Clock, ClusterAdmin, ClusterAdminError, Family, Meter, Page, SavedSecrets, Value};
-
-/// Maximum sleep, so that the task notices a changed clock or a suspended machine.
-const MAX_SLEEP: Duration = Duration::from_secs(30);
 
 /// Errors of a backup.
 #[derive(Debug, thiserror::Error)]
@@ -88,11 +86,11 @@ impl BackupTask {
 
     /// Writes a backup whenever one is due. Skips those that were due while no server ran.
     pub(crate) async fn run(self) {
-        let schedule = self.options.schedule.starting(self.clock.now());
+        let mut schedule = self.options.schedule.starting(self.clock.now());
         let mut last = self.clock.now();
-        while let Some(wait) = next_delay(&schedule, &mut last, self.clock.now()) {
+        while let Some(wait) = next_delay(&mut schedule, &mut last, self.clock.now()) {
             if wait > Duration::ZERO {
-                self.clock.sleep(wait.min(MAX_SLEEP)).await;
+                self.clock.sleep(wait.min(CHECK_INTERVAL)).await;
                 continue;
             }
             if let Err(error) = self.back_up().await {
@@ -114,16 +112,19 @@ impl BackupTask {
         let retention = self.options.retention;
         let backup = blocking(move || {
             let backup = dir.save(&series, time, state)?;
-            dir.prune(&series, retention).map(|_| backup)
+            dir.prune_as_of(&series, retention, time).map(|_| backup)
         });
         self.meter.record(&backup.await?);
         Ok(())
     }
 }
 
-/// Returns the time until the next backup after `last`. A clock that was set back resets `last`.
-fn next_delay(schedule: &Cron, last: &mut Time, now: Time) -> Option<Duration> {
-    *last = (*last).min(now);
+/// Returns the time until the next backup after `last`. A clock that was set back starts the schedule again.
+fn next_delay(schedule: &mut Cron, last: &mut Time, now: Time) -> Option<Duration> {
+    if now < *last {
+        *last = now;
+        *schedule = schedule.starting(now);
+    }
     Some(schedule.next(*last, &TimeZone::UTC)?.since(now))
 }
 
@@ -140,6 +141,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::AtomicBool;
     use steersman_domain::ports::SavedState;
+    use steersman_domain::testing::ManualClock;
     use steersman_driver::virtual_time::{Executor, Order};
 
     /// A cluster with a fixed state, which may be unavailable.
@@ -216,10 +218,29 @@ mod tests {
 
     #[test]
     fn setting_the_clock_back_does_not_delay_backups() {
-        let hourly = Cron::parse("@hourly").expect("a line");
-        let mut last = Time::from_secs(1_700_000_000);
-        let year_before = Time::from_secs(1_700_000_000 - 365 * 86_400);
-        let next = next_delay(&hourly, &mut last, year_before).expect("it comes");
-        assert!(next <= Duration::from_secs(3600), "{next:?}");
+        for line in ["@hourly", "@every 1h"] {
+            let mut last = Time::from_secs(1_700_000_000);
+            let mut hourly = Cron::parse(line).expect("a line").starting(last);
+            let year_before = Time::from_secs(1_700_000_000 - 365 * 86_400);
+            let next = next_delay(&mut hourly, &mut last, year_before).expect("it comes");
+            assert!(next <= Duration::from_secs(3600), "{line}: {next:?}");
+        }
+    }
+
+    #[test]
+    fn a_backup_after_the_clock_was_set_back_replaces_the_oldest_one() {
+        let home = tempfile::tempdir().expect("a folder");
+        let dir = BackupFolder::new(home.path());
+        let clock = Arc::new(ManualClock::default());
+        let options = Backups::at("@hourly").expect("a line").retention(2);
+        let task = BackupTask::new(options, dir.clone(), "a", Arc::new(FakeAdmin::default()), clock.clone());
+        let mut times = Vec::new();
+        for seconds in [0, 3600, -365 * 86_400] {
+            clock.set(seconds);
+            times.push(clock.now());
+            Executor::new(Order::Arrival).run(task.back_up()).expect("it ends").expect("it is written");
+        }
+        let kept: Vec<Time> = dir.list().expect("legible").iter().map(|backup| backup.time).collect();
+        assert_eq!(kept, [times[2], times[1]]);
     }
 }

@@ -10,8 +10,10 @@ use super::{AcmeSettings, events};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::{ApiError, Client};
 use steersman_application::gateway::{Entry, Order, Source, all_entries};
+use steersman_application::wall_clock::{CHECK_INTERVAL, Jump, JumpDetector};
 use steersman_domain::ports::{Change, Clock};
 use steersman_domain::{Key, Kind, Secret, Stored, Str, Time};
 
@@ -58,6 +60,18 @@ fn demands(requests: &BTreeMap<Key, Request>) -> BTreeMap<Key, Demand<'_>> {
         }
     }
     demands
+}
+
+/// Waits for a duration, or until the wall clock jumps.
+async fn sleep_until_jump(clock: &dyn Clock, duration: Duration) {
+    let mut jumps = JumpDetector::new(clock);
+    let end = clock.monotonic() + duration;
+    loop {
+        clock.sleep(end.saturating_sub(clock.monotonic()).min(CHECK_INTERVAL)).await;
+        if clock.monotonic() >= end || jumps.check(clock).is_some() {
+            return;
+        }
+    }
 }
 
 pub(super) struct Issuer {
@@ -109,11 +123,16 @@ impl Issuer {
             page.items.iter().filter_map(|stored| Request::of(stored, clock.now())).collect();
         let mut changes = client.watch(&all_entries(), page.revision).await?;
         drop(page);
+        let mut jumps = JumpDetector::new(&*clock);
         loop {
+            if let Some(Jump::Back(by)) = jumps.check(&*clock) {
+                self.records.values_mut().for_each(|record| record.set_back(by));
+                requests.values_mut().for_each(|request| request.settled = request.settled.min(clock.now()));
+            }
             let demands = demands(&requests);
             self.delete_obsolete_records(&demands).await;
             let task = self.next_task(demands);
-            // The wall clock may be set meanwhile, and records become obsolete.
+            // Records become obsolete meanwhile.
             let wait = task.as_ref().map_or(HOUR, |task| task.due.since(clock.now()).min(HOUR));
             tokio::select! {
                 biased;
@@ -123,7 +142,7 @@ impl Issuer {
                         requests.extend(Request::of(&after, clock.now()));
                     }
                 },
-                () = clock.sleep(wait) => if let Some(task) = task && task.due <= clock.now() {
+                () = sleep_until_jump(&*clock, wait) => if let Some(task) = task && task.due <= clock.now() {
                     Box::pin(self.attempt(&task.secret, &task.wanted)).await;
                 },
             }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::gateway::{KeyPair, Source, hosts};
+use steersman_application::wall_clock::before;
 use steersman_domain::{Backoff, Key, Kind, Str, Time};
 
 /// The delays between attempts, which grow fourfold. Let's Encrypt asks clients to back off to once a day.
@@ -219,6 +220,15 @@ impl Record {
         self.next_lookup = self.next_lookup.min(now);
         for charge in &mut self.charges {
             charge.until = charge.until.min(latest);
+        }
+    }
+
+    /// Keeps the length of all waits after the clock was set back.
+    pub(super) fn set_back(&mut self, by: Duration) {
+        self.next = before(self.next, by);
+        self.next_lookup = before(self.next_lookup, by);
+        for charge in &mut self.charges {
+            charge.until = before(charge.until, by);
         }
     }
 

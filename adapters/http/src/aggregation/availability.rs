@@ -134,7 +134,7 @@ impl ApiService {
         request: Request<Bytes>,
     ) -> Result<http::Response<Body>, SendError> {
         let identity = self.aggregator().identity(self.config().authority.as_deref());
-        Ok(self.webhooks().send(self.api(), &api.config, identity, request).await?.map(Body::from))
+        Ok(self.webhooks().send(self.api(), &api.config, identity.as_ref(), request).await?.map(Body::from))
     }
 }
 

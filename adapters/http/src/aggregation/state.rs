@@ -3,7 +3,7 @@
 use crate::auth::pki::{Authority, Identity};
 use serde_json::Value;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use steersman_apiserver::informer::Informer;
 use steersman_apiserver::resource::is_builtin;
 use steersman_apiserver::webhook::ClientConfig;
@@ -47,7 +47,7 @@ pub(crate) struct Aggregator {
     pub(crate) apis: Informer<RemoteApi>,
     /// True once the task that checks the servers runs.
     pub(super) is_checking: AtomicBool,
-    identity: OnceLock<Option<Identity>>,
+    identity: Mutex<Option<Identity>>,
 }
 
 impl Default for Aggregator {
@@ -55,14 +55,19 @@ impl Default for Aggregator {
         Aggregator {
             apis: Informer::new(&API_SERVICE, RemoteApi::parse),
             is_checking: false.into(),
-            identity: OnceLock::new(),
+            identity: Mutex::default(),
         }
     }
 }
 
 impl Aggregator {
-    /// Returns the front-proxy certificate. Its key never leaves the memory.
-    pub(super) fn identity(&self, authority: Option<&Authority>) -> Option<&Identity> {
-        self.identity.get_or_init(|| authority?.client(FRONT_PROXY, "steersman:front-proxies").ok()).as_ref()
+    /// Returns the front-proxy certificate, which is renewed when it is due. Its key never leaves the memory.
+    pub(super) fn identity(&self, authority: Option<&Authority>) -> Option<Identity> {
+        let authority = authority?;
+        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        if identity.as_ref().is_none_or(|identity| authority.is_due(&identity.certificate)) {
+            *identity = authority.client(FRONT_PROXY, "steersman:front-proxies").ok();
+        }
+        identity.clone()
     }
 }

@@ -170,6 +170,20 @@ impl Authority {
         &self.certificate
     }
 
+    /// Returns whether an issued certificate (PEM) is to be replaced: two thirds of its lifetime have passed, or its
+    /// validity begins in the future, because the clock was set back.
+    #[doc(hidden)]
+    pub fn is_due(&self, certificate: &str) -> bool {
+        let now = Time::from_secs(self.now().unix_timestamp());
+        validity(certificate).is_none_or(|(from, until)| now < from || now >= from.after(until.since(from) * 2 / 3))
+    }
+
+    fn now(&self) -> OffsetDateTime {
+        let nanos = self.clock.as_ref().map(|clock| i128::from(clock.now().micros()) * 1000);
+        let now = nanos.and_then(|nanos| OffsetDateTime::from_unix_timestamp_nanos(nanos).ok());
+        now.unwrap_or_else(OffsetDateTime::now_utc)
+    }
+
     /// Returns the SHA-256 of the CA certificate in hexadecimal, as join tokens contain it.
     pub fn fingerprint(&self) -> String {
         fingerprint(&self.certificate)
@@ -304,11 +318,7 @@ impl Authority {
         mut params: CertificateParams,
         key: &impl PublicKeyData,
     ) -> Result<Certificate, rcgen::Error> {
-        let now = self
-            .clock
-            .as_ref()
-            .and_then(|clock| OffsetDateTime::from_unix_timestamp_nanos(i128::from(clock.now().micros()) * 1000).ok());
-        set_validity(&mut params, lifetime, now.unwrap_or_else(OffsetDateTime::now_utc));
+        set_validity(&mut params, lifetime, self.now());
         params.signed_by(key, &self.issuer)
     }
 
@@ -345,6 +355,8 @@ fn new_authority() -> Result<(String, String), rcgen::Error> {
     let key = generate_key()?;
     let mut params = CertificateParams::default();
     set_validity(&mut params, Duration::days(CA_VALIDITY_DAYS), OffsetDateTime::now_utc());
+    // Clients check the validity of the CA too, and it cannot be issued again after the clock was set back.
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.distinguished_name = name("steersman-ca", None);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];

@@ -172,7 +172,8 @@ impl Tokens {
         if claims.exp.is_some_and(|expiry| expiry <= now) {
             return invalid("service account token has expired");
         }
-        if claims.nbf > now + MAX_CLOCK_SKEW_SECS {
+        // A token in a Secret is never issued again, so it stays valid when the clock is set back.
+        if claims.exp.is_some() && claims.nbf > now + MAX_CLOCK_SKEW_SECS {
             return invalid("service account token is not valid yet");
         }
         let is_addressed = |one: &&str| claims.aud.iter().any(|given| given == one || is_api(given) && is_api(one));

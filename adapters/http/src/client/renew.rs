@@ -9,14 +9,12 @@ use rcgen::CertificateParams;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_application::client::ApiError;
+use steersman_application::wall_clock::CHECK_INTERVAL;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Backoff, Key, Kind, Time};
 
 /// Minimum and maximum backoff between failed attempts. The delay doubles with each failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
-/// Interval at which a long wait checks the wall clock, since the clock may be changed or the
-/// machine suspended.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl RemoteClient {
     /// Requests a new certificate for the node of this client's certificate. The client does not
@@ -99,38 +97,38 @@ pub async fn keep_renewed(
     mut certificate: String,
     mut install: impl FnMut(&Identity) -> Result<(), String> + Send,
 ) {
-    let mut failures = 0;
     let Some(mut validity) = pki::validity(&certificate) else { return };
-    let mut next = renewal_time(validity.0, validity.1, entropy.random());
     loop {
-        let wait = next.since(clock.now());
-        if !wait.is_zero() {
-            clock.sleep(wait.min(CLOCK_CHECK_INTERVAL)).await;
-            continue;
+        let due = renewal_time(validity.0, validity.1, entropy.random());
+        // A certificate whose validity has not begun is due too: the clock was set back since its issue.
+        while (validity.0..due).contains(&clock.now()) {
+            clock.sleep(due.since(clock.now()).min(CHECK_INTERVAL)).await;
         }
-        let outcome = match client.renew().await {
-            Ok(identity) => install(&identity).map(|()| identity),
-            Err(error) => Err(error.to_string()),
+        let mut failures = 0;
+        certificate = loop {
+            let outcome = match client.renew().await {
+                Ok(identity) => install(&identity).map(|()| identity),
+                Err(error) => Err(error.to_string()),
+            };
+            let error = match outcome {
+                Ok(identity) => break identity.certificate,
+                Err(error) => error,
+            };
+            failures += 1;
+            let wait = backoff(failures, entropy.random());
+            if validity.1 > clock.now() {
+                tracing::warn!(%error, ends = %validity.1, again_in = ?wait, "renewing the node certificate failed");
+            } else {
+                tracing::error!(%error, ended = %validity.1, "the node certificate has expired: the node cannot \
+                    reconnect");
+            }
+            clock.sleep(wait).await;
         };
-        match outcome {
-            Ok(identity) => {
-                certificate = identity.certificate;
-                validity = pki::validity(&certificate).unwrap_or(validity);
-                failures = 0;
-                next = renewal_time(validity.0, validity.1, entropy.random());
-                tracing::info!(until = %validity.1, "node certificate renewed");
-            }
-            Err(error) => {
-                failures += 1;
-                let wait = backoff(failures, entropy.random());
-                next = clock.now().after(wait);
-                if validity.1 > clock.now() {
-                    tracing::warn!(%error, ends = %validity.1, again_in = ?wait, "renewing the node certificate failed");
-                } else {
-                    tracing::error!(%error, ended = %validity.1, "the node certificate has expired: the node cannot \
-                        reconnect");
-                }
-            }
+        validity = pki::validity(&certificate).unwrap_or(validity);
+        tracing::info!(until = %validity.1, "node certificate renewed");
+        if !(validity.0..renewal_time(validity.0, validity.1, 0)).contains(&clock.now()) {
+            tracing::warn!(from = %validity.0, "the clocks of this node and its server differ: set both");
+            clock.sleep(CHECK_INTERVAL).await;
         }
     }
 }

@@ -172,6 +172,14 @@ impl ControllerHost {
         self.snapshot.advance(revision);
     }
 
+    /// Queues all keys that wait for a timer. Controllers compute their timers from the wall clock, so a jump of that
+    /// clock makes the timers wrong.
+    pub(super) fn expire_timers(&mut self) {
+        for controller in &mut self.controllers {
+            controller.queue.expire_timers();
+        }
+    }
+
     /// Returns the time until the next work; `None`: until the next change.
     pub fn wait(&self, monotonic: Duration) -> Option<Duration> {
         let seen = self.snapshot.revision();

@@ -1,7 +1,7 @@
 //! The event loop of the controllers, based on one list and one watch of all objects. A pass
 //! reconciles all ready keys on one snapshot and sends their writes as one group. A key is not
-//! reconciled again before the watch has delivered its writes. The loop never polls: it sleeps
-//! until a change or a timer.
+//! reconciled again before the watch has delivered its writes. The loop sleeps until a change or a
+//! timer. While there is a timer, it also looks for jumps of the wall clock.
 
 mod events;
 mod host;
@@ -23,6 +23,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_application::controllers::FIELD_MANAGER;
 use steersman_application::controllers::Moment;
+use steersman_application::wall_clock::{CHECK_INTERVAL, JumpDetector};
 use steersman_domain::Stored;
 use steersman_domain::ports::{Clock, WatchStream};
 
@@ -54,10 +55,15 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
     let mut watch = client.watch(&selection, page.revision).await?;
     drop(page);
     let mut event_writer: BackgroundWrite<'_, EventResults> = BackgroundWrite::new();
+    let mut jumps = JumpDetector::new(clock);
     loop {
         event_writer.run_alongside(collect_changes(host, &mut *watch, clock)).await?;
         for (events, results) in event_writer.take_results() {
             host.apply_event_results(&events, &results);
+        }
+        if let Some(jump) = jumps.check(clock) {
+            tracing::info!(?jump, "the wall clock has jumped: the controllers compute their timers again");
+            host.expire_timers();
         }
         let pass = host.pass(moment(clock));
         if pass.is_empty() {
@@ -85,7 +91,7 @@ async fn collect_changes(
     watch: &mut dyn WatchStream,
     clock: &dyn Clock,
 ) -> Result<(), ApiError> {
-    let wait = host.wait(clock.monotonic());
+    let wait = host.wait(clock.monotonic()).map(|wait| wait.min(CHECK_INTERVAL));
     tokio::select! {
         biased;
         changes = watch.next() => host.apply_changes(&changes?),

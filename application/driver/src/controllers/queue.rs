@@ -74,6 +74,11 @@ impl Queue {
         }
     }
 
+    /// Queues all keys that wait for a timer.
+    pub(super) fn expire_timers(&mut self) {
+        self.tick(Duration::MAX);
+    }
+
     fn is_held(&self, key: &Key, seen: Revision, now: Duration) -> bool {
         self.held.get(key).is_some_and(|hold| hold.revision > seen && hold.until > now)
     }

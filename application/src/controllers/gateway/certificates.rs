@@ -98,7 +98,7 @@ impl View<'_> {
         let of_ingress = published.certificates.iter().filter(|old| old.hosts == [host]).flat_map(|old| &old.pair);
         let of_listeners = published.listeners.iter().filter(|old| old.host == host).flat_map(|old| &old.certificates);
         for pair in of_ingress.chain(of_listeners) {
-            if let Some(renewal) = local_renewal_time(authority.as_ref(), pair, host)
+            if let Some(renewal) = local_renewal_time(authority.as_ref(), pair, host, self.now)
                 && renewal > self.now
             {
                 self.wake_at(renewal);
@@ -106,7 +106,7 @@ impl View<'_> {
             }
         }
         let pair = authority.issue(host).ok()?;
-        self.wake_at(local_renewal_time(authority.as_ref(), &pair, host)?);
+        self.wake_at(local_renewal_time(authority.as_ref(), &pair, host, self.now)?);
         Some(Arc::new(pair))
     }
 
@@ -231,7 +231,8 @@ fn renewal_time(validity: &Validity) -> Time {
 }
 
 /// Returns the time at which a certificate is due for renewal, if it is valid for exactly this one host name.
-fn local_renewal_time(authority: &dyn Certificates, pair: &KeyPair, host: &str) -> Option<Time> {
+/// A certificate whose validity has not begun is of no use: the clock was set back since its issue.
+fn local_renewal_time(authority: &dyn Certificates, pair: &KeyPair, host: &str, now: Time) -> Option<Time> {
     let validity = authority.inspect(pair).ok()?;
-    if validity.names == [host] { Some(renewal_time(&validity)) } else { None }
+    if validity.names == [host] && validity.from <= now { Some(renewal_time(&validity)) } else { None }
 }

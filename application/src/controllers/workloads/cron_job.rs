@@ -23,12 +23,18 @@ const MISSED_TIMES_WARNING: usize = 100;
 /// starts late.
 const SKIPPED_TIME_WINDOW_MICROS: i64 = 3_600_000_000;
 
+/// Time by which a recorded time may be in the future and still count. Leaders differ in their clocks, and a small
+/// step back must not repeat a run.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
+
 /// State of a CronJob between passes. Losing it costs a duplicate event.
 #[derive(Clone, Debug, Default)]
 struct CronJobState {
     uid: Uid,
     /// The last scheduled time whose Job name is already taken.
     taken: Option<Time>,
+    /// Takes the place of the creation time, if the clock was set back to before the creation.
+    began: Option<Time>,
     /// The last reported message, to avoid duplicates.
     last_event: String,
 }
@@ -71,10 +77,17 @@ impl Reconciler for CronJobs {
         if states.uid != cron.metadata.uid {
             *states = CronJobState { uid: cron.metadata.uid.clone(), ..CronJobState::default() };
         }
+        states.taken.take_if(|taken| is_ahead(*taken, now.time));
+        let began = states.began.or(cron.metadata.creation_timestamp).unwrap_or(now.time);
+        let began = if is_ahead(began, now.time) { *states.began.insert(now.time) } else { began };
         let mut jobs: Vec<&Arc<Job>> = snapshot.controlled::<Job>(&cron.metadata.uid).collect();
-        jobs.sort_by_key(|job| (job.metadata.creation_timestamp, job.metadata.name.clone()));
+        // Jobs with a creation time in the future are older than those created since the clock was set back.
+        jobs.sort_by_key(|job| {
+            let created = job.metadata.creation_timestamp;
+            (!created.is_some_and(|created| is_ahead(created, now.time)), created, job.metadata.name.clone())
+        });
         let mut outcome = Outcome::default();
-        let pass = CronJobPass { cron, key, snapshot, now, jobs: &jobs };
+        let pass = CronJobPass { cron, key, snapshot, now, began, jobs: &jobs };
         let status = pass.status(states);
         pass.update_status(&status, &mut outcome);
         if !cron.metadata.is_deleting() {
@@ -83,6 +96,11 @@ impl Reconciler for CronJobs {
         }
         outcome
     }
+}
+
+/// Returns whether a recorded time dates from before the clock was set back.
+fn is_ahead(time: Time, now: Time) -> bool {
+    time.since(now) > MAX_CLOCK_SKEW
 }
 
 fn owner(job: &Job) -> Option<Key> {
@@ -96,6 +114,8 @@ struct CronJobPass<'a> {
     key: &'a Key,
     snapshot: &'a Snapshot,
     now: Moment,
+    /// The start of its schedule.
+    began: Time,
     /// Its Jobs, oldest first.
     jobs: &'a [&'a Arc<Job>],
 }
@@ -118,11 +138,16 @@ impl CronJobPass<'_> {
         };
         let due = |job: &&Arc<Job>| job.metadata.annotations.get(CRON_JOB_TIME).and_then(|t| Time::parse(t).ok());
         let ended = |job: &&Arc<Job>| job.finished().filter(|c| c.kind == "Complete").and(job.status.completion_time);
-        let scheduled = self.jobs.iter().filter_map(due).chain(state.taken).max();
+        let now = self.now.time;
+        let has_passed = |time: &Time| !is_ahead(*time, now);
+        let scheduled = self.jobs.iter().filter_map(due).filter(has_passed).chain(state.taken).max();
+        let succeeded = self.jobs.iter().filter_map(ended).chain(old.last_successful_time).filter(has_passed).max();
+        // After the clock was set back, the schedule continues from the present, and catches up on nothing.
+        let last = old.last_schedule_time.map(|last| if is_ahead(last, now) { now.truncated() } else { last });
         CronJobStatus {
             active: self.active().map(reference).collect(),
-            last_schedule_time: old.last_schedule_time.max(scheduled),
-            last_successful_time: old.last_successful_time.max(self.jobs.iter().filter_map(ended).max()),
+            last_schedule_time: last.max(scheduled),
+            last_successful_time: succeeded,
             extra: old.extra.clone(),
         }
     }
@@ -189,14 +214,14 @@ impl CronJobPass<'_> {
             (_, Err(reason)) => return outcome.why.push(format!("invalid time zone: {reason}")),
         };
         let now = self.now.time;
-        let created = self.cron.metadata.creation_timestamp.unwrap_or(now);
-        let schedule = schedule.starting(status.last_schedule_time.unwrap_or(created));
+        let last = status.last_schedule_time.unwrap_or(self.began);
+        let schedule = schedule.starting(last);
         self.report_skipped_time(&schedule, &zone, state, outcome);
         match schedule.next(now, &zone) {
             Some(next) => outcome.requeue_after(next.since(now)),
             None => outcome.why.push("the schedule has no future time".into()),
         }
-        let mut after = status.last_schedule_time.unwrap_or(created).max(state.taken.unwrap_or(created));
+        let mut after = last.max(state.taken.unwrap_or(self.began));
         let deadline = spec.starting_deadline_seconds.map(|s| Duration::from_secs(u64::try_from(s).unwrap_or(0)));
         if let Some(deadline) = deadline {
             // Times beyond the starting deadline are not considered.
@@ -245,8 +270,7 @@ impl CronJobPass<'_> {
     /// timer for the next one.
     fn report_skipped_time(&self, schedule: &Cron, zone: &TimeZone, state: &mut CronJobState, outcome: &mut Outcome) {
         let now = self.now.time;
-        let created = self.cron.metadata.creation_timestamp.unwrap_or(now);
-        let recently = Time::from_micros(now.micros().saturating_sub(SKIPPED_TIME_WINDOW_MICROS)).max(created);
+        let recently = Time::from_micros(now.micros().saturating_sub(SKIPPED_TIME_WINDOW_MICROS)).max(self.began);
         if let Some((change, missed)) = schedule.skipped(recently, now, zone) {
             let message = format!("The clock change skipped {missed}: no job is started for that time");
             self.record_event("SkippedByClockChange", message, change, state, outcome);

@@ -1,6 +1,7 @@
 //! The credentials with which the programs in a pod reach the API. A pod whose token is refused
 //! starts without one: its service account may be missing, or the server may be of an earlier release.
 
+use super::token_renewal::TokenRenewal;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
@@ -24,11 +25,6 @@ const MAX_ACCOUNT_POLLS: u32 = 40;
 
 /// True once the volume of the credentials exists. Closed without that, the pod gets none.
 pub(in crate::node_agent) type CredentialsReady = watch::Receiver<bool>;
-
-/// Returns the age at which a token is replaced: four fifths of its lifetime, and at most a day.
-pub(super) fn renewal_interval(lifetime: Duration) -> Duration {
-    (lifetime / 5 * 4).min(Duration::from_secs(24 * 3600))
-}
 
 /// Returns whether the agent's own files take the place of a pod's token volume.
 pub(in crate::node_agent) fn provides_credentials(shared: &Shared, pod: &Pod, runtime: &dyn Runtime) -> bool {
@@ -67,7 +63,7 @@ pub(in crate::node_agent) async fn keep_credentials(
             }
             Err(_) => None,
         };
-        let mut is_current = token.is_some();
+        let mut renewal = token.as_ref().map(|token| TokenRenewal::of(token, POD_LIFETIME, context.now()));
         // A refusal keeps the last token, which may still be valid.
         if token.is_some() || !is_written {
             let files = credential_files(pod, token.as_ref(), host, *port);
@@ -80,12 +76,20 @@ pub(in crate::node_agent) async fn keep_credentials(
                     if !is_written {
                         return;
                     }
-                    is_current = false;
+                    renewal = None;
                 }
             }
         }
-        shared.clock.sleep(if is_current { renewal_interval(POD_LIFETIME) } else { retry_interval }).await;
-        retry_interval = RETRY.after(retry_interval);
+        match renewal {
+            Some(renewal) => {
+                retry_interval = RETRY.first;
+                renewal.due(shared).await;
+            }
+            None => {
+                shared.clock.sleep(retry_interval).await;
+                retry_interval = RETRY.after(retry_interval);
+            }
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod pod_range;
 mod sandbox;
 mod start;
 mod stop;
+mod token_renewal;
 mod volumes;
 
 pub(super) use credentials::{CredentialsReady, keep_credentials, provides_credentials};

@@ -1,12 +1,12 @@
 //! The volumes of a pod.
 
-use super::credentials::{provides_credentials, renewal_interval};
+use super::credentials::provides_credentials;
+use super::token_renewal::TokenRenewal;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
 use crate::node_agent::source_watches;
 use std::sync::Arc;
-use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
     NodeContext, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options, volume_content,
@@ -35,14 +35,18 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
     }
     let renewal = outcome.as_ref().ok().copied().flatten();
     context.inbox.push(Observation::Volumes(outcome.map(drop)));
-    if let Some(interval) = renewal {
-        context.shared.clock.sleep(interval).await;
+    if let Some(renewal) = renewal {
+        renewal.due(&context.shared).await;
         context.inbox.push(Observation::SourcesChanged);
     }
 }
 
-/// Returns the time until the first token must be renewed.
-async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Key>) -> Result<Option<Duration>, Block> {
+/// Returns the renewal of the token that is due first.
+async fn try_volumes(
+    context: &Context,
+    runtime: &Arc<dyn Runtime>,
+    keys: Vec<Key>,
+) -> Result<Option<TokenRenewal>, Block> {
     const REASON: &str = "ContainerCreating";
     let shared = &context.shared;
     let pod = &context.pod;
@@ -77,7 +81,7 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
                 }
                 _ => failed(format!("failed to fetch token: {error}"), DEPENDENCY_RETRY_INTERVAL),
             })?;
-            renewals.push(renewal_interval(file.request.lifetime));
+            renewals.push(TokenRenewal::of(&token, file.request.lifetime, context.now()));
             if let VolumeContent::Files { files, .. } = &mut content {
                 files.push((file.path, token.text.as_bytes().to_vec(), file.mode));
             }
@@ -103,5 +107,5 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
             RuntimeError::NotFound(_) | RuntimeError::Unavailable(_) => failed(error.to_string(), RETRY_INTERVAL),
         })?;
     }
-    Ok(renewals.into_iter().min())
+    Ok(renewals.into_iter().min_by_key(|renewal| renewal.interval))
 }

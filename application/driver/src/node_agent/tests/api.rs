@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
 use steersman_application::service_account::{Token, TokenRequest};
-use steersman_domain::ports::{Change, ListPage, StoreError, WatchStream};
+use steersman_domain::ports::{Change, Clock as _, ListPage, StoreError, WatchStream};
+use steersman_domain::testing::ManualClock;
 use steersman_domain::{Event, Key, Kind, Object, Pod, Revision, Stored, Uid};
 use tokio::sync::Notify;
 
@@ -26,6 +27,8 @@ pub(super) struct MemoryApi {
     /// Number of writes to reject before the next one succeeds.
     pub(super) outages: AtomicU32,
     pub(super) refuses_tokens: AtomicBool,
+    /// The clock by which tokens are issued.
+    pub(super) clock: Mutex<Arc<ManualClock>>,
     requests: AtomicU32,
 }
 
@@ -198,7 +201,8 @@ impl Client for ApiHandle {
         if self.0.refuses_tokens.load(Ordering::Relaxed) {
             return Err(ApiError::Forbidden { key: request.account.clone(), message: "an earlier release".into() });
         }
-        Ok(Token { text: "token".into(), expires: Default::default(), authority: "PEM".into() })
+        let expires = self.0.clock.lock().unwrap().now().after(request.lifetime);
+        Ok(Token { text: "token".into(), expires, authority: "PEM".into() })
     }
 
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {

@@ -243,6 +243,7 @@ impl AgentFixture {
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());
+        *api.clock.lock().unwrap() = Arc::clone(&clock);
         AgentFixture::from_parts(api, clock, runtime, journal, Arc::new(SimulatedDirectories::new("/volumes")))
     }
 

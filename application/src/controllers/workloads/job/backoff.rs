@@ -8,6 +8,8 @@ use std::time::Duration;
 use steersman_domain::{Backoff, Job, Pod, Time};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
+/// Time by which the clock of a node may be ahead.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// Returns the approximate end time of a pod.
 fn finish_time(pod: &Pod) -> Option<Time> {
@@ -30,6 +32,12 @@ fn until<'a>(failures: impl Iterator<Item = &'a Arc<Pod>>, last_success: Option<
     Some(last.after(delay(times.len())))
 }
 
+/// Returns the rest of a back-off. A rest above the longest back-off dates from before the clock was set back.
+fn rest(end: Time, now: Time) -> Duration {
+    let rest = end.since(now);
+    if rest > BACKOFF.max + MAX_CLOCK_SKEW { Duration::ZERO } else { rest }
+}
+
 /// Returns the back-off of the whole Job.
 pub(super) fn of_job(job: &Job, counts: &PodCounts<'_>, now: Time) -> Duration {
     if job.spec.backoff_limit_per_index.is_some() {
@@ -39,7 +47,7 @@ pub(super) fn of_job(job: &Job, counts: &PodCounts<'_>, now: Time) -> Duration {
     // Failures before a suspension do not delay the resumed Job.
     let started = job.status.start_time;
     let failures = counts.failures.iter().copied().filter(|pod| pod.metadata.creation_timestamp >= started);
-    until(failures, last_success).map_or(Duration::ZERO, |time| time.since(now))
+    until(failures, last_success).map_or(Duration::ZERO, |end| rest(end, now))
 }
 
 /// Returns the back-off of an index.
@@ -48,5 +56,5 @@ pub(super) fn of_index(job: &Job, counts: &PodCounts<'_>, index: i32, now: Time)
         return Duration::ZERO;
     }
     let failures = counts.failures.iter().copied().filter(|pod| pod.completion_index() == Some(index));
-    until(failures, None).map_or(Duration::ZERO, |time| time.since(now))
+    until(failures, None).map_or(Duration::ZERO, |end| rest(end, now))
 }
