@@ -13,7 +13,7 @@ use rustls::{CertificateError, Error};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -217,7 +217,7 @@ impl Connection {
     async fn connect(&self, (authority, name): &Server) -> Result<OpenConnection, ApiError> {
         let fail = |e: &dyn std::fmt::Display| ApiError::Unavailable(format!("cannot reach {authority}: {e}"));
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await.map_err(|e| fail(&e))?;
+        let stream = dial(host, authority.port_u16().unwrap_or(443)).await.map_err(|e| fail(&e))?;
         stream.set_nodelay(true).map_err(|e| fail(&e))?;
         let stream = stream.into_std().map_err(|e| fail(&e))?;
         let socket = stream.try_clone().map_err(|e| fail(&e))?;
@@ -240,6 +240,20 @@ impl Connection {
         });
         Ok(OpenConnection { sender, opened_at: Instant::now(), socket })
     }
+}
+
+/// Resolves a host anew, and connects to one of its addresses. They share the time, since a name may lead to several
+/// servers, of which the first may be switched off.
+async fn dial(host: &str, port: u16) -> std::io::Result<TcpStream> {
+    let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await?.collect();
+    let (last, others) = addresses.split_last().ok_or(std::io::ErrorKind::AddrNotAvailable)?;
+    let share = CONNECT_TIMEOUT / u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+    for address in others {
+        if let Ok(Ok(stream)) = tokio::time::timeout(share, TcpStream::connect(*address)).await {
+            return Ok(stream);
+        }
+    }
+    TcpStream::connect(*last).await
 }
 
 /// Returns the message for a failed handshake.
