@@ -131,7 +131,7 @@ fn decide(service: &Service, hosts: &Hosts, ports: &mut Ports<'_>) -> Result<Vec
         return Ok(Vec::new());
     }
     let addresses = if service.metadata.labels.contains_key(SERVICE_LABEL) {
-        requested(service, &hosts.gateways)
+        requested(service, hosts)
     } else if service.admitted_clients() == AddressSet::all() {
         hosts.answering.clone()
     } else if hosts.filtering.is_empty() && !hosts.answering.is_empty() {
@@ -143,11 +143,12 @@ fn decide(service: &Service, hosts: &Hosts, ports: &mut Ports<'_>) -> Result<Vec
     ports.claim(service, addresses)
 }
 
-/// Returns those of the addresses that a service of the gateway asks for.
-fn requested(service: &Service, addresses: &[IpAddr]) -> Vec<IpAddr> {
-    let Some(list) = service.metadata.annotations.get(ADDRESSES) else { return addresses.to_vec() };
-    let wanted: BTreeSet<IpAddr> = list.split(',').filter_map(|address| address.parse().ok()).collect();
-    addresses.iter().copied().filter(|address| wanted.contains(address)).collect()
+/// Returns the addresses of those gateways that a service of the gateway asks for.
+fn requested(service: &Service, hosts: &Hosts) -> Vec<IpAddr> {
+    let Some(list) = service.metadata.annotations.get(ADDRESSES) else { return hosts.gateways.clone() };
+    let listed = list.split(',').filter_map(|address| address.parse::<IpAddr>().ok());
+    let wanted: BTreeSet<IpAddr> = listed.filter_map(|address| hosts.known.get(&address)).flatten().copied().collect();
+    hosts.gateways.iter().copied().filter(|address| wanted.contains(address)).collect()
 }
 
 /// Writes the status of a service if it changes.

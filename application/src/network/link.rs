@@ -1,6 +1,7 @@
 //! The links that carry the packets of containers between hosts, as the status of a node describes them.
 
-use std::net::{IpAddr, SocketAddr};
+use super::node_addresses::published_address;
+use std::net::SocketAddr;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Node, Time};
 
@@ -13,8 +14,7 @@ const MAX_NAMED: usize = 5;
 /// Returns the address at which a node takes links and tunnels, if it has one.
 pub fn address_of(node: &Node) -> Option<SocketAddr> {
     let port = u16::try_from(node.status.daemon_endpoints.kubelet_endpoint.port).ok().filter(|port| *port > 0)?;
-    let internal = node.status.addresses.iter().find(|address| address.kind == "InternalIP")?;
-    Some(SocketAddr::new(internal.address.parse::<IpAddr>().ok()?, port))
+    Some(SocketAddr::new(published_address(node)?, port))
 }
 
 /// Describes a link that is down, for [`link_condition`].

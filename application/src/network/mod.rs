@@ -3,6 +3,7 @@
 pub(crate) mod attachment;
 pub mod connection;
 pub mod link;
+pub mod node_addresses;
 pub mod policy;
 pub mod services;
 pub mod trial;

@@ -8,6 +8,7 @@ use super::view::{Parsed, View};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::fnv64;
 use crate::gateway::{ADDRESSES, ENTRY_NAMESPACE, GATEWAY_GROUP, INGRESS_SERVICE, Problem, SERVICE_LABEL, Source};
+use crate::network::node_addresses::{external_address, internal_address};
 use crate::network::services::{balancer_addresses, further_addresses};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -158,10 +159,10 @@ impl<'a> View<'a> {
 
     fn is_address_of_node(&mut self, address: &str) -> bool {
         self.follow("Node", "", "");
-        let ip = address.parse::<IpAddr>().ok();
+        let Ok(ip) = address.parse::<IpAddr>() else { return false };
         self.snapshot.all::<Node>().any(|node| {
-            node.status.addresses.iter().any(|known| known.kind == "InternalIP" && known.address == address)
-                || ip.is_some_and(|ip| further_addresses(node).contains(&ip))
+            [internal_address(node), external_address(node)].contains(&Some(ip))
+                || further_addresses(node).contains(&ip)
         })
     }
 }

@@ -2,10 +2,11 @@
 
 use crate::gateway::NO_GATEWAY;
 use crate::network::attachment::is_simulated;
+use crate::network::node_addresses::{internal_address, published_address};
 use crate::network::services::further_addresses;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use steersman_domain::Node;
 use steersman_domain::meta::condition;
 use steersman_domain::network_policy::POD_NETWORK;
@@ -18,7 +19,10 @@ const MAX_HOSTS: usize = 100;
 /// All that the controller reads of a node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Member {
-    address: Ipv4Addr,
+    /// The address by which other hosts reach it.
+    address: IpAddr,
+    /// The address on which it listens. Behind NAT, the two differ.
+    internal: IpAddr,
     further: Vec<IpAddr>,
     answers: bool,
     /// Agents that predate source ranges do not enforce them.
@@ -29,10 +33,10 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn of(node: &Node) -> Option<Self> {
-        let internal = node.status.addresses.iter().find(|address| address.kind == "InternalIP")?;
         let filters_clients = condition(&node.status.conditions, POD_NETWORK).is_some();
         Some(Member {
-            address: internal.address.parse().ok()?,
+            address: published_address(node).filter(IpAddr::is_ipv4)?,
+            internal: internal_address(node)?,
             further: further_addresses(node),
             answers: node.is_ready() && !node.metadata.labels.contains_key(EXCLUDED),
             filters_clients,
@@ -42,10 +46,14 @@ impl Member {
     }
 }
 
+/// For each address of a node, those that stand for it in the status of a Service. They differ for an internal
+/// address behind NAT, which hosts in several networks may have.
+pub(super) type KnownAddresses = BTreeMap<IpAddr, BTreeSet<IpAddr>>;
+
 /// The addresses of the hosts, by what they can serve.
 pub(super) struct Hosts {
     /// Those of all nodes, also of nodes that do not answer now.
-    pub(super) known: BTreeSet<IpAddr>,
+    pub(super) known: KnownAddresses,
     pub(super) answering: Vec<IpAddr>,
     pub(super) filtering: Vec<IpAddr>,
     pub(super) gateways: Vec<IpAddr>,
@@ -53,11 +61,13 @@ pub(super) struct Hosts {
 
 impl Hosts {
     pub(super) fn of(snapshot: &Snapshot) -> Self {
-        let mut hosts = BTreeMap::<Ipv4Addr, Vec<Member>>::new();
-        let mut known = BTreeSet::new();
+        let mut hosts = BTreeMap::<IpAddr, Vec<Member>>::new();
+        let mut known = KnownAddresses::new();
         for member in snapshot.all::<Node>().filter_map(|node| Member::of(node)) {
-            known.insert(IpAddr::V4(member.address));
-            known.extend(&member.further);
+            known.entry(member.internal).or_default().insert(member.address);
+            for &address in member.further.iter().chain([&member.address]) {
+                known.entry(address).or_default().insert(address);
+            }
             hosts.entry(member.address).or_default().push(member);
         }
         for members in hosts.values_mut() {
@@ -75,13 +85,15 @@ impl Hosts {
     }
 }
 
-/// Returns the addresses of the hosts whose nodes all have a feature. Each `InternalIP` comes before all further
-/// addresses, since scripts take the first entry of a status.
-fn addresses(hosts: &BTreeMap<Ipv4Addr, Vec<Member>>, has_feature: fn(&Member) -> bool) -> Vec<IpAddr> {
+/// Returns the addresses of the hosts whose nodes all have a feature. Scripts take the first entry of a status, so
+/// the `ExternalIP`s come first, then the `InternalIP`s of the other hosts, and then all further addresses.
+fn addresses(hosts: &BTreeMap<IpAddr, Vec<Member>>, has_feature: fn(&Member) -> bool) -> Vec<IpAddr> {
     let mut addresses = Vec::new();
     let mut further = BTreeSet::<IpAddr>::new();
-    for (address, members) in hosts.iter().filter(|(_, members)| members.iter().all(has_feature)).take(MAX_HOSTS) {
-        addresses.push(IpAddr::V4(*address));
+    let mut serving: Vec<_> = hosts.iter().filter(|(_, members)| members.iter().all(has_feature)).collect();
+    serving.sort_by_key(|(_, members)| members.iter().all(|member| member.address == member.internal));
+    for (address, members) in serving.into_iter().take(MAX_HOSTS) {
+        addresses.push(*address);
         further.extend(members.iter().flat_map(|member| &member.further));
     }
     further.retain(|address| !addresses.contains(address));

@@ -4,6 +4,7 @@
 //! gateway. But any tenant can start the gateway by creating an Ingress, so the gateway must not take a port from an
 //! ingress controller of the administrator either. The namespace of a Service tells the two apart.
 
+use super::hosts::KnownAddresses;
 use crate::gateway::{BROWSER_PORT, ENTRY_NAMESPACE, SERVICE_LABEL};
 use crate::limits::TooLarge;
 use crate::network::services::PORT_OF_GATEWAY;
@@ -30,7 +31,7 @@ pub(super) struct Obstacle {
 
 pub(super) struct Ports<'a> {
     /// The addresses of all nodes.
-    of_nodes: &'a BTreeSet<IpAddr>,
+    of_nodes: &'a KnownAddresses,
     tenants: BTreeSet<&'a str>,
     /// The ports that no tenant gets, each with the Service of the gateway that wants it.
     of_gateway: BTreeMap<Port, Key>,
@@ -73,7 +74,7 @@ fn taken(port: Port, place: &str, owner: &Key) -> String {
 }
 
 impl<'a> Ports<'a> {
-    pub(super) fn new(snapshot: &Snapshot, services: &[&'a Arc<Service>], of_nodes: &'a BTreeSet<IpAddr>) -> Self {
+    pub(super) fn new(snapshot: &Snapshot, services: &[&'a Arc<Service>], of_nodes: &'a KnownAddresses) -> Self {
         let mut all = Ports {
             of_nodes,
             tenants: tenants(snapshot, services),
@@ -119,10 +120,10 @@ impl<'a> Ports<'a> {
         }
     }
 
-    /// Returns the `externalIPs` that are addresses of nodes.
+    /// Returns the `externalIPs` that are addresses of nodes, in the form that the status of a load balancer has.
     fn external_addresses(&self, service: &Service) -> Vec<IpAddr> {
         let listed = service.spec.external_ips().into_iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
-        listed.map(|ip| ip.to_canonical()).filter(|ip| self.of_nodes.contains(ip)).collect()
+        listed.filter_map(|ip| self.of_nodes.get(&ip.to_canonical())).flatten().copied().collect()
     }
 
     /// Returns a port that a Service must leave to the gateway, with the Service of the gateway.

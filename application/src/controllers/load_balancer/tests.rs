@@ -170,3 +170,29 @@ fn further_addresses_of_a_node_follow_those_of_all_nodes() {
     let notes = LoadBalancers.reconcile(&world.cluster.snapshot, &key, world.cluster.now()).notes;
     assert!(notes[0].message.contains("\"tailscale0\""), "{notes:?}");
 }
+
+fn node_behind_nat(name: &str, internal: &str, external: &str) -> Value {
+    let mut node = node(name, internal);
+    node["status"]["addresses"].as_array_mut().unwrap().push(json!({"type": "ExternalIP", "address": external}));
+    node
+}
+
+#[test]
+fn hosts_behind_nat_come_first_with_their_external_addresses() {
+    let mut world = World::new();
+    world.service("unconfined", "web", balancer(80));
+    world.create(Kind::Node, node_behind_nat("b", "10.0.0.2", "203.0.113.2"));
+    world.create(Kind::Node, node_behind_nat("c", "10.0.0.2", "203.0.113.3"));
+    assert_eq!(world.state("web"), "203.0.113.2 203.0.113.3 192.0.2.1");
+}
+
+#[test]
+fn an_older_service_keeps_its_port_by_either_address_of_a_host_behind_nat() {
+    for address in ["10.0.0.2", "203.0.113.2"] {
+        let mut world = World::new();
+        world.create(Kind::Node, node_behind_nat("b", "10.0.0.2", "203.0.113.2"));
+        world.service("unconfined", "older", external(address, 80));
+        world.service("unconfined", "web", balancer(80));
+        assert_eq!(world.state("web"), NODE, "{address}");
+    }
+}

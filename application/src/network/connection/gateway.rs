@@ -5,11 +5,12 @@ use super::ways::{Attempt, MAX_ENDPOINTS, Ways};
 use super::{Finding, peer_of, usable};
 use crate::gateway::{NO_GATEWAY, SERVICE_LABEL, ServiceRef};
 use crate::network::attachment::{Attachment, is_simulated};
+use crate::network::node_addresses::{external_address, internal_address};
 use crate::network::policy::Policies;
 use crate::network::trial::Trial;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use steersman_domain::{Endpoint, Node, Protocol, Service, Str};
 
 /// The most nodes whose ways are examined. Each is asked for its trials, and anyone who may read a route can ask.
@@ -111,6 +112,10 @@ impl Passage {
             let paths = Paths { snapshot, policies: &policies, source: Peer::gateway(node), protocol: Protocol::Tcp };
             if !self.has_failed {
                 ways.plan(&node.metadata.name, &paths.source.name, self.attempt_at(address));
+                if let Some(external) = external_address(node) {
+                    ways.untried
+                        .push(format!("the way from {external} through the NAT of node {}", node.metadata.name));
+                }
             }
             for target in &targets {
                 self.follow(&paths, &node.metadata.name, target, &mut ways);
@@ -119,10 +124,14 @@ impl Passage {
         ways
     }
 
-    /// Returns the address at which a node serves the listener.
+    /// Returns the address on which a node listens, if it serves the listener.
     fn address_of(&self, node: &Node) -> Option<Ipv4Addr> {
         let mut addresses = node.status.addresses.iter().filter_map(|address| address.address.parse().ok());
-        addresses.find(|address| self.hosts.contains(address))
+        let served: Ipv4Addr = addresses.find(|address| self.hosts.contains(address))?;
+        match internal_address(node) {
+            Some(IpAddr::V4(internal)) if external_address(node) == Some(IpAddr::V4(served)) => Some(internal),
+            Some(_) | None => Some(served),
+        }
     }
 
     fn attempt_at(&self, host: Ipv4Addr) -> Attempt {

@@ -4,6 +4,7 @@ use super::Finding;
 use crate::controllers::nodes::pod_ranges::{assigned_range, provisional_range};
 use crate::network::attachment::Attachment;
 use crate::network::link;
+use crate::network::node_addresses::published_address;
 use crate::network::policy::{Policies, is_enforced_on};
 use crate::snapshot::Snapshot;
 use std::net::Ipv4Addr;
@@ -90,11 +91,10 @@ pub(super) struct Paths<'a> {
 impl Paths<'_> {
     /// Returns whether a node is on the client's host.
     pub(super) fn is_local(&self, node: &str) -> bool {
-        let address = |node: &Node| {
-            node.status.addresses.iter().find(|address| address.kind == "InternalIP").map(|found| found.address.clone())
-        };
-        let theirs = self.snapshot.get::<Node>("", node).and_then(|node| address(node));
-        self.source.node.is_some_and(|own| own.metadata.name == node || theirs.is_some() && address(own) == theirs)
+        let theirs = self.snapshot.get::<Node>("", node).and_then(|node| published_address(node));
+        self.source
+            .node
+            .is_some_and(|own| own.metadata.name == node || theirs.is_some() && published_address(own) == theirs)
     }
 
     pub(super) fn shares_host(&self, peer: &Peer<'_>) -> bool {
