@@ -1,7 +1,6 @@
 //! Publishes the API endpoints to the controllers, so that programs in pods can find the API and
 //! verify its certificate, and applies the settings for requests.
 
-use super::addresses::advertised_url;
 use super::{ApiEndpoint, ClusterBuilder};
 use crate::core::Core;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -60,7 +59,7 @@ impl EndpointPublisher {
     /// Publishes this server's endpoint at once, since controllers may start before other servers
     /// are known.
     pub(super) fn new(endpoint: &ApiEndpoint, authority: &Authority, core: &Core) -> Self {
-        let local_url = advertised_url(endpoint.listener.address, endpoint.host).into();
+        let local_url = endpoint.url.as_str().into();
         let cluster_ip = core.config.service_cidr.of_api();
         let for_pods = endpoint.listener.for_pods.map(|address| format!("https://{address}").into());
         let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, for_pods, cluster_ip };

@@ -1,5 +1,7 @@
 //! The addresses by which clients reach this host and its API.
 
+use super::ClusterBuilder;
+use crate::nodes::host_address::is_foreign;
 use crate::nodes::machine;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -8,21 +10,25 @@ pub(super) fn host_address(listen: SocketAddr) -> IpAddr {
     if !listen.ip().is_unspecified() {
         return listen.ip();
     }
-    let found = machine::default_route_address().or_else(|| only_external(&machine::addresses()));
-    found.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-/// Returns the IPv4 address beside those of loopback, unless there are several to choose from.
-fn only_external(addresses: &[IpAddr]) -> Option<IpAddr> {
-    let mut external = addresses.iter().copied().filter(|ip| ip.is_ipv4() && !ip.is_loopback());
-    let first = external.next()?;
-    external.next().is_none().then_some(first)
+    machine::main_address().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 /// Returns the URL of the API for other hosts.
-pub(super) fn advertised_url(address: SocketAddr, host: IpAddr) -> String {
-    let host = if address.ip().is_unspecified() { host } else { address.ip() };
-    format!("https://{}", SocketAddr::new(host, address.port()))
+pub(super) fn advertised_url(options: &ClusterBuilder, listen: SocketAddr) -> String {
+    let host = match options.address {
+        Some(given) if leads_to_listener(options, given, listen.ip()) => given,
+        Some(_) | None => host_address(listen),
+    };
+    format!("https://{}", SocketAddr::new(host, listen.port()))
+}
+
+/// Returns whether connections to the advertised address arrive at the listener of the API.
+///
+/// A server without nodes that listens on a single address may advertise that of a load balancer, to have it in its
+/// certificate. The other servers would not reach this one there.
+fn leads_to_listener(options: &ClusterBuilder, advertised: IpAddr, listen: IpAddr) -> bool {
+    let has_nodes = options.data_dir.is_some() && options.nodes > 0;
+    listen.is_unspecified() || has_nodes && !listen.is_loopback() && is_foreign(advertised)
 }
 
 /// Returns the address of the API for programs on this host: loopback if it listens on all
@@ -34,13 +40,17 @@ pub(super) fn local_address(address: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Cluster;
 
     #[test]
-    fn an_address_is_taken_only_if_there_is_no_choice() {
-        let [loopback, lan, bridge, v6] =
-            ["127.0.0.1", "192.0.2.7", "172.17.0.1", "2001:db8::7"].map(|ip| ip.parse::<IpAddr>().expect("an address"));
-        assert_eq!(only_external(&[loopback, lan, v6]), Some(lan));
-        assert_eq!(only_external(&[loopback, lan, bridge]), None);
-        assert_eq!(only_external(&[loopback]), None);
+    fn a_translated_address_is_published_unless_it_may_be_that_of_a_load_balancer() {
+        let url = |nodes: u16, listen: &str| {
+            let options = Cluster::builder().data_dir("unused").nodes(nodes).address([203, 0, 113, 7].into());
+            advertised_url(&options, listen.parse().expect("an address"))
+        };
+        assert_eq!(url(0, "0.0.0.0:6443"), "https://203.0.113.7:6443");
+        assert_eq!(url(1, "10.0.0.2:6443"), "https://203.0.113.7:6443");
+        assert_eq!(url(0, "10.0.0.2:6443"), "https://10.0.0.2:6443");
+        assert_eq!(url(1, "127.0.0.1:6443"), "https://127.0.0.1:6443");
     }
 }

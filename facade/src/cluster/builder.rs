@@ -216,6 +216,9 @@ impl ClusterBuilder {
     /// Sets the IP address by which other nodes reach the nodes of this process. By default that of
     /// the API, or, if the API listens on all addresses, the one of the default route, or else the
     /// host's only one.
+    ///
+    /// The address may be one that NAT translates, such as the public address of a cloud machine. The nodes then listen
+    /// on the default address, and publish this one as their `ExternalIP`.
     #[must_use]
     pub fn address(mut self, address: IpAddr) -> Self {
         self.address = Some(address);

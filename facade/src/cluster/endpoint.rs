@@ -1,7 +1,7 @@
 //! Access to the API: a server certificate for its names and addresses, and a kubeconfig. Both are
 //! renewed while the server runs.
 
-use super::addresses::{host_address, local_address};
+use super::addresses::{advertised_url, host_address, local_address};
 use super::kubeconfig::Kubeconfig;
 use super::tls_san::{Subject, TlsSan};
 use super::{ApiEndpoint, ApiListener, ClusterBuilder, DataDirLease, StartError};
@@ -85,12 +85,13 @@ pub(super) fn open(
 ) -> Result<(ApiEndpoint, Arc<Kubeconfig>), StartError> {
     let address = listener.address;
     let host = options.address.unwrap_or_else(|| host_address(address));
+    let url = advertised_url(options, address);
     let path =
         data_dir.filter(|_| options.api_server.tls.is_none()).map(|data_dir| data_dir.dir.path().join("kubeconfig"));
     let server = format!("https://{}", local_address(address));
     let kubeconfig = Arc::new(Kubeconfig::new(authority.clone(), server, path.clone())?);
     if options.api_server.tls.is_some() {
-        return Ok((ApiEndpoint { host, kubeconfig: None, kubeconfig_path: None, listener }, kubeconfig));
+        return Ok((ApiEndpoint { host, url, kubeconfig: None, kubeconfig_path: None, listener }, kubeconfig));
     }
     let authority = authority.clone();
     let router = listener.router.clone();
@@ -106,7 +107,7 @@ pub(super) fn open(
         let renew = move || renewed.renew().map_err(|error| error.to_string());
         certificates.add("kubeconfig", &kubeconfig.certificate(), renew);
     }
-    Ok((ApiEndpoint { host, kubeconfig: Some(kubeconfig.text()), kubeconfig_path: path, listener }, kubeconfig))
+    Ok((ApiEndpoint { host, url, kubeconfig: Some(kubeconfig.text()), kubeconfig_path: path, listener }, kubeconfig))
 }
 
 #[cfg(all(test, feature = "cli"))]

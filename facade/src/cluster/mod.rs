@@ -104,6 +104,8 @@ struct ApiEndpoint {
     listener: ApiListener,
     /// IP address by which other hosts reach this one.
     host: IpAddr,
+    /// The URL of the API for other hosts.
+    url: String,
     /// `None` if the certificates are those of another authority.
     kubeconfig: Option<String>,
     kubeconfig_path: Option<PathBuf>,
@@ -159,8 +161,7 @@ impl Cluster {
 
     /// Returns the URL of the API for other hosts, `https://HOST:PORT`, if it listens.
     pub fn url(&self) -> Option<String> {
-        let endpoint = self.endpoint.as_ref()?;
-        Some(addresses::advertised_url(endpoint.listener.address, endpoint.host))
+        Some(self.endpoint.as_ref()?.url.clone())
     }
 
     /// Returns the kubeconfig of an administrator as YAML, if the API listens.

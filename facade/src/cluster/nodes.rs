@@ -1,6 +1,6 @@
 //! The nodes of a cluster: those of this process, simulated ones and provisioned ones.
 
-use super::addresses::local_address;
+use super::addresses::{host_address, local_address};
 use super::former_nodes::OwnNodes;
 use super::{Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::Certificates;
@@ -8,6 +8,7 @@ use crate::core::Core;
 use crate::live::TokioSpawner;
 use crate::network::{HostNetwork, PathConfig, PathPorts, pages};
 use crate::nodes::declared::simulated_size;
+use crate::nodes::host_address::HostAddress;
 use crate::nodes::local::{Mailboxes, NodePorts, NodeShare, ProcessNode};
 use crate::nodes::machine;
 use crate::nodes::names::StoredNodes;
@@ -39,12 +40,15 @@ fn machine_parts(options: &ClusterBuilder) -> u16 {
     }
 }
 
-/// Returns the IP address by which other nodes reach those of this machine.
-fn advertised_ip(cluster: &Cluster, options: &ClusterBuilder) -> IpAddr {
-    match (&cluster.endpoint, options.address) {
-        (_, Some(address)) => address,
-        (Some(endpoint), None) => endpoint.listener.for_pods.map_or(endpoint.host, |address| address.ip()),
-        (None, None) => IpAddr::V4(Ipv4Addr::LOCALHOST),
+/// Returns the address of the nodes of this machine. Without a data directory they listen nowhere.
+fn node_address(cluster: &Cluster, options: &ClusterBuilder) -> HostAddress {
+    let default = match cluster.endpoint.as_ref().map(|endpoint| &endpoint.listener) {
+        Some(listener) => host_address(listener.for_pods.unwrap_or(listener.address)),
+        None => IpAddr::V4(Ipv4Addr::LOCALHOST),
+    };
+    match (options.address, &cluster.data_dir) {
+        (Some(given), Some(data_dir)) => HostAddress::of(given, default, data_dir.dir.path()),
+        (given, _) => HostAddress::direct(given.unwrap_or(default)),
     }
 }
 
@@ -53,8 +57,9 @@ async fn start_provisioned(
     core: &Core,
     options: &ClusterBuilder,
     provisioner: &Provisioner,
+    host: HostAddress,
 ) -> Result<ProvisionedNodes, StartError> {
-    let (Some(server), Some(authority)) = (cluster.url(), cluster.authority.clone()) else {
+    let (Some(mut server), Some(authority)) = (cluster.url(), cluster.authority.clone()) else {
         return Err(StartError::Provisioning("provisioned nodes join through the API: set a listen address".into()));
     };
     let (backend, local): (Arc<dyn NodeProvisioner>, _) = match provisioner {
@@ -65,10 +70,16 @@ async fn start_provisioned(
                     "provisioned nodes that run as processes need a data directory: set one".into(),
                 )
             })?;
+            // NAT may not lead a host to its own public address.
+            if host.translated().is_some()
+                && let Some(listen) = cluster.address()
+            {
+                server = format!("https://{}", local_address(listen));
+            }
             let settings = LocalNodeSettings {
                 data_dir: data_dir.dir.path(),
                 shim: options.shim.clone(),
-                address: advertised_ip(cluster, options).to_string().into(),
+                address: host.published.to_string().into(),
                 parts: machine_parts(options),
                 usage_window: options.autoscaling.window,
             };
@@ -84,13 +95,19 @@ async fn start_provisioned(
         .map_err(StartError::Provisioning)
 }
 
+/// The addresses that a data path serves.
+struct PathAddresses {
+    host: IpAddr,
+    containers: ClusterCidr,
+}
+
 async fn start_data_path(
     authority: &Arc<Authority>,
     core: &Core,
     cluster: &Cluster,
     options: &ClusterBuilder,
     data_dir: &DataDirLease,
-    cluster_cidr: ClusterCidr,
+    addresses: PathAddresses,
     certificates: &mut Certificates,
 ) -> Result<HostNetwork, StartError> {
     let names = &cluster.names;
@@ -113,9 +130,10 @@ async fn start_data_path(
     let stand_ins = data_dir.addresses.remote_range();
     let config = PathConfig {
         nodes: names.iter().map(|name| (name.clone(), options.tunnel_port)).collect(),
-        address: advertised_ip(cluster, options),
+        address: addresses.host,
+        server_name: None,
         settings,
-        cluster_cidr,
+        cluster_cidr: addresses.containers,
         block: data_dir.addresses.block(),
         stand_ins: (stand_ins.first, stand_ins.count),
         data_dir: data_dir.dir.path().into(),
@@ -158,9 +176,10 @@ pub(super) async fn start_nodes(
     cluster.service.set_local_nodes(names.clone());
     claim_new_names(cluster, core).await?;
     retire_former_nodes(cluster, core, options).await?;
-    let host = advertised_ip(cluster, options);
+    let host = node_address(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
-        let path = start_data_path(authority, core, cluster, options, data_dir, cluster_cidr, certificates).await?;
+        let addresses = PathAddresses { host: host.local, containers: cluster_cidr };
+        let path = start_data_path(authority, core, cluster, options, data_dir, addresses, certificates).await?;
         core.meters.add_of_node(&names[0], path.meter.clone());
         cluster.data_path = Some(path);
     }
@@ -197,7 +216,7 @@ pub(super) async fn start_nodes(
             name: name.clone(),
             index,
             parts: machine_parts(options),
-            address: host.to_string().into(),
+            address: host,
             declared: options.declared.get(usize::from(index)).cloned(),
         };
         let stop = cluster.stop_nodes.subscribe();
@@ -217,7 +236,7 @@ pub(super) async fn start_nodes(
     let prefix = options.node_name.as_ref().map(|name| format!("{name}-")).unwrap_or_default();
     for index in 0..options.simulated_nodes {
         let name = format!("{prefix}simulated-{:04}", index + 1);
-        let address = host.to_string().into();
+        let address = host.published.to_string().into();
         let stop = cluster.stop_nodes.subscribe();
         // The nodes divide 10.0.0.0/10 for their pods.
         let offset = (1 << 22) / u32::from(options.simulated_nodes) * u32::from(index);
@@ -226,7 +245,7 @@ pub(super) async fn start_nodes(
         cluster.nodes.push(ports.simulated_node(&name, simulated_size(), address, first_address, handlers, stop));
     }
     if let Some((_, provisioner)) = &options.provisioned {
-        cluster.provisioned = start_provisioned(cluster, core, options, provisioner).await?;
+        cluster.provisioned = start_provisioned(cluster, core, options, provisioner, host).await?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 #[cfg(feature = "postgres")]
 use super::Storage;
 use super::access::{EndpointPublisher, build_service, publish_certificate};
-use super::addresses::{advertised_url, host_address};
+use super::addresses::advertised_url;
 use super::backup::StoreAdmin;
 use super::cluster_cidr;
 use super::endpoint::open;
@@ -346,9 +346,7 @@ fn member(options: &ClusterBuilder, listener: Option<&ApiListener>) -> Member {
         (None, Some(address)) => format!("{hostname}:{}", address.port()).into(),
         (None, None) => hostname.into(),
     };
-    let advertised =
-        |address: SocketAddr| advertised_url(address, options.address.unwrap_or_else(|| host_address(address)));
-    Member { name, address: address.map(advertised).unwrap_or_default().into() }
+    Member { name, address: address.map(|address| advertised_url(options, address)).unwrap_or_default().into() }
 }
 
 /// Returns the leader election. A server without others is a group of one, and its term is higher

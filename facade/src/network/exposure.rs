@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_application::gateway::{BROWSER_PORT, SERVICE_LABEL};
+use steersman_application::network::node_addresses::{external_address, internal_address};
 use steersman_application::network::services::{balancer_addresses, further_addresses, yields_to_gateway};
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::{Endpoint, EndpointSlice, Node, Service, Str};
-use steersman_network::proxy::{Claim, Clients, Exposure, Protocol};
+use steersman_network::proxy::{Claim, Clients, Exposure, Protocol, ServiceKey, ServiceSpec};
 use tokio::net::TcpSocket;
 
 const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -21,6 +22,8 @@ const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ran
 pub(super) struct OwnAddresses {
     /// The `InternalIP` of its nodes.
     internal: BTreeSet<IpAddr>,
+    /// The `ExternalIP` of its nodes, with the `InternalIP` to which NAT translates it.
+    translated: BTreeMap<IpAddr, IpAddr>,
     /// Those in the annotations of its nodes.
     further: BTreeSet<IpAddr>,
     /// Those of its devices. They are read only while a Service has `externalIPs`.
@@ -31,16 +34,32 @@ impl OwnAddresses {
     /// Takes the addresses of the nodes. Returns whether they have changed.
     pub(super) fn set_nodes(&mut self, nodes: &BTreeMap<Str, Arc<Node>>, local: &LocalNodeNames) -> bool {
         let mut internal = BTreeSet::new();
+        let mut translated = BTreeMap::new();
         let mut further = BTreeSet::new();
         for node in local.0.iter().filter_map(|name| nodes.get(name)) {
             let listed = node.status.addresses.iter().filter(|address| address.kind == "InternalIP");
             internal.extend(listed.filter_map(|address| address.address.parse().ok()).map(IpAddr::V4));
+            translated.extend(external_address(node).zip(internal_address(node)));
             further.extend(further_addresses(node));
         }
-        let has_changed = internal != self.internal || further != self.further;
+        let has_changed = internal != self.internal || translated != self.translated || further != self.further;
         self.internal = internal;
+        self.translated = translated;
         self.further = further;
         has_changed
+    }
+
+    /// Replaces the external address of this host among the endpoints of the API. NAT may not lead a host to its own
+    /// external address.
+    pub(super) fn bypass_nat_to_api(&self, spec: &mut ServiceSpec) {
+        if self.translated.is_empty() || spec.key != ServiceKey::new("default", "kubernetes") {
+            return;
+        }
+        for endpoint in spec.ports.iter_mut().flat_map(|port| &mut port.endpoints) {
+            if let Some(IpAddr::V4(internal)) = self.translated.get(&IpAddr::V4(*endpoint.address.ip())) {
+                endpoint.address.set_ip(*internal);
+            }
+        }
     }
 
     fn serves(&self, address: IpAddr, claim: Claim) -> bool {
@@ -57,8 +76,15 @@ pub(super) fn exposure(
     own: &OwnAddresses,
     local: &LocalNodeNames,
 ) -> Exposure {
-    let (mut hosts, routed): (BTreeMap<_, _>, _) =
+    let (mut hosts, routed): (BTreeMap<IpAddr, Claim>, _) =
         claims(service).into_iter().partition(|(address, claim)| own.serves(*address, *claim));
+    // The clients of an external address arrive at the internal one.
+    for (external, internal) in &own.translated {
+        if let Some(&claim) = routed.get(external) {
+            let strongest = hosts.entry(*internal).or_insert(claim);
+            *strongest = claim.min(*strongest);
+        }
+    }
     let is_handled = service.metadata.labels.contains_key(SERVICE_LABEL);
     let is_web = is_handled && service.spec.ports.iter().all(|port| matches!(port.port, 80 | 443));
     // Names below `localhost` lead there.

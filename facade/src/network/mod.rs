@@ -21,6 +21,7 @@ mod process;
 mod proxy_lock;
 mod route_conflicts;
 mod routing;
+mod server_name;
 mod settings;
 mod specs;
 mod threads;
@@ -271,6 +272,7 @@ impl Network {
         let spec = proxied.and_then(|service| {
             let mut spec = specs::service_spec(key, service, &slices, &self.local)?;
             self.names.add_dns_endpoint(&mut spec, service);
+            tables.own.bypass_nat_to_api(&mut spec);
             Some(spec)
         });
         match spec.is_none().then(|| specs::headless_spec(key, service?, &slices, &self.local)).flatten() {

@@ -9,7 +9,7 @@ use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
 use super::routing::Routing;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links};
+use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, server_name};
 use crate::live::spawn;
 use parking_lot::Mutex;
 use std::io;
@@ -140,6 +140,9 @@ impl DataPath {
             entropy: ports.entropy,
             reports,
         };
+        if let Some(name) = config.server_name.clone() {
+            path.loops.push(spawn(server_name::follow(name, network.names.zone(), ports.clock.clone())));
+        }
         path.loops.push(spawn(network.run()));
         path.take_over(config, id, ports.clock, lists);
         Ok(path)

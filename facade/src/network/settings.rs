@@ -56,8 +56,10 @@ impl NetworkSettings {
 pub(crate) struct PathConfig {
     /// The nodes of this host, each with its port for monitoring and for traffic from other nodes. 0 is the default.
     pub(crate) nodes: Vec<(Str, u16)>,
-    /// IP address by which other nodes reach them.
+    /// IP address on which they listen.
     pub(crate) address: IpAddr,
+    /// The DNS name by which their pods reach the API, if that is on another host.
+    pub(crate) server_name: Option<String>,
     pub(crate) settings: NetworkSettings,
     pub(crate) cluster_cidr: ClusterCidr,
     /// The address block of the data directory, which names the host's device.

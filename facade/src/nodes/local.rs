@@ -5,6 +5,7 @@ use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
 use crate::live::{TokioSpawner, spawn};
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use crate::nodes::host_address::HostAddress;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
 use std::collections::BTreeMap;
@@ -112,7 +113,7 @@ pub(crate) struct NodeShare {
     pub(crate) index: u16,
     /// Number of equal parts of the machine.
     pub(crate) parts: u16,
-    pub(crate) address: Str,
+    pub(crate) address: HostAddress,
     /// Declared properties of the node, which replace those of the machine. The node also runs pods
     /// of the runtime `simulated`.
     pub(crate) declared: Option<SimulatedNode>,
@@ -295,8 +296,11 @@ impl NodePorts {
                 self.config(&share.name, capacity, reserved)
             }
         };
-        agent.addresses = vec![node_address("InternalIP", share.address.clone()), hostname];
-        agent.host_ips = vec![share.address];
+        let local: Str = share.address.local.to_string().into();
+        agent.addresses = vec![node_address("InternalIP", local.clone())];
+        agent.addresses.extend(share.address.translated().map(|ip| node_address("ExternalIP", ip.to_string().into())));
+        agent.addresses.push(hostname);
+        agent.host_ips = vec![local];
         for handler in self.runtimes.iter().flatten().filter_map(|name| name.strip_suffix("=container")) {
             agent.labels.insert(steersman_domain::Node::container_handler_label(handler), "true".into());
         }

@@ -104,9 +104,16 @@ pub(crate) fn address_towards(to: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// Returns the address by which other hosts reach this one, if it has a default route.
-pub(crate) fn default_route_address() -> Option<IpAddr> {
-    address_towards(SocketAddr::new(TEST_NET_ADDRESS, 9))
+/// Returns the address of the default route, or else the host's only one.
+pub(crate) fn main_address() -> Option<IpAddr> {
+    address_towards(SocketAddr::new(TEST_NET_ADDRESS, 9)).or_else(|| only_external(&addresses()))
+}
+
+/// Returns the IPv4 address beside those of loopback, unless there are several to choose from.
+fn only_external(addresses: &[IpAddr]) -> Option<IpAddr> {
+    let mut external = addresses.iter().copied().filter(|ip| ip.is_ipv4() && !ip.is_loopback());
+    let first = external.next()?;
+    external.next().is_none().then_some(first)
 }
 
 /// Returns all addresses of this host except link-local ones, from the routing tables.
@@ -170,6 +177,15 @@ mod tests {
                      20010db8000000000000000000000005 02 40 00 80     eth0\n";
         assert_eq!(local_v6(table), [Ipv6Addr::LOCALHOST, "2001:db8::5".parse().expect("an address")]);
         assert!(addresses().contains(&IpAddr::V4(Ipv4Addr::LOCALHOST)));
+    }
+
+    #[test]
+    fn an_address_is_taken_only_if_there_is_no_choice() {
+        let [loopback, lan, bridge, v6] =
+            ["127.0.0.1", "192.0.2.7", "172.17.0.1", "2001:db8::7"].map(|ip| ip.parse::<IpAddr>().expect("an address"));
+        assert_eq!(only_external(&[loopback, lan, v6]), Some(lan));
+        assert_eq!(only_external(&[loopback, lan, bridge]), None);
+        assert_eq!(only_external(&[loopback]), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub(crate) mod adapters;
 pub(crate) mod declared;
+pub(crate) mod host_address;
 pub(crate) mod leftovers;
 pub(crate) mod local;
 pub(crate) mod machine;

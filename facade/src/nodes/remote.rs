@@ -13,12 +13,13 @@ use crate::data_dir::{Addresses, DataDir, DataDirError};
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
 use crate::network::{HostNetwork, NetworkSettings, PathConfig, PathError, PathPorts, pages};
 use crate::nodes::declared::SimulatedNode;
+use crate::nodes::host_address::HostAddress;
 use crate::nodes::leftovers::Leftovers;
 use crate::nodes::local::{KILL_TIMEOUT, NodePorts, NodeShare, ProcessNode, RunningNode};
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +51,7 @@ pub struct NodeOptions {
     /// Join token, which is valid for one use. A node that has joined before needs none.
     pub token: Option<JoinToken>,
     /// IP address by which other nodes reach this one. `None`: the local address of the route to
-    /// the server.
+    /// the server. If NAT translates it, the node listens on that local address.
     pub address: Option<IpAddr>,
     /// Port of that address for traffic from other nodes. 0 takes 6450, or a free one if that is in use.
     pub tunnel_port: u16,
@@ -209,14 +210,15 @@ impl JoinedNode {
         };
         let client = api_client(&config, &options.server)?;
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
-        let address = node_address(&options, &settings.network).await;
+        let address = node_address(&options, &settings.network, &data_dir).await;
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
         let logs = Arc::new(LogRegistry::default());
         let stand_ins = addresses.remote_range();
         let path = PathConfig {
             nodes: vec![(name.as_str().into(), options.tunnel_port)],
-            address,
+            address: address.local,
+            server_name: server_name(&options.server),
             settings: settings.network,
             cluster_cidr: stored_cluster_cidr(&data_dir)?,
             block: addresses.block(),
@@ -352,33 +354,42 @@ async fn end_leftovers(data_dir: Arc<DataDir>, options: &NodeOptions, reason: &s
 }
 
 /// Returns the node's share of this machine.
-fn node_share(name: &str, parts: u16, address: IpAddr) -> NodeShare {
-    let address = address.to_string().into();
+fn node_share(name: &str, parts: u16, address: HostAddress) -> NodeShare {
     NodeShare { name: name.into(), index: 0, parts: parts.max(1), address, declared: None }
 }
 
-/// Returns the address by which other nodes reach this one.
-async fn node_address(options: &NodeOptions, network: &NetworkSettings) -> IpAddr {
-    if let Some(address) = options.address {
-        return address;
-    }
+/// Returns the address of this node.
+async fn node_address(options: &NodeOptions, network: &NetworkSettings, data_dir: &DataDir) -> HostAddress {
     let loopback = if network.is_routed { NODE_LOOPBACK } else { Ipv4Addr::LOCALHOST };
-    address_towards(&options.server).await.filter(|ip| *ip != Ipv4Addr::LOCALHOST).unwrap_or(loopback.into())
+    // A node also starts while the name of its server cannot be resolved.
+    let found = address_towards(&options.server).await.or_else(machine::main_address);
+    let default = found.filter(|ip| *ip != Ipv4Addr::LOCALHOST).unwrap_or(loopback.into());
+    match options.address {
+        Some(given) => HostAddress::of(given, default, data_dir.path()),
+        None => HostAddress::direct(default),
+    }
 }
 
-/// Returns the local address of the route to the server.
+/// Returns the local address of the route to the server. It prefers IPv4, which pods and load balancers need.
 async fn address_towards(server: &str) -> Option<IpAddr> {
     let (host, port) = host_and_port(server)?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let mut found = tokio::net::lookup_host((host, port)).await.ok()?;
-    found.find_map(machine::address_towards)
+    let mut found: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await.ok()?.collect();
+    found.sort_by_key(SocketAddr::is_ipv6);
+    found.into_iter().find_map(machine::address_towards)
+}
+
+/// Returns the host of the first server, if containers have to resolve it.
+fn server_name(servers: &str) -> Option<String> {
+    let (host, _) = host_and_port(servers)?;
+    let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
+    if is_address || host == "localhost" { None } else { Some(host.to_string()) }
 }
 
 /// Returns the host and port of the first server.
 fn host_and_port(servers: &str) -> Option<(Str, u16)> {
-    let server = servers.split(',').next()?;
-    let (host, port) = server.trim_start_matches("https://").trim_end_matches('/').rsplit_once(':')?;
-    Some((host.into(), port.parse().ok()?))
+    let server: hyper::Uri = servers.split(',').next()?.parse().ok()?;
+    Some((server.host()?.into(), server.port_u16().unwrap_or(443)))
 }
 
 #[cfg(test)]
@@ -386,12 +397,21 @@ mod tests {
     use super::credentials::{CREDENTIALS_FILE, NodeCredentials, save_credentials};
     use super::*;
     use crate::Cluster;
-    use std::net::SocketAddr;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;
     use steersman_domain::{Key, Kind};
     use steersman_http::auth::pki::{Identity, validity};
     use steersman_http::{Joins, create_join_token};
+
+    #[test]
+    fn pods_get_the_first_server_also_without_a_port() {
+        assert_eq!(host_and_port("https://k8s.test,https://b:1"), Some(("k8s.test".into(), 443)));
+        assert_eq!(host_and_port("https://[::1]:6443/"), Some(("[::1]".into(), 6443)));
+        assert_eq!(server_name("https://k8s.test:6443").as_deref(), Some("k8s.test"));
+        for server in ["https://192.0.2.1:6443", "https://[::1]:6443", "https://localhost:6443"] {
+            assert_eq!(server_name(server), None, "{server}");
+        }
+    }
 
     /// Returns the stored certificate, and the mode of its file.
     fn read_stored(path: &Path) -> (String, u32) {

@@ -86,6 +86,8 @@ pub struct Zone {
     /// Full names by address.
     addresses: BTreeMap<Ipv4Addr, String>,
     pub(super) custom: CustomNames,
+    /// The addresses of the names by which this host reaches the API.
+    servers: BTreeMap<String, Vec<IpAddr>>,
 }
 
 impl Zone {
@@ -97,6 +99,7 @@ impl Zone {
             aliases: BTreeMap::new(),
             addresses: BTreeMap::new(),
             custom: CustomNames::default(),
+            servers: BTreeMap::new(),
         }
     }
 
@@ -108,6 +111,16 @@ impl Zone {
     /// Replaces the custom names and forwarders.
     pub fn customize(&mut self, custom: CustomNames) {
         self.custom = custom;
+    }
+
+    /// Sets the addresses of a name by which this host reaches the API. Custom names come first.
+    pub fn put_server(&mut self, name: &str, addresses: Vec<IpAddr>) {
+        self.servers.insert(name.trim_end_matches('.').to_ascii_lowercase(), addresses);
+    }
+
+    /// Returns the addresses of a name outside the domain, unless its queries are forwarded.
+    fn outside_addresses(&self, name: &str) -> Option<&[IpAddr]> {
+        self.custom.addresses(name).or_else(|| self.servers.get(name).map(Vec::as_slice))
     }
 
     /// Adds or replaces a Service.
@@ -228,7 +241,7 @@ impl Zone {
 
     fn custom_records(&self, name: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
         let mut found = Vec::new();
-        for address in self.custom.addresses(name)? {
+        for address in self.outside_addresses(name)? {
             match *address {
                 IpAddr::V4(ip) if matches_type(qtype, QueryType::Address) => found.push(RecordData::Address(ip)),
                 IpAddr::V6(ip) if matches_type(qtype, QueryType::AddressV6) => found.push(RecordData::AddressV6(ip)),
@@ -303,7 +316,7 @@ impl Zone {
     pub(super) fn is_authoritative(&self, name: &str) -> bool {
         self.is_in_domain(name)
             || parse_reverse_name(name).is_some_and(|address| self.addresses.contains_key(&address))
-            || self.custom.addresses(name).is_some()
+            || self.outside_addresses(name).is_some()
     }
 
     fn is_in_domain(&self, name: &str) -> bool {

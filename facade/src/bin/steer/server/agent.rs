@@ -32,7 +32,7 @@ pub(crate) struct Agent {
     /// Join token from `steer token create`; needed only the first time
     #[arg(long, value_name = "TOKEN", env = "STEERSMAN_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// IP address that other nodes use for this node. Default: that of the route to the server
+    /// IP address that other nodes use for this node, also through NAT. Default: that of the route to the server
     #[arg(long, value_name = "IP")]
     node_ip: Option<IpAddr>,
     /// Port on that address for traffic from other nodes to pods; 0 takes 6450, or a free one if that is in use

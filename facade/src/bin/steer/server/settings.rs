@@ -54,7 +54,7 @@ pub(crate) struct Serve {
     /// use. Any address other than loopback uses TLS
     #[arg(long, value_name = "ADDR")]
     dashboard: Option<DashboardAddress>,
-    /// IP address that other hosts use for this server. Default: that of `--listen`, of the
+    /// IP address that other hosts use for this server, also through NAT. Default: that of `--listen`, of the
     /// default route, or the only one of this host
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
