@@ -97,6 +97,9 @@ pub enum ImageError {
     /// An error of the network or the disk.
     #[error("{0}")]
     Unavailable(String),
+    /// The disk has no room for the image.
+    #[error("{0}")]
+    NoSpace(String),
 }
 
 /// Receives the progress of a pull.

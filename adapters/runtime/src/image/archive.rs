@@ -1,11 +1,12 @@
 //! Images as tar archives: the OCI image layout, and the format of `docker save`. All operations
 //! block.
 
-use super::collection::sweep;
+use super::collection::{make_room, sweep};
 use super::compression::{BUFFER_BYTES, decompress, media_suffix};
 use super::digest::{Hashed, digest_of};
 use super::disk::{BLOBS, Disk, Record, file_name};
 use super::entries::for_each_entry;
+use super::lock::FileLock;
 use super::manifest::{
     Descriptor, Document, MANIFEST_TYPE, MAX_INDEX_DEPTH, Manifest, RawDocument, check_digests, parse_json, printable,
 };
@@ -43,17 +44,53 @@ struct DockerEntry {
     layers: Option<Vec<PathBuf>>,
 }
 
+/// Keeps the content of a load in the store, and makes room for more. An archive can be read only once, so a load
+/// repeats only the step that lacks space.
+struct Room<'a> {
+    disk: &'a Disk,
+    collection_threshold: u8,
+    protected: Option<FileLock>,
+    /// The digests of the content so far.
+    wanted: Vec<String>,
+}
+
+impl Room<'_> {
+    /// Runs a step, and if it lacks space, once more after the removal of unused images.
+    fn retry(&mut self, step: impl Fn() -> Result<(), ImageError>) -> Result<(), ImageError> {
+        let shortage = match step() {
+            Err(ImageError::NoSpace(shortage)) => shortage,
+            other => return other,
+        };
+        drop(self.protected.take());
+        make_room(self.disk, self.collection_threshold, &self.wanted, &shortage)?;
+        self.protected = Some(self.disk.protect()?);
+        step()
+    }
+}
+
 /// Adds the images of an archive. `name` replaces the names of its only image.
-pub(super) fn load(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
-    let loaded = disk.protect().and_then(|_protected| add_images(disk, archive, name));
+pub(super) fn load(
+    disk: &Disk,
+    collection_threshold: u8,
+    archive: impl Read,
+    name: Option<&ImageReference>,
+) -> Result<Vec<Image>, ImageError> {
+    let mut room = Room { disk, collection_threshold, protected: Some(disk.protect()?), wanted: Vec::new() };
+    let loaded = add_images(&mut room, archive, name);
+    drop(room);
     sweep(disk, Duration::ZERO)?;
     disk.flush().map_err(|error| disk.failed(error))?;
     loaded
 }
 
-fn add_images(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
-    let files = add_blobs(disk, archive).map_err(|error| match error.kind() {
-        io::ErrorKind::StorageFull => disk.failed(error),
+fn add_images(
+    room: &mut Room<'_>,
+    archive: impl Read,
+    name: Option<&ImageReference>,
+) -> Result<Vec<Image>, ImageError> {
+    let disk = room.disk;
+    let files = add_blobs(room, archive).map_err(|error| match error.kind() {
+        io::ErrorKind::StorageFull => ImageError::NoSpace(error.to_string()),
         _ => {
             ImageError::Invalid(printable(&format!("not a complete tar archive, plain or with gzip or zstd: {error}")))
         }
@@ -85,10 +122,12 @@ fn add_images(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) ->
     }
     let mut records = Vec::new();
     for Found { names, digest, manifest, is_chosen } in found {
+        let config = disk.config(&manifest.config.digest)?;
         if !is_chosen {
-            disk.config(&manifest.config.digest)?.check_platform(&names.join(", "))?;
+            config.check_platform(&names.join(", "))?;
         }
-        disk.unpack_all(&manifest)?;
+        room.wanted.extend(config.diff_ids().iter().cloned());
+        room.retry(|| disk.unpack_all(&manifest))?;
         for name in names {
             let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
             records.push(Record::new(&reference, &digest, manifest.clone(), true));
@@ -110,7 +149,8 @@ fn normalize(path: &Path) -> PathBuf {
 }
 
 /// Stores every file as a blob, and returns them by path. The paths never reach the file system.
-fn add_blobs(disk: &Disk, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
+fn add_blobs(room: &mut Room<'_>, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
+    let disk = room.disk;
     let mut files = BTreeMap::new();
     let mut links = Vec::new();
     for_each_entry(&mut BufReader::with_capacity(BUFFER_BYTES, decompress(archive)?), |entry| {
@@ -121,10 +161,13 @@ fn add_blobs(disk: &Disk, archive: impl Read) -> io::Result<BTreeMap<PathBuf, De
             links.push((path.clone(), normalize(target)));
         } else if entry.kind.is_file() {
             let scratch = disk.scratch();
-            check_space(&disk.root, entry.size)?;
+            let size = entry.size;
+            let has_room = room.retry(|| check_space(&disk.root, size).map_err(|error| disk.failed(error)));
+            has_room.map_err(|error| io::Error::new(io::ErrorKind::StorageFull, error))?;
             let mut blob = Hashed::new(File::create(&scratch)?);
             entry.copy_to(&mut blob, |blob, bytes| io::copy(&mut io::repeat(0).take(bytes), blob).map(drop))?;
             fs::rename(scratch, disk.path(BLOBS, &blob.digest()))?;
+            room.wanted.push(blob.digest());
             files.insert(path, Descriptor { digest: blob.digest(), size: entry.size, ..Descriptor::default() });
         }
         Ok(())

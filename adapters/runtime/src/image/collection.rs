@@ -5,7 +5,8 @@ use super::lock::FileLock;
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File};
 use std::io;
-use std::time::Duration;
+use std::path::Path;
+use std::time::{Duration, Instant};
 use steersman_domain::ports::{Image, ImageError};
 
 /// Time after its last use for which an image stays, as in the kubelet. It covers the time between
@@ -15,6 +16,9 @@ const MIN_IMAGE_AGE: Duration = Duration::from_secs(120);
 const THRESHOLD_MARGIN: u64 = 5;
 /// Time for which the content of an interrupted pull is kept for the next one.
 const MAX_PARTIAL_AGE: Duration = Duration::from_secs(3600);
+/// Time for which a pull that lacks space waits for the end of the others, which keep all content in place.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Removes images, the least recently used first, if the disk is fuller than `threshold` percent.
 pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageError> {
@@ -23,10 +27,7 @@ pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageErr
     if !sweep(disk, MAX_PARTIAL_AGE)? || threshold >= 100 || used_percent(disk)? < threshold {
         return Ok(removed);
     }
-    let mut records = disk.records()?;
-    records.retain(|(used, record)| !record.image.is_loaded && used.elapsed().is_ok_and(|age| age > MIN_IMAGE_AGE));
-    records.sort_by_key(|(used, _)| *used);
-    for (_, record) in records.into_iter().filter(|(_, record)| !is_running(disk, record)) {
+    for record in unused(disk)? {
         remove_name(disk, &record.image.name)?;
         removed.push(record.image);
         if !sweep(disk, Duration::ZERO)? || used_percent(disk)? < threshold.saturating_sub(THRESHOLD_MARGIN) {
@@ -34,6 +35,57 @@ pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageErr
         }
     }
     Ok(removed)
+}
+
+/// Returns the images that may be removed, the least recently used first.
+fn unused(disk: &Disk) -> Result<Vec<Record>, ImageError> {
+    let mut records = disk.records()?;
+    records.retain(|(used, record)| !record.image.is_loaded && used.elapsed().is_ok_and(|age| age > MIN_IMAGE_AGE));
+    records.sort_by_key(|(used, _)| *used);
+    Ok(records.into_iter().map(|(_, record)| record).filter(|record| !is_running(disk, record)).collect())
+}
+
+/// Removes all unused images and the remains of interrupted pulls, for a pull or a load that lacks space. How much it
+/// lacks is unknown until its layers are unpacked. The caller must not protect the store. The content with the digests
+/// in `wanted` stays.
+///
+/// # Errors
+/// When nothing could be removed, with the message `shortage` and the reason.
+pub(super) fn make_room(disk: &Disk, threshold: u8, wanted: &[String], shortage: &str) -> Result<(), ImageError> {
+    let no_space = |reason: &str| Err(ImageError::NoSpace(format!("{shortage}; {reason}")));
+    let Some(lock) = wait_for_lock(disk)? else {
+        return no_space("unused images cannot be removed while another pull runs");
+    };
+    let is_enabled = threshold < 100;
+    let images = if is_enabled { unused(disk)? } else { Vec::new() };
+    for Record { image, .. } in &images {
+        remove_name(disk, &image.name)?;
+        tracing::info!(image = %image.name, "removed an unused image to make room for another");
+    }
+    if remove_garbage(disk, &lock, Duration::ZERO, wanted)? > 0 {
+        Ok(())
+    } else if is_enabled {
+        no_space("no image can be removed: each was loaded, is in use, or was used in the last two minutes")
+    } else {
+        no_space("unused images stay, since --image-gc-high-threshold is 100")
+    }
+}
+
+/// Waits until no content is being added. Returns `None` if that takes too long.
+fn wait_for_lock(disk: &Disk) -> Result<Option<FileLock>, ImageError> {
+    let started = Instant::now();
+    loop {
+        let lock = try_lock(disk)?;
+        if lock.is_some() || started.elapsed() >= LOCK_TIMEOUT {
+            return Ok(lock);
+        }
+        std::thread::sleep(LOCK_POLL_INTERVAL);
+    }
+}
+
+fn try_lock(disk: &Disk) -> Result<Option<FileLock>, ImageError> {
+    let file = disk.lock_file().map_err(|error| disk.failed(error))?;
+    Ok(FileLock::try_exclusive(file).ok())
 }
 
 /// Removes a name, and returns whether it existed.
@@ -63,28 +115,44 @@ fn is_running(disk: &Disk, record: &Record) -> bool {
 /// Removes the content without a name that is at least this old. Returns false, and does nothing,
 /// while content is being added.
 pub(super) fn sweep(disk: &Disk, min_age: Duration) -> Result<bool, ImageError> {
-    let lock = disk.lock_file().map_err(|error| disk.failed(error))?;
-    let Ok(_lock) = FileLock::try_exclusive(lock) else { return Ok(false) };
-    let mut kept = BTreeSet::new();
+    let Some(lock) = try_lock(disk)? else { return Ok(false) };
+    remove_garbage(disk, &lock, min_age, &[]).map(|_| true)
+}
+
+/// Removes the content without a name that is at least this old and not `wanted`. Returns the number of removed entries.
+fn remove_garbage(
+    disk: &Disk,
+    _exclusive: &FileLock,
+    min_age: Duration,
+    wanted: &[String],
+) -> Result<usize, ImageError> {
+    let mut kept: BTreeSet<String> = wanted.iter().map(|digest| file_name(digest).to_owned()).collect();
     for (_, Record { manifest, .. }) in disk.records()? {
         let config = disk.config(&manifest.config.digest).ok();
         let blobs = manifest.layers.iter().chain([&manifest.config]).map(|blob| &blob.digest);
         kept.extend(blobs.chain(config.iter().flat_map(|c| c.diff_ids())).map(|digest| file_name(digest).to_owned()));
     }
+    // The start of a download and its lock have the name of their blob with an extension.
+    kept.extend(wanted.iter().flat_map(|digest| ["blob", "lock"].map(|end| format!("{}.{end}", file_name(digest)))));
     let is_garbage = |entry: &DirEntry| {
         let age = entry.metadata().and_then(|meta| meta.modified()).map(|time| time.elapsed().unwrap_or_default());
         !kept.contains(&*entry.file_name().to_string_lossy()) && age.is_ok_and(|age| age >= min_age)
     };
-    let remove = |part: &str| {
-        for path in fs::read_dir(disk.root.join(part))?.flatten().filter(is_garbage).map(|entry| entry.path()) {
-            match (part, path.is_dir()) {
-                (LAYERS, _) => drop(disk.remove_layer(&path)?),
-                (_, true) => disk.helper.remove_tree(&path)?,
-                (_, false) => fs::remove_file(path)?,
-            }
+    let mut removed = 0;
+    for part in [BLOBS, LAYERS, PARTIAL] {
+        let entries = fs::read_dir(disk.root.join(part)).map_err(|error| disk.failed(error))?;
+        for entry in entries.flatten().filter(is_garbage) {
+            removed += usize::from(remove_entry(disk, part, &entry.path()).map_err(|error| disk.failed(error))?);
         }
-        Ok(())
-    };
-    [BLOBS, LAYERS, PARTIAL].into_iter().try_for_each(remove).map_err(|error| disk.failed(error))?;
-    Ok(true)
+    }
+    Ok(removed)
+}
+
+/// Removes an entry from a part of the store, unless it is a layer in use. Returns whether it is gone.
+fn remove_entry(disk: &Disk, part: &str, path: &Path) -> io::Result<bool> {
+    match (part, path.is_dir()) {
+        (LAYERS, _) => disk.remove_layer(path),
+        (_, true) => disk.helper.remove_tree(path).map(|()| true),
+        (_, false) => fs::remove_file(path).map(|()| true),
+    }
 }

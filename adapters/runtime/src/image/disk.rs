@@ -5,6 +5,7 @@
 //! blobs/DIGEST      configurations and layers as they were transferred, verified
 //! layers/DIFF_ID/fs an unpacked layer; running containers hold a shared lock on it
 //! partial/          downloads to continue, their locks, and layers that are being unpacked or removed
+//! disk-check        rewritten by nodes to see whether the disk works
 //! lock              shared while content is added, exclusive while unused content is removed
 //! ```
 //!
@@ -84,7 +85,11 @@ impl Disk {
     }
 
     pub(super) fn failed(&self, error: io::Error) -> ImageError {
-        ImageError::Unavailable(format!("image store {}: {error}", self.root.display()))
+        let message = format!("image store {}: {error}", self.root.display());
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ImageError::NoSpace(message),
+            _ => ImageError::Unavailable(message),
+        }
     }
 
     pub(super) fn path(&self, part: &str, digest: &str) -> PathBuf {
@@ -178,6 +183,8 @@ impl Disk {
         match self.unpack_all(&record.manifest) {
             Ok(()) => {}
             Err(ImageError::Unavailable(message)) => return Err(ImageError::Unavailable(message)),
+            // Any other image counts as absent, so that a pull makes room for it.
+            Err(error @ ImageError::NoSpace(_)) if record.image.is_loaded => return Err(error),
             Err(_) => return Ok(None),
         }
         let _removed_since = File::open(self.record_path(name)).and_then(|file| file.set_modified(SystemTime::now()));
@@ -208,6 +215,7 @@ impl Disk {
         let scratch = self.scratch();
         let unpacked = self.unpack_to(&scratch, blob, diff_id).map_err(|error| match error {
             HelperError::Invalid(reason) => ImageError::Invalid(format!("invalid layer {digest}: {reason}")),
+            HelperError::NoSpace(reason) => ImageError::NoSpace(format!("cannot unpack layer {digest}: {reason}")),
             HelperError::Failed(reason) => ImageError::Unavailable(format!("cannot unpack layer {digest}: {reason}")),
         });
         let installed = unpacked.and_then(|()| self.install(&scratch, diff_id).map_err(|error| self.failed(error)));

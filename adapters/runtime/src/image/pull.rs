@@ -1,6 +1,7 @@
 //! One pull: tries the servers and accounts in order, and fetches what the store lacks.
 
 use super::auth::host_credentials;
+use super::collection::{make_room, sweep};
 use super::confinement::TrustedServers;
 use super::disk::{BLOBS, Disk, Record};
 use super::download::{blocking, fetch_layer};
@@ -13,6 +14,7 @@ use super::trust::Certificates;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_domain::ports::{Image, ImageError, ProgressFn, PullProgress, PullRequest, RegistryCredential};
 use steersman_network::outbound::Proxies;
 use tokio::sync::Semaphore;
@@ -26,6 +28,8 @@ pub(super) struct Pull {
     pub(super) slots: Arc<Semaphore>,
     pub(super) request: PullRequest,
     pub(super) progress: Arc<ProgressFn<'static>>,
+    /// The digests of the layers, packed and unpacked, once the manifest is known.
+    pub(super) wanted: Mutex<Vec<String>>,
 }
 
 /// Returns an error of the same type with a changed message.
@@ -42,7 +46,29 @@ fn reword(error: ImageError, change: impl FnOnce(String) -> String) -> ImageErro
 }
 
 impl Pull {
+    /// Pulls the image. If the disk lacks space, removes the unused images and tries again.
     pub(super) async fn run(&self) -> Result<Image, ImageError> {
+        let mut result = self.try_servers().await;
+        if let Err(ImageError::NoSpace(shortage)) = result {
+            result = self.try_with_more_room(shortage).await;
+        }
+        if let Err(ImageError::NoSpace(_)) = &result {
+            // The fetched part would keep the disk full, and so have pods evicted.
+            let disk = self.disk.clone();
+            let _left_to_the_next_collection = blocking(move || sweep(&disk, Duration::ZERO)).await;
+        }
+        result
+    }
+
+    async fn try_with_more_room(&self, shortage: String) -> Result<Image, ImageError> {
+        let disk = self.disk.clone();
+        let threshold = self.settings.collection_threshold;
+        let wanted = self.wanted.lock().clone();
+        blocking(move || make_room(&disk, threshold, &wanted, &shortage)).await?;
+        self.try_servers().await
+    }
+
+    async fn try_servers(&self) -> Result<Image, ImageError> {
         let disk = self.disk.clone();
         let reference = self.request.reference.clone();
         let registry = self.request.reference.registry();
@@ -58,6 +84,8 @@ impl Pull {
                 Arc::new(Http::new(certificates, Proxies::from_environment(), trusted.clone(), self.settings.timeout));
             match self.with_any_account(&http, &endpoint, &protected, present.as_ref()).await {
                 Ok(image) => return Ok(image),
+                // No other server would help, and the errors of the others are beside the point.
+                Err(error @ ImageError::NoSpace(_)) => return Err(error),
                 Err(error) => {
                     let earlier = failure.take().map(|earlier| format!("{earlier}; ")).unwrap_or_default();
                     failure = Some(reword(error, |message| earlier + &message));
@@ -142,6 +170,8 @@ impl Pull {
         protected: &Arc<FileLock>,
         mut layers: Vec<(Descriptor, String)>,
     ) -> Result<(), ImageError> {
+        *self.wanted.lock() =
+            layers.iter().flat_map(|(layer, diff_id)| [layer.digest.clone(), diff_id.clone()]).collect();
         // The largest takes longest, so it starts first.
         layers.sort_by_key(|(layer, _)| std::cmp::Reverse(layer.size));
         let missing =
@@ -170,7 +200,11 @@ impl Pull {
             });
         }
         while let Some(fetched) = tasks.join_next().await {
-            fetched.map_err(|error| ImageError::Unavailable(error.to_string()))??;
+            if let Err(error) = fetched.map_err(|error| ImageError::Unavailable(error.to_string()))? {
+                // The other downloads protect the store until they have ended.
+                tasks.shutdown().await;
+                return Err(error);
+            }
         }
         Ok(())
     }

@@ -58,10 +58,10 @@ impl LocalImages {
     /// or compressed. `name` replaces the names of its only image. Blocks.
     ///
     /// # Errors
-    /// When the archive is invalid or has an image without a name, or the disk is full. No name is
-    /// added then.
+    /// When the archive is invalid or has an image without a name, or the disk is full even without
+    /// the unused images. No name is added then.
     pub fn load(&self, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
-        archive::load(&self.disk, archive, name)
+        archive::load(&self.disk, self.settings.collection_threshold, archive, name)
     }
 
     /// Writes images as an archive that [`load`](Self::load) and `docker load` read. Blocks.
@@ -102,7 +102,7 @@ impl LocalImages {
         let reporter = state.clone();
         let progress = Arc::new(move |now| reporter.send_modify(|(progress, _)| *progress = now));
         let LocalImages { disk, settings, slots, pulls } = self.clone();
-        let pull = Pull { disk: disk.clone(), settings, slots, request, progress };
+        let pull = Pull { disk: disk.clone(), settings, slots, request, progress, wanted: Mutex::default() };
         let mut running = Box::pin(async {
             // The pull itself reports a disk that is too full.
             let _failed = self.collect_garbage().await;

@@ -41,13 +41,19 @@ pub(crate) enum HelperError {
     /// Its input is at fault.
     #[error("{0}")]
     Invalid(String),
+    /// The disk is full.
+    #[error("{0}")]
+    NoSpace(String),
     #[error("{0}")]
     Failed(String),
 }
 
 impl From<io::Error> for HelperError {
     fn from(error: io::Error) -> Self {
-        HelperError::Failed(error.to_string())
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => HelperError::NoSpace(error.to_string()),
+            _ => HelperError::Failed(error.to_string()),
+        }
     }
 }
 

@@ -11,6 +11,12 @@ const ACCESS_DENIED: &str = "ImageAccessDenied";
 /// The failures of a pull, in the words of registries and container runtimes. The first one that matches counts.
 const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
+        phrases: &["no space left", "disk quota exceeded"],
+        reason: "NoSpaceForImage",
+        cause: "the disk of the node has no room for it",
+        remedy: "Free disk space on the node, or enlarge its disk. `steer image list` there shows the images.",
+    },
+    KnownFailure {
         phrases: &["closed to this pod"],
         reason: "RegistryOnHost",
         cause: "the pull leads to the node itself, which is closed to this pod",

@@ -3,6 +3,7 @@
 mod confined;
 mod layers;
 mod servers;
+mod space;
 
 use crate::has;
 use crate::image::{Image, Layer, digest, gzip, zstd};
