@@ -1,8 +1,12 @@
 //! The atomic replacement of a file. The new content is written to a temporary file, which is then
-//! renamed, so a reader sees either the old content or all of the new content.
+//! renamed, so a reader sees either the old content or all of the new content. [`rotate_in_place`]
+//! limits the size of a log.
 
 #![warn(missing_docs)]
 
+mod rotation;
+
+pub use rotation::rotate_in_place;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -10,6 +10,7 @@ pub(crate) mod down;
 mod eviction_flags;
 pub(crate) mod host_check;
 pub(crate) mod image_flags;
+mod log_file;
 pub(crate) mod network;
 pub(crate) mod notify;
 pub(crate) mod parent;

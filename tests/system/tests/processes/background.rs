@@ -86,6 +86,21 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
 }
 
 #[test]
+fn the_log_is_rotated_while_the_cluster_runs() {
+    let user = User::new();
+    user.ok(&User::UP);
+    let log = user.home().join(".local/state/steersman/steer.log");
+    let file = std::fs::File::options().append(true).open(&log).expect("it exists");
+    file.set_len(10 << 20).expect("enough space");
+    let length = || file.metadata().expect("it is open").len();
+    until(TIMEOUT, "the log is emptied", || length() < 1 << 20, || length().to_string());
+    assert!(std::fs::read_to_string(log.with_added_extension("1")).expect("the former content").contains("ready: "));
+    user.ok(&["down"]);
+    let text = std::fs::read_to_string(&log).expect("readable");
+    assert!(text.contains("stopping") && !text.contains('\0'), "{text:.200}");
+}
+
+#[test]
 fn down_deletes_a_data_directory_on_request_and_nothing_else() {
     let user = User::new();
     let photos = user.home().join("photos");

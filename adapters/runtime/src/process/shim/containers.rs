@@ -26,6 +26,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::Backoff;
 use steersman_domain::ports::ExitRecord;
+use steersman_files::rotate_in_place;
+
+/// Size at which the shim's own log is rotated.
+const MAX_SHIM_LOG_BYTES: u64 = 1 << 20;
 
 /// Interval between checks whether a killed process tree is gone.
 const CHECKS: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
@@ -60,6 +64,8 @@ impl Shim {
         self.pod_limits = launch.pod_limits.unwrap_or(self.pod_limits);
         self.limit_pod(Some(launch.limits))?;
         self.remove_old_attempts(&launch);
+        // The shim writes there only when it starts a container or crashes.
+        let _not_needed_by_the_container = rotate_in_place(&self.dir.join(layout::SHIM_LOG), MAX_SHIM_LOG_BYTES);
         self.is_initializing = launch.is_init;
         let result = self.start_in(&dir, launch, order);
         if result.is_err() {

@@ -17,7 +17,7 @@ use steersman_cli::local::{self, default_state_dir, shell_quote};
 use steersman_cli::settings::file::AGENT;
 use steersman_cli::settings::{CONFIG_FLAG, variable};
 
-/// Set for the process in the background. Not a setting, so it has another prefix.
+/// Set for the process in the background, to the path of its log. Not a setting, so it has another prefix.
 pub(crate) const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The record in the data directory.
 const FILE: &str = "last-start.json";

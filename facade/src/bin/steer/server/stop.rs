@@ -1,6 +1,8 @@
 //! Start and shutdown of long-running commands: the ready line with the API address, a graceful
 //! shutdown at the first signal, and an immediate one at the second.
 
+use crate::config::BACKGROUND_ENV;
+use crate::server::log_file::LogWriter;
 use crate::server::notify;
 use anyhow::Context as _;
 use std::future::Future;
@@ -14,6 +16,7 @@ use steersman_cli::out;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -65,7 +68,7 @@ pub(crate) fn init_log() {
     // An error means that a logger is already installed, which is sufficient.
     let _logs = tracing_subscriber::fmt()
         .with_max_level(Level::TRACE)
-        .with_writer(std::io::stderr)
+        .with_writer(log_writer())
         // Internal errors occur when standard error is broken. Reporting them there would end the
         // program.
         .log_internal_errors(false)
@@ -73,6 +76,15 @@ pub(crate) fn init_log() {
         .finish()
         .with(log_filter(std::env::var("RUST_LOG").ok().as_deref()))
         .try_init();
+}
+
+fn log_writer() -> BoxMakeWriter {
+    if std::env::var_os(BACKGROUND_ENV).is_some()
+        && let Ok(writer) = LogWriter::start(std::io::stderr())
+    {
+        return BoxMakeWriter::new(Arc::new(writer));
+    }
+    BoxMakeWriter::new(std::io::stderr)
 }
 
 /// Parses the value of `RUST_LOG`: levels, also by target, as in `info,hyper=warn`. A value that is

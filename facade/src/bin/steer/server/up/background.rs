@@ -2,7 +2,7 @@
 
 use super::UpOptions;
 use crate::config::BACKGROUND_ENV;
-use crate::server::stop;
+use crate::server::{log_file, stop};
 use anyhow::{Context as _, anyhow, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
@@ -16,7 +16,7 @@ use steersman_cli::out;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
-/// The log in the data directory, and the one of the start before.
+/// The log in the data directory, and its content before the last start or rotation.
 const LOG_FILES: [&str; 2] = ["steer.log", "steer.log.1"];
 /// PID file of the process that `steer down` may stop, in the data directory.
 const PID_FILE: &str = "steer.pid";
@@ -25,14 +25,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for a cluster to stop after its pods were killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Returns whether this is the process in the background. It leaves the terminal then.
+/// Returns whether this is the process in the background. It leaves the terminal then, and rotates its log.
 pub(crate) fn detach_if_background() -> bool {
-    let is_background = std::env::var_os(BACKGROUND_ENV).is_some();
-    if is_background {
-        // It fails only where this process leads a session already, which is as good.
-        let _session = rustix::process::setsid();
+    let Some(log) = std::env::var_os(BACKGROUND_ENV) else { return false };
+    // It fails only where this process leads a session already, which is as good.
+    let _session = rustix::process::setsid();
+    if let Err(error) = log_file::keep_rotating(log.into()) {
+        out::eprintln(format!("this log will not be rotated: {error}"));
     }
-    is_background
+    true
 }
 
 /// Starts a cluster in the background.
@@ -101,7 +102,7 @@ pub(crate) fn launch(
         let sockets = tempfile::tempdir().context("cannot create a temporary directory")?;
         let socket = sockets.path().join("notify");
         let notified = UnixDatagram::bind(&socket).with_context(|| format!("cannot create {}", socket.display()))?;
-        let mut child = spawn(input, &log, &socket).with_context(|| format!("cannot start the {subject}"))?;
+        let mut child = spawn(input, &log, &path, &socket).with_context(|| format!("cannot start the {subject}"))?;
         let pid = child.id().context("the new process has no ID")?;
         fs::write(dir.join(PID_FILE), format!("{pid}\n")).context("cannot write the PID file")?;
         let mut log_reader = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -151,12 +152,12 @@ fn new_log(dir: &Path) -> anyhow::Result<(File, PathBuf)> {
     Ok((log.with_context(|| format!("cannot create {}", path.display()))?, path))
 }
 
-fn spawn(input: Stdio, log: &File, socket: &Path) -> anyhow::Result<Child> {
+fn spawn(input: Stdio, log: &File, log_path: &Path, socket: &Path) -> anyhow::Result<Child> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let mut command = Command::new(program);
     command
         .args(std::env::args_os().skip(1))
-        .env(BACKGROUND_ENV, "1")
+        .env(BACKGROUND_ENV, log_path)
         .env("NOTIFY_SOCKET", socket)
         .env_remove("WATCHDOG_USEC")
         .stdin(input)
