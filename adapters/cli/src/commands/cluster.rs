@@ -57,7 +57,7 @@ pub struct Remove {
     force: bool,
 }
 
-const SERVERS: &str = "/apis/steersman.io/v1/servers";
+pub(super) const SERVERS: &str = "/apis/steersman.io/v1/servers";
 
 /// Runs `cluster`.
 ///

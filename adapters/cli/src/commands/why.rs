@@ -3,6 +3,7 @@
 mod connection;
 mod details;
 mod route;
+mod servers;
 mod verdict;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
@@ -93,7 +94,11 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
         let found = api.json(ApiRequest::get(format!("/api/v1/namespaces/{name}")).at(&reader.revision)).await;
         found.err().filter(|error| has_status(error, 404)).map_or(Ok(()), Err)?;
     }
-    args.report(&examine(&reader, &scope(namespace.as_deref()), reader.now).await, "")
+    let mut diagnosis = examine(&reader, &scope(namespace.as_deref()), reader.now).await;
+    if namespace.is_none() && args.at.is_none() {
+        diagnosis.findings.splice(0..0, servers::findings(&api).await);
+    }
+    args.report(&diagnosis, "")
 }
 
 fn scope(namespace: Option<&str>) -> Subject {

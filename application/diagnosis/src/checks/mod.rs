@@ -32,6 +32,7 @@ mod requirements;
 mod routes;
 mod scaling;
 mod selectors;
+mod servers;
 mod services;
 mod storage;
 mod target_ports;
@@ -39,6 +40,7 @@ mod workloads;
 
 use crate::finding::{Finding, ObjectRef, merge};
 use crate::view::View;
+pub use servers::server_trouble;
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
 

@@ -1,0 +1,32 @@
+//! The troubles of the servers themselves, which no object shows.
+
+use crate::client::{Api, ApiRequest};
+use crate::commands::cluster::SERVERS;
+use serde::Deserialize;
+use std::time::Duration;
+use steersman_diagnosis::{Finding, server_trouble};
+
+/// The wait for the list, for which the server asks all others.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+struct ServerList {
+    servers: Vec<Server>,
+}
+
+#[derive(Deserialize)]
+struct Server {
+    name: String,
+    #[serde(default)]
+    message: String,
+}
+
+/// Returns the findings about servers. Kubernetes and stores without Raft have no such list, and most users may not
+/// read it.
+pub(super) async fn findings(api: &Api) -> Vec<Finding> {
+    let Ok(Ok(list)) = tokio::time::timeout(TIMEOUT, api.json(ApiRequest::get(SERVERS))).await else {
+        return Vec::new();
+    };
+    let servers = serde_json::from_value::<ServerList>(list).map(|list| list.servers).unwrap_or_default();
+    servers.iter().filter_map(|server| server_trouble(&server.name, &server.message)).collect()
+}

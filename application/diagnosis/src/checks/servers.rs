@@ -1,0 +1,39 @@
+//! Servers that cannot write their store. Such a server cannot record its trouble in any object.
+
+use super::messages::mentions;
+use crate::finding::Finding;
+use steersman_domain::dynamic::DynamicKind;
+
+/// Returns the finding for the message that the list of servers has for one of them. Returns `None` for a state that
+/// passes by itself, such as catching up after a restart.
+pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
+    let kind = DynamicKind {
+        group: "steersman.io".into(),
+        kind: "Server".into(),
+        plural: "servers".into(),
+        namespaced: false,
+    };
+    let key = kind.key("", name);
+    if mentions(message, &["until a restart"]) {
+        let finding = Finding::error(&key, "StoreStopped", "it has stopped writing its store").evidence(message);
+        return Some(finding.remedy("See its log and `dmesg` on its host. Repair its disk, and restart it."));
+    }
+    if mentions(message, &["disk space"]) {
+        let finding = Finding::error(&key, "StoreFull", "the disk of its store is full").evidence(message);
+        return Some(finding.remedy("Free disk space on its host."));
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_troubles_that_need_a_person_are_findings() {
+        let reason = |message| server_trouble("a", message).map(|it| format!("{} {}", it.object, it.reason));
+        assert_eq!(reason("Input/output error; no more changes until a restart").unwrap(), "server/a StoreStopped");
+        assert_eq!(reason("less than 32 MB of disk space left").unwrap(), "server/a StoreFull");
+        assert_eq!(reason("it is catching up"), None);
+    }
+}
