@@ -6,6 +6,7 @@
 //! | [`scheduling`] | which node a pod gets |
 //! | [`controllers`] | what is written so that objects become what their specs say |
 //! | [`autoscaling`] | how many replicas a workload needs |
+//! | [`disk_health`] | when the disk of a node has failed, and when it works again |
 //! | [`gateway`] | which rule of an Ingress or a route serves a request |
 //! | [`healing`] | what happens to failing pods and lost nodes |
 //! | [`limits`] | which objects are too large to be admitted |
@@ -26,6 +27,8 @@ pub mod autoscaling;
 pub mod client;
 pub mod controllers;
 mod deprecated;
+#[doc(hidden)]
+pub mod disk_health;
 #[doc(hidden)]
 pub mod eviction;
 #[doc(hidden)]

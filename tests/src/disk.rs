@@ -10,8 +10,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Shuts a file system down like a power failure: `FS_IOC_SHUTDOWN` without flushing the journal.
-const LOSE_POWER: &str =
+/// A Perl program that shuts the file system of its argument down like a power failure: `FS_IOC_SHUTDOWN` without
+/// flushing the journal.
+pub const LOSE_POWER: &str =
     r#"open(my $disk, "<", $ARGV[0]) or die $!; my $how = pack("L", 2); ioctl($disk, 0x8004587d, $how) or die $!"#;
 
 /// A mounted disk. Dropping it unmounts and removes it.

@@ -4,8 +4,8 @@
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
 use super::{
-    ContainerSpec, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream, SandboxOptions,
-    SandboxSpec, StartOptions, StreamRequest, VolumeContent, VolumeOptions,
+    ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
+    SandboxOptions, SandboxSpec, StartOptions, StreamRequest, VolumeContent, VolumeOptions,
 };
 use crate::{Condition, Str, Time, Uid};
 use std::net::Ipv4Addr;
@@ -202,6 +202,11 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// each container in [`StartOptions::image`]. The default is `None`.
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
         None
+    }
+
+    /// Returns the directories that the runtime cannot work without. The agent checks them regularly. The default is none.
+    fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
+        Vec::new()
     }
 
     /// Returns whether the node offers this runtime to new pods. If not, its conditions say why. The

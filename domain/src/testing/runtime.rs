@@ -97,6 +97,9 @@ impl Suite<'_> {
     async fn check_sandboxes(&self) {
         assert!(self.list().await.is_empty(), "a new runtime has no pods");
         assert!(!self.runtime.handler().is_empty(), "runtime classes name it by its handler");
+        for disk in self.runtime.disks() {
+            disk.check().await.expect("the disk of a new runtime works");
+        }
         let a = self.run_sandbox("a").await;
         let b = self.run_sandbox("b").await;
         assert_ne!(a, b, "each pod has an address of its own");

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
-    ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
+    ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
     HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics,
     StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
@@ -252,6 +252,10 @@ impl Runtime for MailboxRuntime {
 
     fn accepts_credentials(&self) -> bool {
         self.0.inner.accepts_credentials()
+    }
+
+    fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
+        self.0.inner.disks()
     }
 
     async fn conditions(&self) -> Vec<Condition> {

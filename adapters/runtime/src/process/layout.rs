@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA/next-address                      last assigned octet
+//! DATA/disk-check                        rewritten to see whether the disk works
 //! DATA/log                               the logs once more, for collectors: see `node_logs`
 //! DATA/pods/UID/sandbox.json             spec and address of the pod
 //! DATA/pods/UID/shim.json                process of the shim

@@ -3,6 +3,7 @@
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use std::net::IpAddr;
+use steersman_application::disk_health::DISK_FAILURE;
 use steersman_application::network::link::LINK_DOWN;
 use steersman_application::network::policy::missing_router;
 use steersman_domain::container_network::ROUTE_CONFLICT;
@@ -13,6 +14,8 @@ use steersman_domain::{Condition, EndpointSlice, Key, Kind, Node, Pod, Resource 
 pub(super) const ROUTER_REMEDY: &str = "Correct what the node's condition PodNetwork names and restart it, or do without policies by `--pod-network shim`.";
 
 const NOT_READY: &str = "NodeNotReady";
+const DISK_REMEDY: &str =
+    "See `dmesg` on its host, and repair the disk. The node is ready again once it can write there.";
 
 pub(super) fn cordoned(node: &Node) -> Finding {
     Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods")
@@ -93,16 +96,17 @@ impl View<'_> {
     fn unready_node(&self, node: &Node) -> Option<Finding> {
         let ready = condition(&node.status.conditions, "Ready");
         let status = ready.map_or("", |ready| &ready.status);
+        let has_failed_disk = ready.is_some_and(|ready| ready.reason == DISK_FAILURE);
         // A new node takes a while to become ready. The status Unknown shows that it has fallen silent instead.
-        if status != "Unknown" && !self.is_older(node.metadata.creation_timestamp, GRACE * 4) {
+        if status != "Unknown" && !has_failed_disk && !self.is_older(node.metadata.creation_timestamp, GRACE * 4) {
             return None;
         }
         let since = ready.and_then(|ready| ready.last_transition_time).or(node.metadata.creation_timestamp);
         let age = self.age(since);
         let message = ready.map_or("its agent has never reported", |ready| &ready.message);
         let mut finding = if status == "False" {
-            Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}"))
-                .remedy("See the log of its agent, or kubelet.")
+            let remedy = if has_failed_disk { DISK_REMEDY } else { "See the log of its agent, or kubelet." };
+            Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}")).remedy(remedy)
         } else {
             Finding::error(&node.key(), NOT_READY, format!("it has been unreachable for {age}: {message}"))
                 .remedy("Check its power, network and agent. If it is gone for good, delete the node.")

@@ -101,6 +101,11 @@ impl Inbox {
         self.notify.notify_one();
     }
 
+    /// Makes the worker publish the status again, after a change of its node.
+    pub(super) fn wake(&self) {
+        self.notify.notify_one();
+    }
+
     pub(super) fn take(&self) -> Messages {
         std::mem::take(&mut *self.lock())
     }

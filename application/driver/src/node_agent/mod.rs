@@ -10,6 +10,7 @@
 mod claim_directories;
 mod config;
 mod context;
+mod disk_monitor;
 mod effects;
 mod events;
 mod evictions;
@@ -184,6 +185,7 @@ impl Agent {
             registry: Arc::new(Registry::default()),
             last_usage: std::sync::Mutex::default(),
             disks: watch::Sender::default(),
+            disk_state: disk_monitor::DiskState::default(),
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),
             client,
@@ -231,6 +233,9 @@ impl Agent {
             |store| shared.spawner.spawn("agent-images", Box::pin(image_collection::run(shared.clone(), store)));
         let _collections: Vec<_> =
             shared.runtimes.values().filter_map(|runtime| runtime.images()).map(collect).collect();
+        let disks: Vec<_> = shared.runtimes.values().flat_map(|runtime| runtime.disks()).collect();
+        let _disk_monitor = (!disks.is_empty())
+            .then(|| shared.spawner.spawn("agent-disks", Box::pin(disk_monitor::run(shared.clone(), disks))));
         let evictions =
             shared.spawner.spawn("agent-evictions", Box::pin(evictions::run(shared.clone(), self.eviction.clone())));
         let request = tokio::select! {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Part, WriteOptions};
 pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
+use steersman_application::disk_health;
 use steersman_domain::meta::set_condition;
 use steersman_domain::usage::{NodeUsage, USAGE};
 use steersman_domain::{
@@ -79,7 +80,8 @@ fn desired_status(
     status.runtime_handlers =
         handlers.map(|h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
     let ready = Condition::new("Ready", true, "KubeletReady", "the agent is posting ready status", now);
-    for mut condition in conditions.iter().cloned().chain([ready]) {
+    let is_ready = conditions.iter().all(|condition| condition.kind != "Ready");
+    for mut condition in conditions.iter().cloned().chain(is_ready.then_some(ready)) {
         condition.last_transition_time = condition.last_transition_time.or(Some(now));
         let kind = condition.kind.clone();
         set_condition(&mut status.conditions, condition);
@@ -167,6 +169,7 @@ struct StatusInput {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = NodeTaskState::default();
     let mut pressure = shared.pressure.subscribe();
+    let mut disk_failure = shared.disk_state.subscribe();
     loop {
         let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE;
         let result = {
@@ -207,6 +210,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         tokio::select! {
             biased;
             _ = pressure.changed() => {}
+            _ = disk_failure.changed() => {}
             () = shared.clock.sleep(wait) => {}
         }
     }
@@ -244,6 +248,7 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     let (existing, revision) = existing.unzip();
     let mut conditions = Vec::from(shared.pressure.borrow().conditions());
     conditions.extend(shared.traffic.conditions());
+    conditions.extend(shared.disk_state.failure().as_ref().map(disk_health::node_condition));
     let mut handlers = Vec::new();
     for (handler, runtime) in &shared.runtimes {
         let status = async { (runtime.conditions().await, runtime.is_available().await) };

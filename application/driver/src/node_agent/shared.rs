@@ -3,6 +3,7 @@
 
 use super::claim_directories::ClaimDirectories;
 use super::config::AgentConfig;
+use super::disk_monitor::DiskState;
 use super::events::EventRecord;
 use super::lease_fence::LeaseFence;
 use super::registry::Registry;
@@ -44,6 +45,7 @@ pub(super) struct Shared {
     /// The usage within the last completed window.
     pub(super) last_usage: Mutex<Option<NodeUsage>>,
     pub(super) disks: watch::Sender<DiskScan>,
+    pub(super) disk_state: DiskState,
     pub(super) fence: LeaseFence,
     pub(super) pressure: watch::Sender<Pressure>,
 }

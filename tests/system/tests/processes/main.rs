@@ -5,6 +5,7 @@ mod background;
 mod backups;
 mod dns;
 mod durability;
+mod failing_disk;
 mod faults;
 mod former_nodes;
 mod host_check;

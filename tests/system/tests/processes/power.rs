@@ -3,6 +3,7 @@
 
 use super::TIMEOUT;
 use super::durability::{Backend, check_durability, client};
+use super::failing_disk::why;
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -173,6 +174,9 @@ async fn try_failed_sync(backend: Backend) -> Option<()> {
     disk.exhaust();
     let (mut made, refused) = fill(&admin, 1_000).await;
     assert!(refused.contains("no more changes until a restart"), "{refused}");
+    if matches!(backend, Backend::Raft) {
+        until(TIMEOUT, "the cause is named", || why(&up).contains("it has stopped writing its store"), || why(&up));
+    }
     disk.free_sectors();
     let again_refused = put(&admin, "map-late", 10).await.expect_err("the state of the disk is unknown").to_string();
     assert!(again_refused.contains("no more changes until a restart"), "{again_refused}");

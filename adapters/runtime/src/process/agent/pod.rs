@@ -23,6 +23,8 @@ pub(super) struct Pod {
     pub(super) sandbox: SandboxFile,
     pub(super) dir: PathBuf,
     containers: Mutex<Vec<ContainerState>>,
+    /// The shim as it was last read from the disk.
+    last_shim: Mutex<Option<ProcessId>>,
     /// The connection to the shim. Locked while connecting, so that there is only one.
     connection: tokio::sync::Mutex<Option<Arc<ShimConnection>>>,
     /// Locked while the shim starts or ends and while the directory is cleared. File operations
@@ -50,6 +52,7 @@ impl Pod {
             released,
             dir,
             containers: Mutex::new(containers),
+            last_shim: Mutex::default(),
             connection: tokio::sync::Mutex::default(),
             starting: Arc::default(),
             removing: AtomicBool::new(false),
@@ -130,9 +133,15 @@ impl Pod {
         self.record_state(inner, ContainerState { exit: Some(exit), ..stopped });
     }
 
-    /// Returns the process of its shim, if one was started.
+    /// Returns the process of its shim, if one was started. A disk that gives errors must not hide a running shim,
+    /// which would then never be stopped.
     pub(super) fn shim(&self) -> Option<ProcessId> {
-        record::read_json(&self.dir.join(layout::SHIM)).ok().flatten()
+        let read = record::read_json(&self.dir.join(layout::SHIM));
+        let mut last = self.last_shim.lock();
+        if let Ok(shim) = read {
+            *last = shim;
+        }
+        last.clone()
     }
 
     /// Returns the connection to the shim, and connects if necessary. `Unavailable` if the shim is

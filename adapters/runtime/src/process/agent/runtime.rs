@@ -2,6 +2,7 @@
 
 use super::pod::unexpected;
 use super::{ProcessRuntime, image_launch, launch, logs, network, streams, volumes};
+use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
 use crate::process::{cgroup, disk_usage, headroom, usage};
 use async_trait::async_trait;
@@ -9,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
-    ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
+    ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions,
     Statistics, StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
@@ -74,6 +75,15 @@ impl Runtime for ProcessRuntime {
 
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
         Some(Arc::new(self.inner.images.clone()?))
+    }
+
+    fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
+        let mut disks: Vec<Arc<dyn DiskCheck>> = vec![Arc::new(CheckedDirectory(self.inner.config.data_dir.clone()))];
+        // The images may have a disk of their own.
+        if let Some(images) = &self.inner.images {
+            disks.push(Arc::new(CheckedDirectory(images.directory().to_owned())));
+        }
+        disks
     }
 
     async fn is_available(&self) -> bool {

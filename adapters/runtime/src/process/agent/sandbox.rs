@@ -97,6 +97,7 @@ impl Inner {
         let inner = self.clone();
         // Waits for the disk without a lock that other pods need.
         let written = tokio::task::spawn_blocking(move || {
+            inner.store_last_address();
             let renewed = inner.renew(&pod, sandbox);
             if ip != old_ip {
                 inner.addresses.lock().free(if renewed.is_ok() { old_ip } else { ip });
@@ -182,21 +183,23 @@ impl Inner {
     }
 
     fn allocate(&self, subnet: Ipv4Addr) -> Result<Ipv4Addr, RuntimeError> {
-        let mut addresses = self.addresses.lock();
         // Pods of a crashed cluster may still use addresses in this range.
-        let ip = addresses.allocate(subnet, claim::is_claimed).ok_or_else(|| {
+        self.addresses.lock().allocate(subnet, claim::is_claimed).ok_or_else(|| {
             RuntimeError::Unavailable(format!(
                 "all 254 pod addresses of {subnet}/24 are in use: remove pods or add a node"
             ))
-        })?;
-        // Only affects the order of addresses, so a failure is harmless. The file is overwritten in
-        // place: ext4 writes a truncated file to the disk when it is closed.
+        })
+    }
+
+    /// Stores the last assigned address. That only affects the order of addresses, so a failure is harmless. Blocks.
+    fn store_last_address(&self) {
+        let last = format!("{:03}", self.addresses.lock().last());
+        // The file is overwritten in place: ext4 writes a truncated file to the disk when it is closed.
         let path = self.config.data_dir.join("next-address");
         let file = fs::File::options().write(true).create(true).truncate(false).open(path);
-        if let Err(error) = file.and_then(|mut file| file.write_all(format!("{:03}", addresses.last()).as_bytes())) {
+        if let Err(error) = file.and_then(|mut file| file.write_all(last.as_bytes())) {
             tracing::warn!(%error, "cannot store the last pod address");
         }
-        Ok(ip)
     }
 
     /// Starts the shim of a pod, and connects to it.

@@ -14,7 +14,7 @@ use steersman_application::sandbox::namespaces;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
-use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str};
+use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Node, Pod, PodPhase, RuntimeClass, Service, Str, Uid};
 
 /// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
 /// last one.
@@ -65,6 +65,10 @@ fn check_system(context: &Context) -> Result<(), Block> {
 async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
     let shared = &context.shared;
     let pod = &context.pod;
+    if let Some(failure) = shared.disk_state.failure() {
+        let message = format!("node {} is not ready, since {failure}", shared.config.node_name);
+        return Err(context.block("ContainerCreating", message, DEPENDENCY_RETRY_INTERVAL));
+    }
     // A kubelet fails such a pod. Its controller would then replace it at once, again and again.
     let obstacle = shared.pressure.borrow().obstacle(pod).filter(|_| pod.status.phase == PodPhase::Pending);
     if let Some(condition) = obstacle {
@@ -201,11 +205,24 @@ fn main_container(pod: &Pod) -> Str {
 
 /// Removes the sandbox with all its containers.
 pub(in crate::node_agent) async fn remove_sandbox(context: Context, runtime: Arc<dyn Runtime>) {
-    let outcome = guarded(runtime.remove_sandbox(&context.pod.metadata.uid)).await;
+    let uid = &context.pod.metadata.uid;
+    let disk = &context.shared.disk_state;
+    let mut outcome = guarded(runtime.remove_sandbox(uid)).await;
+    // Mere files on a failed disk must not keep the replacement of the pod waiting.
+    if outcome.is_err() && disk.failure().is_some() && have_containers_ended(&*runtime, uid).await {
+        disk.remove_later(runtime, uid.clone());
+        outcome = Ok(());
+    }
     if let Err(error) = &outcome {
         context.record_event(EventRecord::warning("FailedKillPod", "", format!("error killing pod: {error}")));
     }
     context.inbox.push(Observation::Removed(outcome.map_err(|e| e.to_string())));
+}
+
+async fn have_containers_ended(runtime: &dyn Runtime, pod: &Uid) -> bool {
+    let Ok(sandboxes) = guarded(runtime.sandboxes()).await else { return false };
+    let mut containers = sandboxes.iter().filter(|it| it.spec.uid == *pod).flat_map(|it| &it.containers);
+    containers.all(|container| container.exit.is_some())
 }
 
 /// Releases the address and volumes of a terminated pod, after all proxies have removed it.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
 use steersman_domain::ports::{
-    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
+    Clock, ContainerRecord, ContainerSpec, DiskCheck, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
     ImageStore, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord,
     SandboxSpec, Unhealthy, VolumeContent,
 };
@@ -59,6 +59,8 @@ pub(super) struct ScriptedRuntime {
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
     pub(super) accepts_credentials: AtomicBool,
     pub(super) images: Mutex<Option<Arc<dyn ImageStore>>>,
+    /// While one of them fails, no sandbox can be removed.
+    pub(super) disks: Mutex<Vec<Arc<dyn DiskCheck>>>,
 }
 
 #[async_trait::async_trait]
@@ -90,6 +92,10 @@ impl Runtime for ScriptedRuntime {
 
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
         self.images.lock().unwrap().clone()
+    }
+
+    fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
+        self.disks.lock().unwrap().clone()
     }
 
     async fn conditions(&self) -> Vec<Condition> {
@@ -155,6 +161,9 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        for disk in self.disks() {
+            disk.check().await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+        }
         self.journal.record(format!("remove {pod}"));
         self.inner.remove_sandbox(pod).await
     }
@@ -240,6 +249,7 @@ impl AgentFixture {
             refusals: Mutex::default(),
             starts: Mutex::default(),
             images: Mutex::default(),
+            disks: Mutex::default(),
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());

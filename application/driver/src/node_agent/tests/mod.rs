@@ -7,6 +7,7 @@ mod claims;
 mod clocks;
 mod conformance;
 mod crash;
+mod disks;
 mod drain;
 mod fixture;
 mod images;

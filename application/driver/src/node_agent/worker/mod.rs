@@ -17,6 +17,7 @@ use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::disk_health::withhold_readiness;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{
     Observation, PodRuntimeState, Resize, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
@@ -255,6 +256,9 @@ impl Worker {
         let mut status = status(&self.pod, &self.status, &self.state, &self.shared.config.host_ips, now);
         if !self.status.phase.is_terminal() {
             self.resize.report(&self.pod, &self.state, &mut status, now);
+        }
+        if self.shared.disk_state.failure().is_some() {
+            withhold_readiness(&mut status, &self.status, now);
         }
         status
     }

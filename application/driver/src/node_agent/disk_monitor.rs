@@ -1,0 +1,106 @@
+//! Checks the disks of a node. While one has failed, the node and its pods are not ready, and no pod starts.
+//! `steersman_application::disk_health` decides.
+
+use super::shared::Shared;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use steersman_application::disk_health::{CHECK_TIMEOUT, CheckResult, DiskHealth};
+use steersman_domain::ports::{DiskCheck, Runtime};
+use steersman_domain::{Str, Uid};
+use tokio::sync::watch;
+
+/// The sandbox of a pod that is gone.
+type Leftover = (Arc<dyn Runtime>, Uid);
+
+/// The state that the monitor shares with the other tasks of the agent.
+#[derive(Default)]
+pub(super) struct DiskState {
+    failure: watch::Sender<Option<Str>>,
+    /// Sandboxes whose files the failed disk could not remove. No pod starts meanwhile, which limits their number.
+    leftovers: Mutex<Vec<Leftover>>,
+}
+
+impl DiskState {
+    /// Returns the description of the failure, or `None` if the disks work.
+    pub(super) fn failure(&self) -> Option<Str> {
+        self.failure.borrow().clone()
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<Str>> {
+        self.failure.subscribe()
+    }
+
+    /// Leaves the removal of a sandbox without running containers until the disk works again.
+    pub(super) fn remove_later(&self, runtime: Arc<dyn Runtime>, pod: Uid) {
+        self.leftovers().push((runtime, pod));
+    }
+
+    fn leftovers(&self) -> MutexGuard<'_, Vec<Leftover>> {
+        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(shared: Arc<Shared>, disks: Vec<Arc<dyn DiskCheck>>) {
+    let mut health = DiskHealth::default();
+    loop {
+        shared.clock.sleep(health.delay()).await;
+        let result = check_all(&shared, &disks, &mut health).await;
+        health.observe(result);
+        publish(&shared, &health);
+        if health.failure().is_none() {
+            remove_leftovers(&shared).await;
+        }
+    }
+}
+
+/// Checks the disks in turn. A check that hangs is reported at once, and then awaited: it occupies a thread, and so
+/// would each further one.
+async fn check_all(shared: &Shared, disks: &[Arc<dyn DiskCheck>], health: &mut DiskHealth) -> CheckResult {
+    let started = shared.clock.monotonic();
+    for disk in disks {
+        let directory = disk.directory().display().to_string();
+        let mut check = pin!(disk.check());
+        let checked = tokio::select! {
+            biased;
+            checked = &mut check => checked,
+            () = shared.clock.sleep(CHECK_TIMEOUT) => {
+                let seconds = CHECK_TIMEOUT.as_secs();
+                let message = format!("its disk hangs: a write to {directory} has not ended within {seconds}s");
+                health.observe(CheckResult::Hangs(message.into()));
+                publish(shared, health);
+                check.await
+            }
+        };
+        if let Err(error) = checked {
+            return CheckResult::Failed(format!("its disk fails: cannot write to {directory}: {error}").into());
+        }
+    }
+    CheckResult::Passed(shared.clock.monotonic().saturating_sub(started))
+}
+
+/// Tells the other tasks of a change.
+fn publish(shared: &Shared, health: &DiskHealth) {
+    if shared.disk_state.failure().as_ref() == health.failure() {
+        return;
+    }
+    shared.disk_state.failure.send_replace(health.failure().cloned());
+    for (inbox, _) in shared.registry.all() {
+        inbox.wake();
+    }
+    let node = &shared.config.node_name;
+    match health.failure() {
+        Some(failure) => tracing::error!(%node, "the node is not ready: {failure}"),
+        None => tracing::warn!(%node, "the disk of the node works again"),
+    }
+}
+
+async fn remove_leftovers(shared: &Shared) {
+    let leftovers = std::mem::take(&mut *shared.disk_state.leftovers());
+    for (runtime, pod) in leftovers {
+        if let Err(error) = runtime.remove_sandbox(&pod).await {
+            tracing::warn!(%pod, %error, "cannot remove the files of a deleted pod, retrying");
+            shared.disk_state.remove_later(runtime, pod);
+        }
+    }
+}
