@@ -186,3 +186,107 @@ impl Drop for Lan {
         }
     }
 }
+
+/// Hosts in private networks of their own, which reach each other only through NAT. No host reaches its own public
+/// address, and nothing leads to the machine. Dropping it removes them.
+#[derive(Debug)]
+pub struct Internet {
+    /// Namespaces of the router and of the hosts.
+    router: String,
+    hosts: Vec<String>,
+}
+
+impl Internet {
+    /// Creates `count` hosts, which have no public address yet; `tag` makes their names unique per test.
+    ///
+    /// # Panics
+    /// When the system does not allow it.
+    #[must_use]
+    pub fn new(tag: &str, count: usize) -> Self {
+        let name = |suffix: &str| format!("steer-{tag}-{}-{suffix}", std::process::id());
+        let all = Internet { router: name("router"), hosts: (0..count).map(|host| name(&host.to_string())).collect() };
+        ip(&["netns", "add", &all.router]);
+        in_namespace(&all.router, || {
+            std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").expect("a namespace has its own setting");
+            nft(&["table ip wall { chain passing { type filter hook forward priority 0; policy drop; \
+                ct status dnat accept; }; }"]);
+        });
+        for (number, host) in all.hosts.iter().enumerate() {
+            let port = format!("port-{number}");
+            let private = all.private_address(number);
+            let gateway = Ipv4Addr::from_bits(private.to_bits() - 1);
+            ip(&["netns", "add", host]);
+            ip(&["-n", host, "link", "set", "lo", "up"]);
+            ip(&["-n", host, "link", "add", "uplink", "type", "veth", "peer", "name", &port, "netns", &all.router]);
+            ip(&["-n", &all.router, "address", "add", &format!("{gateway}/24"), "dev", &port]);
+            ip(&["-n", &all.router, "link", "set", &port, "up"]);
+            ip(&["-n", host, "address", "add", &format!("{private}/24"), "dev", "uplink"]);
+            ip(&["-n", host, "link", "set", "uplink", "up"]);
+            ip(&["-n", host, "route", "add", "default", "via", &gateway.to_string()]);
+        }
+        all
+    }
+
+    /// Returns the only address that a host has itself.
+    #[must_use]
+    pub fn private_address(&self, host: usize) -> Ipv4Addr {
+        Ipv4Addr::new(10, 213, u8::try_from(host).expect("a few hosts"), 2)
+    }
+
+    /// Puts a host behind one-to-one NAT, like a cloud machine. Its earlier public address leads nowhere.
+    pub fn translate(&self, host: usize, public: Ipv4Addr) {
+        let private = self.private_address(host);
+        let arriving = format!("iifname != \"port-{host}\" ip daddr {public} dnat to {private};");
+        self.set_nat(host, &arriving, &format!("ip saddr {private} snat to {public};"));
+    }
+
+    /// Puts a host behind a router that masquerades it, so that no other host can connect to it.
+    pub fn masquerade(&self, host: usize, public: Ipv4Addr) {
+        self.set_nat(host, "", &format!("ip saddr {} snat to {public} random;", self.private_address(host)));
+    }
+
+    fn set_nat(&self, host: usize, arriving: &str, leaving: &str) {
+        let table = format!("table ip host-{host}");
+        let rules = format!(
+            "add {table}; flush {table}; {table} {{ \
+                chain arriving {{ type nat hook prerouting priority -100; {arriving} }}; \
+                chain leaving {{ type nat hook postrouting priority 100; {leaving} }}; }}"
+        );
+        in_namespace(&self.router, || nft(&[&rules]));
+    }
+
+    /// As [`Hosts::on`].
+    ///
+    /// # Panics
+    /// As there.
+    pub fn on<T: Send>(&self, host: usize, run: impl FnOnce() -> T + Send) -> T {
+        in_namespace(&self.hosts[host], run)
+    }
+}
+
+impl Drop for Internet {
+    fn drop(&mut self) {
+        for name in self.hosts.iter().chain([&self.router]) {
+            // It may not have been created.
+            let _removed = Command::new("ip").args(["netns", "delete", name]).stderr(Stdio::null()).status();
+        }
+    }
+}
+
+/// Gives the namespace of this thread a firewall that decides like Debian's ufw after `ufw enable` and `ufw allow
+/// PORT/tcp` for these ports. It is stricter only in dropping DHCP, multicast and ICMPv6.
+///
+/// The real ufw is not used, since it finds iptables and its own files only at their installed paths.
+pub fn enable_ufw(tcp_ports: &[u16]) {
+    let allowed: Vec<String> = tcp_ports.iter().map(|port| format!("tcp dport {port} accept;")).collect();
+    let allowed = allowed.join(" ");
+    let icmp = "icmp type { destination-unreachable, time-exceeded, parameter-problem, echo-request } accept;";
+    nft(&[&format!(
+        "table inet ufw {{ \
+            chain input {{ type filter hook input priority 0; policy drop; iifname lo accept; \
+                ct state related,established accept; ct state invalid drop; {icmp} \
+                fib daddr type != local drop; {allowed} }}; \
+            chain forward {{ type filter hook forward priority 0; policy drop; \
+                ct state related,established accept; {icmp} }}; }}"
+    )]);
+}

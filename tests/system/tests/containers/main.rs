@@ -10,6 +10,7 @@ mod backups;
 #[expect(dead_code, reason = "the tests of the dashboard use the rest")]
 mod browser;
 mod catalog;
+mod cloud;
 mod collectors;
 mod draining;
 mod fields;
