@@ -78,6 +78,10 @@ entity! {
 }
 
 impl Node {
+    /// The type of the condition that is true while a process or loop of the node has ended or hangs. A node gets the
+    /// condition with its first such fault. A runtime may return any number of them, which the agent combines.
+    pub const PART_DOWN: &'static str = "PartDown";
+
     /// Returns whether the agent reports the node as ready.
     pub fn is_ready(&self) -> bool {
         meta::condition(&self.status.conditions, "Ready").is_some_and(Condition::is_true)

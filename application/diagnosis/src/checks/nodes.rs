@@ -36,6 +36,7 @@ fn remedy_for(condition: &Condition) -> Option<&'static str> {
         LINK_DOWN => {
             "Open that TCP port in the firewall of that host, and check the address. --tunnel-port sets the port."
         }
+        Node::PART_DOWN => "See the log of steer on its host. If this lasts, restart steer there.",
         "LoopbackAddress" => {
             "Restart it with an address that the other hosts reach. `ip address` on its host lists them."
         }
