@@ -2,19 +2,27 @@
 //! tried again: a probe, a call of a runtime, an object of a controller, a pod of the scheduler. If
 //! there is none, the [`Supervisor`] starts the whole loop again.
 //!
+//! A blocked thread cannot be ended, and a call that hangs may still take effect. The supervisor reports
+//! those faults instead (`hangs`).
+//!
 //! Nothing is caught in virtual time. A panic there is a failed assertion or the unexpected call of a
 //! mock, and has to fail the test.
 
+mod hangs;
+mod ports;
+
 use crate::spawner::Task;
 use crate::virtual_time;
+use hangs::Activities;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
-use steersman_domain::Backoff;
 use steersman_domain::ports::Clock;
+use steersman_domain::{Backoff, Condition, Node, Time};
+use tokio::sync::watch;
 
 /// Delay before a loop that has panicked starts again.
 const RESTART: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
@@ -67,11 +75,13 @@ pub(crate) async fn within<T>(
     result.inspect_err(|panic| tracing::error!(adapter, %panic, "an adapter panicked")).ok()
 }
 
-/// Runs the loops of a server, and knows which of them do not run. Clones share that knowledge.
+/// Runs the loops of a server, an agent or a network, and knows which of them do not run. Clones share that knowledge.
 #[derive(Clone)]
 pub struct Supervisor {
     clock: Arc<dyn Clock>,
     problems: Arc<Mutex<Vec<Weak<str>>>>,
+    reports: watch::Sender<()>,
+    activities: Arc<Mutex<Activities>>,
 }
 
 impl std::fmt::Debug for Supervisor {
@@ -90,7 +100,7 @@ pub struct Problem {
 impl Supervisor {
     /// Creates a supervisor without loops.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Supervisor { clock, problems: Arc::default() }
+        Supervisor { clock, problems: Arc::default(), reports: watch::Sender::new(()), activities: Arc::default() }
     }
 
     /// Returns the clock.
@@ -107,7 +117,7 @@ impl Supervisor {
             loop {
                 let started = this.clock.monotonic();
                 let run = pin!(async { start().await });
-                let Err(panic) = catch_async(run).await else { return };
+                let Err(panic) = catch_async(this.watch_polls(name, run)).await else { return };
                 if this.clock.monotonic().saturating_sub(started) > RESET_TIME {
                     pause = RESTART.first;
                 }
@@ -123,8 +133,8 @@ impl Supervisor {
     pub fn once(&self, name: &'static str, task: Task) -> Task {
         let this = self.clone();
         Box::pin(async move {
-            let Err(panic) = catch_async(task).await else { return };
-            tracing::error!(name, %panic, "a loop panicked: restart this server");
+            let Err(panic) = catch_async(this.watch_polls(name, task)).await else { return };
+            tracing::error!(name, %panic, "a loop panicked, and cannot start again in this process");
             let _problem = this.report(&format!("the loop {name} has ended with a panic"));
             pending().await
         })
@@ -136,7 +146,26 @@ impl Supervisor {
         let mut problems = self.lock();
         problems.retain(|problem| problem.strong_count() > 0);
         problems.push(Arc::downgrade(&text));
+        drop(problems);
+        self.reports.send_replace(());
         Problem { _text: text }
+    }
+
+    /// Logs a fault that nothing in this process can mend, and reports it until the future is dropped.
+    pub async fn give_up(&self, text: &str) {
+        tracing::error!("{text}");
+        let _problem = self.report(text);
+        pending().await
+    }
+
+    /// Returns a receiver that sees a change for each new problem.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.reports.subscribe()
+    }
+
+    /// Returns a condition [`Node::PART_DOWN`] for each problem.
+    pub fn conditions(&self) -> Vec<Condition> {
+        self.problems().iter().map(|problem| part_down(true, problem)).collect()
     }
 
     /// Returns the reasons why the server is not live.
@@ -146,6 +175,15 @@ impl Supervisor {
 
     fn lock(&self) -> MutexGuard<'_, Vec<Weak<str>>> {
         self.problems.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the condition [`Node::PART_DOWN`]. The agent sets the time of a change.
+pub(crate) fn part_down(is_down: bool, message: &str) -> Condition {
+    let reason = if is_down { "EndedOrHangs" } else { "NoneDown" };
+    Condition {
+        last_transition_time: None,
+        ..Condition::new(Node::PART_DOWN, is_down, reason, message, Time::default())
     }
 }
 

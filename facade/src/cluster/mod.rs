@@ -11,6 +11,8 @@ mod cluster_cidr;
 mod data_dir_lease;
 mod endpoint;
 mod former_nodes;
+#[cfg(test)]
+mod hang_tests;
 pub(crate) mod host_ports;
 mod kubeconfig;
 mod lease;

@@ -190,6 +190,7 @@ pub(super) async fn start_nodes(
         entropy: core.entropy.clone(),
         function_spawner: options.functions_on.clone().map_or_else(|| spawner.clone(), TokioSpawner::new),
         spawner,
+        supervisor: core.supervisor.clone(),
         logs: core.logs.clone(),
         functions: Some(cluster.functions.clone()),
         mailboxes: Mailboxes { board: cluster.functions.board.clone(), remote: None, open: None },

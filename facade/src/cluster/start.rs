@@ -35,6 +35,7 @@ use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, M
 use steersman_driver::api::{ApiBuilder, ApiConfig, ServiceCidr};
 use steersman_driver::leadership::term_of;
 use steersman_driver::node_agent::Stop;
+use steersman_driver::supervision::Supervisor;
 use steersman_driver::usage_history;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{ApiService, LogRelay, ServiceConfig};
@@ -328,7 +329,10 @@ async fn core(
     };
     // The webhooks of a mirror's definitions are in the network of its source.
     let has_network = options.api_server.mirror.is_none();
-    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network };
+    let supervisor = Supervisor::new(clock.clone());
+    let store = supervisor.watch_store(store);
+    let consensus = supervisor.watch_consensus(consensus);
+    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network, supervisor };
     let core = options.core(ports, options.pod_runtime(), service_cidr);
     if let Some(authority) = authority {
         publish_certificate(authority, &core);
@@ -381,7 +385,7 @@ async fn consensus(
     Ok(Arc::new(group))
 }
 
-/// Starts the tasks of the leader, the routes to functions, and the watch on the other servers.
+/// Starts the tasks of the leader, the routes to functions, and the watches for hangs and on the other servers.
 fn spawn_loops(
     core: &Arc<Core>,
     functions: &Functions,
@@ -393,6 +397,7 @@ fn spawn_loops(
     let functions = functions.clone();
     let has_peers = servers.peers.is_some();
     let mut tasks = vec![
+        core.supervisor.find_hangs(),
         core.supervised("leader", move |core| core.run_when_leader(spawner.clone())),
         core.supervised("routes", move |_| functions.route()),
         core.supervised("heartbeats", move |core| servers.clone().sync_heartbeats(core)),

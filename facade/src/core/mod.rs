@@ -67,6 +67,7 @@ pub(crate) struct CorePorts {
     pub(crate) authority: Option<Arc<Authority>>,
     /// False in virtual time, where no webhook can be called.
     pub(crate) has_network: bool,
+    pub(crate) supervisor: Supervisor,
 }
 
 /// The parts that the components of a cluster share.
@@ -113,13 +114,12 @@ impl Core {
         acme: Option<acme::AcmeSettings>,
         configure: impl FnOnce(ApiBuilder) -> ApiBuilder,
     ) -> Self {
-        let CorePorts { store, clock, entropy, consensus, authority, has_network } = ports;
+        let CorePorts { store, clock, entropy, consensus, authority, has_network, supervisor } = ports;
         let logs = Arc::new(LogRegistry::default());
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
         let records = Records::default();
         let reasons = ReasonLog::default();
-        let supervisor = Supervisor::new(clock.clone());
         let explainer = Arc::new(RecordExplainer {
             records: records.clone(),
             reasons: reasons.clone(),

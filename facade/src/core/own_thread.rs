@@ -4,21 +4,12 @@
 //! The task still uses the timers and sockets of the runtime. A thread cannot be killed: a blocked one is
 //! left behind, and ends when the decision returns.
 
-use parking_lot::Mutex;
-use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
-use std::time::Duration;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Time without a return to the executor after which a task counts as blocked. A slow scheduler may need
-/// seconds for a batch of pods.
-const BLOCKED_AFTER: Duration = Duration::from_secs(30);
-/// Interval at which the thread is checked.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Unoptimised builds of deeply nested async code need more than the default stack.
 const STACK_SIZE: usize = 16 << 20;
 
@@ -29,40 +20,11 @@ const STACK_SIZE: usize = 16 << 20;
 pub(crate) fn on_own_thread(name: &'static str, task: Task, supervisor: Supervisor) -> Task {
     Box::pin(async move {
         let Ok(runtime) = Handle::try_current() else { return task.await };
-        let busy_since = Arc::new(Mutex::new(None));
-        let task = note_polls(task, supervisor.clone(), busy_since.clone());
-        let mut ended = start_thread(name, task, runtime);
-        let clock = supervisor.clock();
-        let mut problem = None;
-        loop {
-            tokio::select! {
-                biased;
-                result = &mut ended => match result {
-                    Ok(Err(panic)) => resume_unwind(panic),
-                    Ok(Ok(())) | Err(_) => return,
-                },
-                () = clock.sleep(CHECK_INTERVAL) => {}
-            }
-            let since = *busy_since.lock();
-            let is_blocked = since.is_some_and(|since| clock.monotonic().saturating_sub(since) >= BLOCKED_AFTER);
-            if !is_blocked {
-                problem = None;
-            } else if problem.is_none() {
-                tracing::error!(name, "a loop is blocked: a decision of the host program does not return");
-                problem = Some(supervisor.report(&format!("the loop {name} is blocked in a decision")));
-            }
+        let task = Box::pin(supervisor.watch_polls(name, task));
+        if let Ok(Err(panic)) = start_thread(name, task, runtime).await {
+            resume_unwind(panic);
         }
     })
-}
-
-/// Returns a task that keeps the start of its current poll in `busy_since`.
-fn note_polls(mut task: Task, supervisor: Supervisor, busy_since: Arc<Mutex<Option<Duration>>>) -> Task {
-    Box::pin(poll_fn(move |context| {
-        *busy_since.lock() = Some(supervisor.clock().monotonic());
-        let polled = task.as_mut().poll(context);
-        *busy_since.lock() = None;
-        polled
-    }))
 }
 
 /// Runs a task until it ends or the receiver of its result is dropped.
@@ -89,7 +51,9 @@ fn start_thread(name: &str, task: Task, runtime: Handle) -> oneshot::Receiver<st
 mod tests {
     use super::*;
     use std::future::pending;
+    use std::sync::Arc;
     use std::task::{Context, Waker};
+    use std::time::Duration;
     use steersman_domain::testing::ManualClock;
 
     #[tokio::test]
@@ -106,18 +70,22 @@ mod tests {
             pending().await
         };
         let mut task = on_own_thread("slow", Box::pin(decide), supervisor.clone());
-        let mut problems_after = |time| {
-            clock.advance(time);
-            assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(task.as_mut().poll(&mut context).is_pending());
+        let mut checks = supervisor.find_hangs();
+        let mut problems_after = |seconds| {
+            for _ in 0..seconds {
+                assert!(checks.as_mut().poll(&mut context).is_pending());
+                clock.advance(Duration::from_secs(1));
+            }
             supervisor.problems()
         };
-        problems_after(Duration::ZERO);
         blocked.await.expect("it starts");
-        assert!(problems_after(BLOCKED_AFTER - CHECK_INTERVAL).is_empty());
-        assert_eq!(problems_after(CHECK_INTERVAL), [Arc::from("the loop slow is blocked in a decision")]);
+        assert!(problems_after(29).is_empty());
+        assert_eq!(problems_after(2), [Arc::from("the loop slow is blocked")]);
 
         release.send(()).expect("it waits");
-        while !problems_after(CHECK_INTERVAL).is_empty() {
+        while !problems_after(1).is_empty() {
             tokio::task::yield_now().await;
         }
         drop(task);

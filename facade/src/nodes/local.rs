@@ -29,6 +29,7 @@ use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, Ended, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop,
     TrafficDrain,
 };
+use steersman_driver::supervision::Supervisor;
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_network::AddressRange;
 use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics};
@@ -58,6 +59,8 @@ pub(crate) struct NodePorts {
     pub(crate) spawner: TokioSpawner,
     /// Executor of functions.
     pub(crate) function_spawner: TokioSpawner,
+    /// The supervisor of this process, whose problems every node reports.
+    pub(crate) supervisor: Supervisor,
     pub(crate) logs: Arc<LogRegistry>,
     /// `None`: the nodes of this process run no functions.
     pub(crate) functions: Option<Functions>,
@@ -360,8 +363,9 @@ impl NodePorts {
         let sysctls = self.allowed_unsafe_sysctls.clone();
         let adapters = self.adapters.clone();
         let clock = self.clock.clone();
+        let supervisor = self.supervisor.clone();
         let new_agent = move || {
-            Agent::with_monitors(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in))
+            Agent::supervised(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in), supervisor.clone())
                 .with_eviction(eviction.clone())
                 .with_unsafe_sysctls(sysctls.clone())
         };
@@ -369,6 +373,7 @@ impl NodePorts {
         let first_logs: Arc<dyn LogSource> = log_source(&first);
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
+        let supervisor = self.supervisor.clone();
         let task = spawn(async move {
             let mut agent = first;
             let mut source = first_logs;
@@ -376,7 +381,7 @@ impl NodePorts {
             loop {
                 let started = clock.monotonic();
                 let mut running = JoinSet::new();
-                running.spawn(run(agent, stop.clone()));
+                running.spawn(supervisor.watch_polls("agent", Box::pin(run(agent, stop.clone()))));
                 // An agent whose main task panicked returns no result.
                 let ended = running.join_next().await.and_then(Result::ok).unwrap_or(Ended::Panicked);
                 logs.unregister(&name, &source);

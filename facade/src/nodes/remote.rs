@@ -7,10 +7,10 @@ mod uplink;
 use self::credentials::{
     Admission, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_cluster_cidr, stored_name,
 };
-use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
+use self::uplink::mailboxes;
 use crate::certificates::CertificateExpiries;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
-use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
+use crate::live::{OsEntropy, SystemClock, TokioSpawner};
 use crate::network::{HostNetwork, NetworkSettings, PathConfig, PathError, PathPorts, pages};
 use crate::nodes::declared::SimulatedNode;
 use crate::nodes::host_address::HostAddress;
@@ -31,6 +31,7 @@ use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Str, Time};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::Stop;
+use steersman_driver::supervision::Supervisor;
 use steersman_http::auth::pki::{PkiError, fingerprint};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig};
@@ -241,14 +242,15 @@ impl JoinedNode {
         let renewal = Renewal { directory: data_dir.path().to_owned(), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
         let stop = watch::Sender::new(Stop::Run);
-        let loops = vec![
-            workers,
-            spawn(stop_pods_when(path.revoked(), stop.clone())),
-            spawn(serve_logs(client.clone(), name.clone(), logs.clone())),
-            spawn(push_metrics(client.clone(), name.clone(), meters.clone())),
-            spawn(poll_servers(client.clone(), data_dir.path().join(SERVERS_FILE))),
-            spawn(renewal.run(client.clone(), clock.clone(), entropy.clone())),
+        let supervisor = Supervisor::new(clock.clone());
+        let tasks = [
+            supervisor.find_hangs(),
+            supervisor.once("workers", workers),
+            supervisor.once("revocation", Box::pin(stop_pods_when(path.revoked(), stop.clone()))),
+            supervisor.once("certificates", Box::pin(renewal.run(client.clone(), clock.clone(), entropy.clone()))),
         ];
+        let uplinks = uplink::loops(&supervisor, &client, &name, &logs, &meters, data_dir.path().join(SERVERS_FILE));
+        let loops = tasks.into_iter().chain(uplinks).map(tokio::spawn).collect();
         let ports = NodePorts {
             functions: None,
             mailboxes,
@@ -258,6 +260,7 @@ impl JoinedNode {
             entropy,
             spawner: TokioSpawner::new(Handle::current()),
             function_spawner: TokioSpawner::new(Handle::current()),
+            supervisor,
             logs,
             proxy: Some((path.traffic.clone(), path.ports.clone())),
             default_runtime: "process".into(),

@@ -20,6 +20,7 @@ use steersman_domain::ports::{Change, Consensus, ContainerSpec, Runtime, Spawner
 use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
 use steersman_driver::node_agent::SimulatedLife;
+use steersman_driver::supervision::Supervisor;
 use steersman_driver::virtual_time::{Executor, Order, SeededRng};
 use steersman_store::{HeartbeatStore, SingleMemberGroup};
 
@@ -413,6 +414,7 @@ impl SimulationBuilder {
                 .unwrap_or_else(|| Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone())))),
             authority: None,
             has_network: false,
+            supervisor: Supervisor::new(Arc::new(clock.clone())),
         };
         let service_cidr =
             ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");

@@ -23,6 +23,7 @@ mod lease_fence;
 mod logs;
 mod node;
 mod panic_monitor;
+mod parts;
 mod pods;
 mod ports;
 mod probes;
@@ -49,6 +50,7 @@ pub use crate::node_agent::simulated::directories::SimulatedDirectories;
 pub use crate::node_agent::simulated::images::{PublishedImage, SimulatedImages};
 pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, SimulatedRuntime};
 use crate::spawner::Spawner;
+use crate::supervision::Supervisor;
 use claim_directories::ClaimDirectories;
 pub use config::AgentConfig;
 pub(crate) use health_action::probe_action;
@@ -159,12 +161,28 @@ impl Agent {
         ports: AgentPorts,
         wrap: &dyn Fn(Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor>,
     ) -> Self {
+        let supervisor = Supervisor::new(ports.clock.clone());
+        Self::supervised(config, ports, wrap, supervisor)
+    }
+
+    /// Like [`Agent::with_monitors`]. The supervisor watches the tasks of the agent, and the node reports all of the
+    /// supervisor's problems.
+    #[doc(hidden)]
+    pub fn supervised(
+        config: AgentConfig,
+        ports: AgentPorts,
+        wrap: &dyn Fn(Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor>,
+        supervisor: Supervisor,
+    ) -> Self {
         let runtimes: BTreeMap<&'static str, Arc<dyn Runtime>> =
             ports.runtimes.into_iter().map(|r| (r.handler(), r)).collect();
         let panic_monitor = Arc::<PanicMonitor>::default();
         let AgentPorts { client, clock, .. } = ports;
-        let spawner: Arc<dyn Spawner> =
-            Arc::new(MonitoredSpawner { spawner: ports.spawner, panic_monitor: panic_monitor.clone() });
+        let spawner: Arc<dyn Spawner> = Arc::new(MonitoredSpawner {
+            spawner: ports.spawner,
+            panic_monitor: panic_monitor.clone(),
+            supervisor: supervisor.clone(),
+        });
         let directories = ports.directories.map(|directories| {
             let node = config.node_name.clone();
             let client = client.clone();
@@ -191,6 +209,7 @@ impl Agent {
             client,
             clock,
             spawner,
+            supervisor,
         };
         Agent { panic_monitor, shared: Arc::new(shared), eviction: EvictionSettings::default() }
     }

@@ -3,6 +3,7 @@
 
 use super::config::{AgentConfig, resource_list};
 use super::lease_fence::Renewal;
+use super::parts;
 use super::shared::Shared;
 use super::usage::Sampler;
 use crate::supervision::within;
@@ -258,6 +259,8 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
             handlers.extend(is_available.then_some(*handler));
         }
     }
+    conditions.extend(shared.supervisor.conditions());
+    parts::combine(&mut conditions, existing.as_deref());
     let elapsed = shared.clock.monotonic();
     let due = state.status_at.is_none_or(|at| elapsed.saturating_sub(at) >= shared.config.status_interval);
     if let (false, Some(node), Some(last)) = (due, &existing, &state.unchanged)

@@ -2,6 +2,7 @@
 //! pod worker or heartbeat would go unnoticed. The whole agent ends instead, and its owner starts a
 //! new one, which adopts the running pods.
 
+use crate::supervision::Supervisor;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_domain::ports::{SpawnHandle, Spawner, Task};
@@ -41,15 +42,17 @@ impl Drop for PanicGuard {
     }
 }
 
-/// A spawner whose tasks are monitored for panics.
+/// A spawner whose tasks are monitored for panics, and for blocking their thread.
 pub(super) struct MonitoredSpawner {
     pub(super) spawner: Arc<dyn Spawner>,
     pub(super) panic_monitor: Arc<PanicMonitor>,
+    pub(super) supervisor: Supervisor,
 }
 
 impl Spawner for MonitoredSpawner {
     fn spawn(&self, name: &'static str, task: Task) -> SpawnHandle {
         let guard = PanicGuard(self.panic_monitor.clone());
+        let task = self.supervisor.watch_polls(name, task);
         let monitored = async move {
             let _guard = guard;
             task.await;

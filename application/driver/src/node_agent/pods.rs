@@ -22,6 +22,9 @@ use steersman_domain::{Backoff, Kind, Pod, Revision, Uid};
 /// It grows only for the removal of orphaned sandboxes.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
+/// The name in the report of a call that hangs. No pod of the node starts until these calls have returned.
+const RUNTIME: &str = "a runtime";
+
 /// Existing sandboxes by pod.
 type SandboxesByPod = BTreeMap<Uid, (&'static str, SandboxRecord)>;
 
@@ -30,7 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
     // Subscribe before listing the sandboxes, so that no exit is missed.
     let mut subscriptions = Vec::with_capacity(shared.runtimes.len());
     for runtime in shared.runtimes.values() {
-        subscriptions.push((Arc::clone(runtime), runtime.events().await));
+        subscriptions.push((Arc::clone(runtime), shared.supervisor.watch_call(RUNTIME, runtime.events()).await));
     }
     let sandboxes = list_sandboxes(&shared).await;
     let (mut revision, orphans) = adopt_pods(&shared, sandboxes).await;
@@ -108,7 +111,7 @@ async fn list_sandboxes(shared: &Shared) -> SandboxesByPod {
     let mut all = SandboxesByPod::new();
     for (handler, runtime) in &shared.runtimes {
         let records = loop {
-            match runtime.sandboxes().await {
+            match shared.supervisor.watch_call(RUNTIME, runtime.sandboxes()).await {
                 Ok(records) => break records,
                 Err(error) => {
                     tracing::warn!(handler, %error, "listing the sandboxes of a runtime failed");

@@ -12,6 +12,7 @@ use super::statistics::DiskScan;
 use super::traffic::TrafficDrain;
 use super::write_queue::WriteQueue;
 use crate::spawner::Spawner;
+use crate::supervision::Supervisor;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use steersman_application::client::Client;
@@ -37,6 +38,7 @@ pub(super) struct Shared {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) spawner: Arc<dyn Spawner>,
+    pub(super) supervisor: Supervisor,
     pub(super) traffic: Arc<dyn TrafficDrain>,
     pub(super) directories: Option<Arc<ClaimDirectories>>,
     pub(super) writes: Arc<WriteQueue>,

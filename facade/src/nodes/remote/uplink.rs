@@ -2,7 +2,7 @@
 //! of servers.
 
 use crate::functions::Switchboard;
-use crate::live::{TokioSpawner, spawn};
+use crate::live::TokioSpawner;
 use crate::nodes::local::Mailboxes;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,11 +10,12 @@ use std::time::Duration;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
+use steersman_driver::spawner::Task;
+use steersman_driver::supervision::Supervisor;
 use steersman_http::auth::pki::write_private;
 use steersman_http::{PodNames, RemoteClient, Uplink};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 /// Interval between requests for the list of servers.
 const SERVER_POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -25,8 +26,35 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between pushes of metrics, shorter than the usual scrape interval.
 const METRICS_PUSH_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Returns the loops that serve logs, push metrics and learn the servers. Each starts again after a panic.
+pub(super) fn loops(
+    supervisor: &Supervisor,
+    client: &Arc<RemoteClient>,
+    node: &str,
+    logs: &Arc<LogRegistry>,
+    meters: &Meters,
+    servers_file: PathBuf,
+) -> [Task; 3] {
+    let serving = {
+        let client = client.clone();
+        let node = node.to_owned();
+        let logs = logs.clone();
+        supervisor.restarting("logs", move || Box::pin(serve_logs(client.clone(), node.clone(), logs.clone())))
+    };
+    let pushing = {
+        let client = client.clone();
+        let node = node.to_owned();
+        let meters = meters.clone();
+        supervisor.restarting("metrics", move || Box::pin(push_metrics(client.clone(), node.clone(), meters.clone())))
+    };
+    let client = client.clone();
+    let polling =
+        supervisor.restarting("servers", move || Box::pin(poll_servers(client.clone(), servers_file.clone())));
+    [serving, pushing, polling]
+}
+
 /// Serves the log requests of the server. Reconnects after every error.
-pub(super) async fn serve_logs(client: Arc<RemoteClient>, node: String, logs: Arc<LogRegistry>) {
+async fn serve_logs(client: Arc<RemoteClient>, node: String, logs: Arc<LogRegistry>) {
     loop {
         let source: Arc<dyn LogSource> = logs.clone();
         let error = client.serve_logs(&node, source).await;
@@ -42,12 +70,12 @@ pub(super) fn mailboxes(
     node: &str,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-) -> (Mailboxes, JoinHandle<()>) {
+) -> (Mailboxes, Task) {
     let board = Switchboard::new(clock, entropy, Arc::new(TokioSpawner::new(Handle::current())));
     let open = Arc::new(watch::Sender::default());
     let uplink = Uplink::default();
     let workers = serve_workers(client.clone(), node.to_owned(), open.subscribe(), board.clone(), uplink.clone());
-    (Mailboxes { board, remote: Some(Arc::new(uplink)), open: Some(open) }, spawn(workers))
+    (Mailboxes { board, remote: Some(Arc::new(uplink)), open: Some(open) }, Box::pin(workers))
 }
 
 /// Exchanges messages between the workers of this node and the server. Reconnects after every
@@ -68,7 +96,7 @@ async fn serve_workers(
 
 /// Pushes the metrics of this node to the server at regular intervals. The server exports them with
 /// its own.
-pub(super) async fn push_metrics(client: Arc<RemoteClient>, node: String, meters: Meters) {
+async fn push_metrics(client: Arc<RemoteClient>, node: String, meters: Meters) {
     loop {
         if let Err(error) = client.deliver_metrics(&node, &meters.record()).await {
             tracing::debug!(%error, "pushing node metrics failed");
@@ -78,7 +106,7 @@ pub(super) async fn push_metrics(client: Arc<RemoteClient>, node: String, meters
 }
 
 /// Fetches the list of servers, and stores it for the next start.
-pub(super) async fn poll_servers(client: Arc<RemoteClient>, file: PathBuf) {
+async fn poll_servers(client: Arc<RemoteClient>, file: PathBuf) {
     let mut stored = Vec::new();
     loop {
         match client.learn_servers().await {

@@ -21,6 +21,7 @@ use steersman_driver::leadership::Leading;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop,
 };
+use steersman_driver::supervision::Supervisor;
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
 use steersman_raft::testing::{SimulatedDisk, TaskGroup, slow_disk};
 use steersman_raft::{Host, Member, Settings};
@@ -118,6 +119,7 @@ impl SimulatedServers {
             entropy: rng,
             authority: None,
             has_network: false,
+            supervisor: Supervisor::new(clock.clone()),
         };
         let cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
         let core = self.options.core(ports, self.options.pod_runtime(), cidr);
