@@ -52,6 +52,11 @@ pub fn hold_router(_: &std::path::Path, _: &[OsString]) -> std::io::Result<steer
     Err(std::io::Error::other(NEEDS_LINUX))
 }
 
+/// Only waits for the response, since this system has no processes that would be watched.
+pub async fn kill_if_hung<T>(_: &str, _: u32, _: u32, response: impl Future<Output = T>) -> T {
+    response.await
+}
+
 /// Nodes as processes, which cannot exist on this system.
 #[derive(Clone, Debug)]
 pub struct LocalNodes(Infallible);

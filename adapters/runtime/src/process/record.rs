@@ -3,6 +3,7 @@
 
 use super::cgroup::Cgroups;
 use super::layout;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -78,6 +79,20 @@ impl ProcessId {
             && ProcessStat::read(self.pid)
                 .is_ok_and(|stat| stat.start_time == self.start_time && !matches!(stat.state, b'Z' | b'X'))
     }
+
+    /// Returns whether a signal has stopped this process. A debugger's stop is another state.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_alive() && ProcessStat::read(self.pid).is_ok_and(|stat| stat.state == b'T')
+    }
+
+    /// Sends a signal to this exact process, unless it has ended.
+    pub(super) fn signal(&self, signal: Signal) {
+        if self.is_alive()
+            && let Some(pid) = Pid::from_raw(self.pid.cast_signed())
+        {
+            let _ended = kill_process(pid, signal);
+        }
+    }
 }
 
 fn boot_id() -> io::Result<String> {
@@ -90,6 +105,8 @@ pub(super) struct ProcessStat {
     pub(super) state: u8,
     pub(super) parent: u32,
     pub(super) session: u32,
+    /// The CPU time of all threads, in clock ticks.
+    pub(super) cpu_time: u64,
     pub(super) start_time: u64,
 }
 
@@ -110,6 +127,7 @@ impl ProcessStat {
             state: *fields.first()?.as_bytes().first()?,
             parent: fields.get(1)?.parse().ok()?,
             session: fields.get(3)?.parse().ok()?,
+            cpu_time: fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?,
             start_time: fields.get(19)?.parse().ok()?,
         })
     }
@@ -244,9 +262,9 @@ mod tests {
 
     #[test]
     fn a_program_name_with_parentheses_does_not_shift_the_fields() {
-        let text = b"42 (a) b) S 7 42 43 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 987 1 2 3";
+        let text = b"42 (a) b) S 7 42 43 0 -1 4194560 1 0 0 0 5 3 0 0 20 0 1 0 987 1 2 3";
         let stat = ProcessStat::parse(text).unwrap();
-        assert_eq!(stat, ProcessStat { state: b'S', parent: 7, session: 43, start_time: 987 });
+        assert_eq!(stat, ProcessStat { state: b'S', parent: 7, session: 43, cpu_time: 8, start_time: 987 });
         assert_eq!(ProcessStat::parse(b"42 (a"), None);
     }
 

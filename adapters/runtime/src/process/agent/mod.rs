@@ -16,6 +16,7 @@ mod network;
 mod pod;
 mod runtime;
 mod sandbox;
+mod shim_watch;
 mod streams;
 mod template;
 mod volumes;
@@ -121,6 +122,7 @@ impl ProcessRuntime {
             config,
         });
         inner.adopt_all().await.map_err(|source| OpenError::Directory { path: inner.pods_dir.clone(), source })?;
+        tokio::spawn(shim_watch::run(Arc::downgrade(&inner)));
         Ok(ProcessRuntime { inner })
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use steersman_domain::Uid;
 use steersman_domain::ports::{ContainerReading, ExitRecord, Limits, RuntimeError, RuntimeEvent, SandboxRecord};
@@ -41,6 +41,8 @@ pub(super) struct Pod {
     /// The time until which the pod may run without a renewal, and its grace period, which is the
     /// last part of that.
     pub(super) lease: Mutex<Option<(Instant, Duration)>>,
+    /// The checks of `shim_watch` since the shim's last response to one.
+    pub(super) open_checks: AtomicU32,
 }
 
 impl Pod {
@@ -59,6 +61,7 @@ impl Pod {
             volumes: Mutex::default(),
             listening: Notify::new(),
             lease: Mutex::default(),
+            open_checks: AtomicU32::new(0),
         }
     }
 
@@ -234,6 +237,7 @@ impl Pod {
         }
         self.shim_lost(inner, "its shim was killed");
         let message = format!("pod {}/{}: its shim was killed", self.sandbox.spec.namespace, self.sandbox.spec.name);
+        tracing::warn!("{message}");
         inner.publish(&RuntimeEvent::SandboxLost { pod: self.uid().clone(), message });
     }
 

@@ -94,7 +94,9 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn conditions(&self) -> Vec<Condition> {
-        self.inner.conditions().await
+        let mut conditions = self.inner.conditions().await;
+        conditions.extend(self.inner.silent_shims());
+        conditions
     }
 
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
@@ -226,7 +228,7 @@ impl Runtime for ProcessRuntime {
         let pod = self.inner.pod(pod)?;
         *pod.lease.lock() = Some((Instant::now() + within, grace));
         // Without a running shim, the next one gets the limit before it starts anything.
-        if pod.has_shim() { pod.renew_lease(&self.inner).await } else { Ok(()) }
+        if pod.has_shim() { pod.unless_silent(pod.renew_lease(&self.inner)).await } else { Ok(()) }
     }
 
     async fn exec(

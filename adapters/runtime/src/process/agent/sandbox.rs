@@ -61,7 +61,8 @@ impl Inner {
     }
 
     async fn adopt(self: &Arc<Self>, pod: &Arc<Pod>) {
-        match pod.connection(self).await {
+        pod.continue_stopped_shim();
+        match pod.unless_silent(pod.connection(self)).await {
             Ok(_) => {}
             Err(error) if pod.has_shim() => {
                 tracing::warn!(pod = %pod.uid(), %error, "a shim is running but does not respond yet");
