@@ -26,11 +26,10 @@ const PORT: u8 = b'P';
 /// A response takes a millisecond. This only ends the wait for a process that was suspended.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The sockets of one start of `steer`.
+/// The sockets of `steer` and its network processes.
 #[derive(Debug)]
 pub(super) struct Sockets {
     dir: File,
-    id: String,
 }
 
 /// The listening sockets of a proxy.
@@ -51,9 +50,9 @@ impl Listeners {
 
 impl Sockets {
     /// Opens their directory, which only this user may enter.
-    pub(super) fn open(data_dir: &Path, id: &str) -> io::Result<Self> {
+    pub(super) fn open(data_dir: &Path) -> io::Result<Self> {
         DirBuilder::new().mode(0o700).recursive(true).create(data_dir.join(DIR))?;
-        Ok(Sockets { dir: File::open(data_dir.join(DIR))?, id: id.to_owned() })
+        Ok(Sockets { dir: File::open(data_dir.join(DIR))? })
     }
 
     /// Returns a short path, for which the address of a socket has room.
@@ -61,9 +60,9 @@ impl Sockets {
         format!("/proc/self/fd/{}/{name}", self.dir.as_raw_fd()).into()
     }
 
-    /// Returns the socket of the network process of this start.
-    pub(super) fn process(&self) -> PathBuf {
-        self.path(&format!("{}.{PROCESS}", self.id))
+    /// Returns the socket of a network process.
+    pub(super) fn process(&self, id: &str) -> PathBuf {
+        self.path(&format!("{id}.{PROCESS}"))
     }
 
     /// Returns the sockets of all network processes.

@@ -20,6 +20,7 @@ mod ports_bound;
 mod process;
 mod proxy_lock;
 mod route_conflicts;
+mod router_watch;
 mod routing;
 mod server_name;
 mod settings;

@@ -9,7 +9,7 @@ use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
 use super::routing::Routing;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, server_name};
+use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, router_watch, server_name};
 use crate::live::spawn;
 use parking_lot::Mutex;
 use std::io;
@@ -20,6 +20,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::ports::{Clock, Meter, Page};
 use steersman_domain::{CLUSTER_DOMAIN, Str};
+use steersman_driver::node_agent::TrafficDrain as _;
+use steersman_driver::spawner::Task;
+use steersman_driver::supervision::Supervisor;
 use steersman_gateway::{Gateway, Limits};
 use steersman_http::tunnel::serve_port;
 use steersman_network::AddressRange;
@@ -69,7 +72,7 @@ pub(super) struct DataPath {
     loops: Vec<JoinHandle<()>>,
     /// The tasks that own connections.
     servers: Vec<JoinHandle<()>>,
-    threads: ProxyThreads,
+    pub(super) threads: ProxyThreads,
 }
 
 impl DataPath {
@@ -81,6 +84,8 @@ impl DataPath {
         let threads = ProxyThreads::start().map_err(PathError::Threads)?;
         let resolving = threads.handle().spawn(DnsServer::start(Zone::new(CLUSTER_DOMAIN), Path::new(RESOLV_CONF)));
         let server = resolving.await.map_err(io::Error::other).flatten().map_err(PathError::Names)?;
+        router_watch::clear_hang(config.data_dir()).await;
+        let supervisor = Supervisor::new(ports.clock.clone());
         let context = threads.handle().enter();
         let routing = Routing::open(&config);
         let peers = Arc::new(Peers::new(ports.keys.clone(), routing.as_ref().ok().map(|it| it.mesh.clone())));
@@ -96,7 +101,7 @@ impl DataPath {
         });
         let mut path = DataPath {
             gateway: Gateway::new(proxy.clone(), Limits::default(), log.transpose().map_err(PathError::Threads)?),
-            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone(), cluster_cidr)),
+            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone(), cluster_cidr, supervisor)),
             proxy: proxy.clone(),
             nodes: Vec::new(),
             is_successor: Arc::default(),
@@ -111,16 +116,15 @@ impl DataPath {
         let names: Vec<Str> = config.nodes.iter().map(|(node, _)| node.clone()).collect();
         let (loops, mut lists) = path.pods.follow_all(&names, &ports);
         path.loops = loops;
-        let pods = path.pods.clone();
-        path.loops.push(spawn(async move { pods.route_conflicts.run().await }));
+        path.start_watches(&config);
         let (listed, services_listed) = oneshot::channel();
         lists.push(services_listed);
         let (entries, entries_listed) = oneshot::channel();
         lists.push(entries_listed);
-        path.loops.push(spawn(gateway::follow(path.gateway.clone(), ports.clone(), entries)));
-        path.loops.extend(
-            names.first().map(|node| spawn(gateway::report(path.gateway.clone(), ports.clone(), node.clone()))),
-        );
+        path.start_loop("gateway", gateway::follow(path.gateway.clone(), ports.clone(), entries));
+        if let Some(node) = names.first() {
+            path.start_loop("gateway-metrics", gateway::report(path.gateway.clone(), ports.clone(), node.clone()));
+        }
         if let Ok(routing) = routing {
             path.route(routing, config.address, &ports, peers.clone());
         }
@@ -141,11 +145,31 @@ impl DataPath {
             reports,
         };
         if let Some(name) = config.server_name.clone() {
-            path.loops.push(spawn(server_name::follow(name, network.names.zone(), ports.clock.clone())));
+            path.start_loop("server-name", server_name::follow(name, network.names.zone(), ports.clock.clone()));
         }
-        path.loops.push(spawn(network.run()));
+        path.start_loop("services", network.run());
         path.take_over(config, id, ports.clock, lists);
         Ok(path)
+    }
+
+    /// Returns a task whose panic is a problem of the data path.
+    fn supervised(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> Task {
+        self.pods.supervisor.once(name, Box::pin(task))
+    }
+
+    fn start_loop(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.loops.push(spawn(self.supervised(name, task)));
+    }
+
+    /// Starts to watch the parts of the data path, and the routes of the host.
+    fn start_watches(&mut self, config: &PathConfig) {
+        let pods = self.pods.clone();
+        self.start_loop("hangs", pods.supervisor.find_hangs());
+        self.start_loop("proxy-watch", self.threads.watch(pods.supervisor.clone()));
+        if pods.is_routed() {
+            self.start_loop("router-watch", router_watch::run(config.data_dir().to_owned(), pods.supervisor.clone()));
+        }
+        self.start_loop("host-routes", async move { pods.route_conflicts.run().await });
     }
 
     /// Serves a port for each node, since a monitor tells nodes apart by their ports. A fixed port is shared,
@@ -211,7 +235,7 @@ impl DataPath {
         let pages = ports.pages.get(node).cloned();
         let retired = self.retired.subscribe();
         let taken_over = self.pods.taken_over();
-        self.servers.push(tokio::spawn(async move {
+        let serving = self.supervised("node-port", async move {
             let listener = match listener {
                 Some(listener) => listener,
                 None => listen_after(taken_over, address).await,
@@ -219,31 +243,41 @@ impl DataPath {
             // Until then, connections wait in the kernel.
             keys.revocations_listed().await;
             serve_port(listener, keys, tunnel, pages, retired).await;
-        }));
+        });
+        self.servers.push(tokio::spawn(serving));
         Ok(port)
     }
 
     /// Carries the router's packets, once this data path has taken over.
     fn route(&mut self, routing: Routing, address: IpAddr, ports: &PathPorts, peers: Arc<Peers>) {
-        let report = |error| tracing::error!(%error, "the router of this host has failed: restart this program");
         if let IpAddr::V4(ip) = address {
             let node_ports = self.nodes.iter().map(|(_, port)| SocketAddrV4::new(ip, *port)).collect();
-            routing.router.change_ranges(|ranges| ranges.node_ports = node_ports).unwrap_or_else(report);
+            if let Err(error) = routing.router.change_ranges(|ranges| ranges.node_ports = node_ports) {
+                self.start_loop("router", give_up_router(self.pods.supervisor.clone(), error));
+            }
         }
-        let threads = self.threads.handle();
         let linking = links::run(routing.mesh.clone(), ports.keys.clone(), peers, self.pods.links.clone());
-        self.loops.push(threads.spawn(linking));
+        self.loops.push(self.threads.handle().spawn(self.supervised("links", linking)));
+        let meshing = self.carry_packets("mesh", async move { routing.mesh.run().await });
+        self.loops.push(meshing);
+        let relaying = self.carry_packets("relay", self.proxy.clone().relay_routed());
+        self.servers.push(relaying);
+    }
+
+    /// Runs a loop over packets of the router on the proxy's threads, once this data path has taken over.
+    fn carry_packets(
+        &self,
+        name: &'static str,
+        carrying: impl Future<Output = io::Result<()>> + Send + 'static,
+    ) -> JoinHandle<()> {
         let taken_over = self.pods.taken_over();
-        self.loops.push(threads.spawn(async move {
+        let supervisor = self.pods.supervisor.clone();
+        self.threads.handle().spawn(self.supervised(name, async move {
             taken_over.await;
-            routing.mesh.run().await.unwrap_or_else(report);
-        }));
-        let taken_over = self.pods.taken_over();
-        let proxy = self.proxy.clone();
-        self.servers.push(threads.spawn(async move {
-            taken_over.await;
-            proxy.relay_routed().await.unwrap_or_else(report);
-        }));
+            if let Err(error) = carrying.await {
+                give_up_router(supervisor, error).await;
+            }
+        }))
     }
 
     /// Replaces earlier processes once everything is listed, and listens as soon as it has the lock.
@@ -252,7 +286,7 @@ impl DataPath {
         let proxy = self.proxy.clone();
         let lock = self.lock.clone();
         let is_successor = self.is_successor.clone();
-        self.loops.push(spawn(async move {
+        self.start_loop("takeover", async move {
             for list in lists {
                 let _dropped = list.await;
             }
@@ -265,7 +299,7 @@ impl DataPath {
             };
             *lock.lock() = Some(held);
             proxy.take_over(inherited.ports);
-        }));
+        });
     }
 
     /// Returns the metrics of the proxy and the gateway.
@@ -294,6 +328,10 @@ impl DataPath {
         self.proxy.shutdown().await;
         self.lock.lock().take();
     }
+}
+
+async fn give_up_router(supervisor: Supervisor, error: io::Error) {
+    supervisor.give_up(&format!("the router of this host has failed: {error}")).await;
 }
 
 fn listen(address: SocketAddr) -> io::Result<(TcpListener, u16)> {

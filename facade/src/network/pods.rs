@@ -24,6 +24,7 @@ use steersman_domain::ports::{Change, Clock, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Condition, Key, Kind, Object, Pod, Str, Time, Uid};
 use steersman_driver::node_agent::TrafficDrain;
+use steersman_driver::supervision::Supervisor;
 use steersman_network::proxy::{PodUid, Proxy};
 use steersman_network::router::{Router, Withdrawal};
 use tokio::sync::{oneshot, watch};
@@ -43,6 +44,8 @@ pub(super) struct LocalPods {
     pub(super) route_conflicts: RouteConflicts,
     /// The condition about the links to other hosts.
     pub(super) links: watch::Sender<Condition>,
+    /// The supervisor of the data path, whose problems are conditions of the nodes.
+    pub(super) supervisor: Supervisor,
     trials: Trials,
     state: Mutex<State>,
     /// True once earlier processes have retired, and the router has the rules of all Services and policies.
@@ -64,7 +67,12 @@ fn pod_uid(uid: &Uid) -> PodUid {
 }
 
 impl LocalPods {
-    pub(super) fn new(proxy: Arc<Proxy>, routing: Result<Routing, Unrouted>, cluster_cidr: ClusterCidr) -> Self {
+    pub(super) fn new(
+        proxy: Arc<Proxy>,
+        routing: Result<Routing, Unrouted>,
+        cluster_cidr: ClusterCidr,
+        supervisor: Supervisor,
+    ) -> Self {
         let route_conflicts = RouteConflicts::new(cluster_cidr, routing.as_ref().ok().map(|it| it.router.clone()));
         let [has_taken_over, lacks_policies] = Default::default();
         LocalPods {
@@ -74,6 +82,7 @@ impl LocalPods {
             routing,
             cluster_cidr,
             route_conflicts,
+            supervisor,
             state: Mutex::default(),
             has_taken_over,
             lacks_policies,
@@ -96,7 +105,8 @@ impl LocalPods {
             let (listed, is_listed) = oneshot::channel();
             let pods = self.clone();
             let PathPorts { client, clock, .. } = ports.clone();
-            (spawn(async move { pods.follow(selection, &*client, &*clock, listed).await }), is_listed)
+            let following = async move { pods.follow(selection, &*client, &*clock, listed).await };
+            (spawn(self.supervisor.once("network-pods", Box::pin(following))), is_listed)
         };
         own.chain(policies.into_iter().filter(|_| self.is_routed()).map(all_in)).map(follow).unzip()
     }
@@ -316,10 +326,12 @@ impl TrafficDrain for LocalPods {
         };
         let condition = Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default());
         // The agent sets the time of a change.
-        vec![
+        let mut conditions = vec![
             Condition { last_transition_time: None, ..condition },
             self.route_conflicts.condition.borrow().clone(),
             self.links.borrow().clone(),
-        ]
+        ];
+        conditions.extend(self.supervisor.conditions());
+        conditions
     }
 }

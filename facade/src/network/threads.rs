@@ -2,12 +2,17 @@
 //! and watches and moves between threads: together that cost a third of the throughput.
 
 use std::io;
+use std::time::Duration;
+use steersman_driver::supervision::Supervisor;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 /// Cores per proxy thread; there is at least one thread. One thread can relay about as much as a
 /// client and a server on two other cores exchange.
 const CORES_PER_THREAD: usize = 4;
+
+/// Interval between checks that the threads take work.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A tokio runtime for the proxy. Dropping it ends its threads in the background, so it may be
 /// dropped anywhere.
@@ -46,5 +51,21 @@ impl ProxyThreads {
     /// Returns the handle to spawn tasks on.
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    /// Returns once one of the threads has run a task.
+    pub(crate) async fn respond(&self) {
+        let _stopped = self.handle.spawn(async {}).await;
+    }
+
+    /// Returns a loop that reports while all of the threads are blocked. It must run on another thread.
+    pub(crate) fn watch(&self, supervisor: Supervisor) -> impl Future<Output = ()> + use<> {
+        let handle = self.handle.clone();
+        async move {
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                let _stopped = supervisor.watch_call("the service proxy", handle.spawn(async {})).await;
+            }
+        }
     }
 }

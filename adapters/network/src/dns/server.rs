@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
 /// Maximum number of forwarded datagrams in flight. Further ones are dropped, and clients retry. The forwarders of
@@ -65,8 +65,10 @@ impl DnsServer {
             forward_permits: Semaphore::new(MAX_FORWARDED),
             domain_permits: Semaphore::new(MAX_FORWARDED),
         });
-        let loops =
-            [tokio::spawn(serve_udp(inner.clone(), Arc::new(datagrams))), tokio::spawn(serve_tcp(inner, listener))];
+        let loops = [
+            tokio::spawn(keep_serving_udp(inner.clone(), Arc::new(datagrams))),
+            tokio::spawn(serve_tcp(inner, listener)),
+        ];
         Ok(DnsServer { address, zone, loops })
     }
 
@@ -136,6 +138,18 @@ impl Inner {
         let mut found = resolvers(&self.resolv_conf);
         found.addresses.retain(|address| !matches!(address, SocketAddr::V4(v4) if zone.contains(*v4.ip())));
         (found, &self.forward_permits)
+    }
+}
+
+/// Serves datagrams, and goes on after a query that causes a panic. Each query over TCP has a task of its own anyway.
+async fn keep_serving_udp(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
+    let mut serving = JoinSet::new();
+    loop {
+        serving.spawn(serve_udp(inner.clone(), socket.clone()));
+        match serving.join_next().await {
+            Some(Err(error)) if error.is_panic() => tracing::error!(%error, "the DNS server panicked: restarting it"),
+            _ => return,
+        }
     }
 }
 

@@ -63,6 +63,12 @@ impl Holder {
         holder.get(Held::Namespace).map(|_| holder)
     }
 
+    /// Opens a further connection to the holder of a directory. The holder responds to any byte, and does not end while
+    /// the connection is open.
+    pub fn dial(directory: &Path) -> io::Result<UnixStream> {
+        connect(directory)
+    }
+
     /// Returns once the holder of a directory has ended, or at once if it is still needed.
     pub fn wait_for_end(directory: &Path) {
         let _none = connect(directory).and_then(|mut stream| {

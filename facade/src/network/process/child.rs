@@ -50,7 +50,8 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     input.set_nonblocking(true)?;
     let mut parent = Wire::new(UnixStream::from_std(input)?);
     let Start { id, config, keys } = parent.receive().await?;
-    let sockets = Arc::new(Sockets::open(config.data_dir(), &id)?);
+    let sockets = Arc::new(Sockets::open(config.data_dir())?);
+    let socket = sockets.process(&id);
     let keys = Arc::new(TunnelKeys::new(&config.authority, &identity(keys)).map_err(io::Error::other)?);
     let api = ParentApi::new(sockets.clone());
     let ports = PathPorts {
@@ -68,10 +69,9 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
         Err(error) => return parent.send(&Status::Failed(error.to_string())).await,
     };
     let revoking = keys.clone();
-    spawn(async move { drop(revoking.follow_revocations(&api, &SystemClock::new()).await) });
-    // A killed process with the same ID has left its socket behind.
-    let _absent = std::fs::remove_file(sockets.process());
-    let listener = UnixListener::bind(sockets.process())?;
+    let following = async move { drop(revoking.follow_revocations(&api, &SystemClock::new()).await) };
+    spawn(path.pods.supervisor.once("revocations", Box::pin(following)));
+    let listener = UnixListener::bind(&socket)?;
     let (phase, mut phases) = watch::channel(Phase::Serving);
     let working = async {
         let Err(_ended) = follow_parent(&mut parent, &path, &keys).await;
@@ -84,7 +84,7 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
         never = wire::serve(listener, |wire| handle(wire, path.clone(), phase.clone())) => never,
     }
     path.shutdown().await;
-    let _removed = std::fs::remove_file(sockets.process());
+    let _removed = std::fs::remove_file(socket);
     // The caller of `Stop` waits until the kernel closes its connection, with all other sockets.
     std::mem::forget(phases);
     Ok(())
@@ -96,7 +96,8 @@ async fn outlive_parent(path: &DataPath, config: &PathConfig, phase: &watch::Sen
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     drop(path.retire().await);
-    while !path.proxy.is_idle() {
+    // Connections through a part that is down would never end, and their clients would wait for ever.
+    while !path.proxy.is_idle() && path.pods.supervisor.problems().is_empty() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -112,17 +113,20 @@ fn identity(keys: Keys) -> Identity {
     Identity { certificate: keys.certificate, key: keys.key }
 }
 
-/// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends.
+/// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends,
+/// or turns to a successor.
 async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
     let mut changes = path.pods.lacks_policies.subscribe();
     let mut conflicts = path.pods.route_conflicts.condition.subscribe();
     let mut links = path.pods.links.subscribe();
+    let mut problems = path.pods.supervisor.subscribe();
     loop {
         parent.send(&Status::Running { nodes: path.nodes.clone(), conditions: path.pods.conditions() }).await?;
         tokio::select! {
             _ = changes.changed() => {}
             _ = conflicts.changed() => {}
             _ = links.changed() => {}
+            _ = problems.changed() => {}
             renewed = parent.receive() => if let Err(error) = keys.renew(&identity(renewed?)) {
                 tracing::error!(%error, "cannot use the renewed certificate of this node");
             },
@@ -142,6 +146,7 @@ async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>
             wire.respond(async { pods.attach(&pod, address).await.map_err(|error| error.to_string()) }).await
         }
         Call::Try(trials) => wire.respond(pods.try_connections(trials)).await,
+        Call::Ping => wire.respond(path.threads.respond()).await,
         Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.meter()])).await,
         Call::Retire => {
             phase.send_replace(Phase::Retired);

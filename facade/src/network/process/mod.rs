@@ -3,6 +3,9 @@
 //! Every start of `steer` starts such a process. The new process lists all objects, and then takes the listening
 //! sockets and the router from its predecessor (`handover`). So a restart is the same as an update.
 //!
+//! `steer` also starts a successor when the process has ended, or reports that one of its parts is down. A process that
+//! hangs is killed (`pings`).
+//!
 //! The predecessor keeps its open connections until they end. Until then it drains pods when the new `steer` tells it
 //! to, and watches revoked certificates through the API of the new `steer`. After an update or a rollback, the two
 //! ends of those sockets therefore belong to different releases.
@@ -17,6 +20,7 @@ mod api;
 mod api_client;
 mod child;
 mod parent;
+mod pings;
 mod protocol;
 mod wire;
 

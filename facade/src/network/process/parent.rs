@@ -1,9 +1,8 @@
-//! The network process as `steer` sees it. It is started again if it is killed.
+//! The network process as `steer` sees it. It is replaced when it ends, or when one of its parts is down.
 
-use super::api;
 use super::protocol::{Attach, Call, Drain};
 use super::wire::{self, Wire};
-use super::{Keys, NETWORK_ARGUMENT, Start, Status};
+use super::{Keys, NETWORK_ARGUMENT, Start, Status, api, pings};
 use crate::live::spawn;
 use crate::network::handover::Sockets;
 use crate::network::{PathConfig, PathError, PathPorts};
@@ -23,9 +22,10 @@ use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::condition;
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::network_policy::POD_NETWORK;
-use steersman_domain::ports::{Meter, Page};
-use steersman_domain::{Backoff, Condition, Pod, Str, Uid};
+use steersman_domain::ports::{Entropy, Meter, Page};
+use steersman_domain::{Backoff, Condition, Node, Pod, Str, Uid};
 use steersman_driver::node_agent::TrafficDrain;
+use steersman_driver::supervision::Supervisor;
 use steersman_http::auth::pki::Identity;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
@@ -40,8 +40,10 @@ const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 
 #[derive(Debug)]
 pub(in crate::network) struct NetworkProcess {
-    id: String,
+    /// The ID of the process that takes the calls for new pods.
+    id: Mutex<String>,
     sockets: Sockets,
+    supervisor: Supervisor,
     cluster_cidr: ClusterCidr,
     conditions: Mutex<Vec<Condition>>,
 }
@@ -60,8 +62,8 @@ async fn call<T: DeserializeOwned>(socket: PathBuf, call: Call, deadline: Durati
     tokio::time::timeout(deadline.saturating_add(CALL_TIMEOUT), response).await?
 }
 
-/// Runs this program again as a network process, and returns the connection to its standard input.
-fn spawn_process(config: &PathConfig) -> io::Result<Wire> {
+/// Runs this program again as a network process, and returns its process ID with the connection to its standard input.
+fn spawn_process(config: &PathConfig) -> io::Result<(u32, Wire)> {
     let (own, other) = UnixStream::pair()?;
     // This path names the running program, even if an update has replaced its file.
     let mut command = Command::new("/proc/self/exe");
@@ -69,8 +71,9 @@ fn spawn_process(config: &PathConfig) -> io::Result<Wire> {
     // In a process group of its own, the process does not receive the signals of a terminal.
     command.stdin(OwnedFd::from(other.into_std()?)).stdout(Stdio::null()).process_group(0);
     let mut child = command.spawn()?;
+    let pid = child.id();
     std::thread::Builder::new().name("network-reaper".into()).spawn(move || child.wait())?;
-    Ok(Wire::new(own))
+    Ok((pid, Wire::new(own)))
 }
 
 impl NetworkProcess {
@@ -79,30 +82,45 @@ impl NetworkProcess {
         mut config: PathConfig,
         ports: PathPorts,
     ) -> Result<(Arc<Self>, Vec<(Str, u16)>, JoinHandle<()>), PathError> {
-        let id = format!("{:016x}", ports.entropy.random());
-        let sockets = Sockets::open(config.data_dir(), &id).map_err(failed)?;
+        let sockets = Sockets::open(config.data_dir()).map_err(failed)?;
         // An earlier start of `steer` has left its socket behind.
         let _absent = std::fs::remove_file(sockets.api());
         let listener = UnixListener::bind(sockets.api()).map_err(failed)?;
-        let process =
-            Arc::new(NetworkProcess { id, sockets, cluster_cidr: config.cluster_cidr, conditions: Mutex::default() });
+        let process = Arc::new(NetworkProcess {
+            id: Mutex::default(),
+            sockets,
+            supervisor: Supervisor::new(ports.clock.clone()),
+            cluster_cidr: config.cluster_cidr,
+            conditions: Mutex::default(),
+        });
         let mut identity = ports.keys.identity();
-        let child = process.launch(&mut config, keys(&mut identity)).await?;
+        let child = process.launch(&mut config, keys(&mut identity), &*ports.entropy).await?;
         let nodes = config.nodes.clone();
         let supervised = process.clone();
-        let task = spawn(async move {
-            let serving = wire::serve(listener, |wire| api::handle(wire, ports.clone()));
-            tokio::join!(serving, supervised.supervise(child, config, identity));
-        });
-        Ok((process, nodes, task))
+        let task = process.supervisor.once(
+            "network",
+            Box::pin(async move {
+                let serving = wire::serve(listener, |wire| api::handle(wire, ports.clone()));
+                tokio::join!(
+                    serving,
+                    supervised.supervise(child, config, identity, &*ports.entropy),
+                    pings::run(&supervised.sockets, &supervised.supervisor),
+                    supervised.supervisor.find_hangs(),
+                );
+            }),
+        );
+        Ok((process, nodes, spawn(task)))
     }
 
     /// Starts a process, and sets the ports in `config` to those that it has got.
-    async fn launch(&self, config: &mut PathConfig, keys: Keys) -> Result<Wire, PathError> {
-        let mut wire = spawn_process(config).map_err(failed)?;
-        wire.send(&Start { id: self.id.clone(), config: config.clone(), keys }).await.map_err(failed)?;
-        match wire.receive().await.map_err(failed)? {
+    async fn launch(&self, config: &mut PathConfig, keys: Keys, entropy: &dyn Entropy) -> Result<Wire, PathError> {
+        // The predecessor may still run, and keeps its socket until it has retired.
+        let id = format!("{:016x}", entropy.random());
+        let (pid, mut wire) = spawn_process(config).map_err(failed)?;
+        wire.send(&Start { id: id.clone(), config: config.clone(), keys }).await.map_err(failed)?;
+        match pings::kill_if_hung(pid, wire.receive()).await.map_err(failed)? {
             Status::Running { nodes, conditions } => {
+                *self.id.lock() = id;
                 config.nodes = nodes;
                 *self.conditions.lock() = conditions;
                 Ok(wire)
@@ -114,33 +132,62 @@ impl NetworkProcess {
         }
     }
 
-    /// Passes renewed certificates to the process, records its conditions, and replaces it when it ends.
-    async fn supervise(&self, mut child: Wire, mut config: PathConfig, mut identity: watch::Receiver<Identity>) {
+    /// Follows the process, and replaces it after a fault.
+    async fn supervise(
+        &self,
+        mut child: Wire,
+        mut config: PathConfig,
+        mut identity: watch::Receiver<Identity>,
+        entropy: &dyn Entropy,
+    ) {
         let mut delay = RESTART.first;
         loop {
             let started = tokio::time::Instant::now();
-            loop {
-                tokio::select! {
-                    Ok(()) = identity.changed() => drop(child.send(&keys(&mut identity)).await),
-                    status = child.receive() => match status {
-                        Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
-                        _ => break,
-                    },
-                }
-            }
-            tracing::warn!("the network process has ended: starting another");
+            let fault = self.follow(child, &mut identity).await;
+            tracing::warn!("{fault}: starting another network process");
+            let _problem = self.supervisor.report(&fault);
             if started.elapsed() > RESTART.max {
                 delay = RESTART.first;
             }
             child = loop {
                 tokio::time::sleep(delay).await;
                 delay = RESTART.after(delay);
-                match self.launch(&mut config, keys(&mut identity)).await {
+                match self.launch(&mut config, keys(&mut identity), entropy).await {
                     Ok(child) => break child,
                     Err(error) => tracing::error!("{error}"),
                 }
             };
         }
+    }
+
+    /// Passes renewed certificates to the process, and records its conditions. Returns its first fault.
+    ///
+    /// A process with a fault is not ended. It serves what it can until its successor has listed all objects, which takes
+    /// as long as the API is unreachable.
+    async fn follow(&self, mut child: Wire, identity: &mut watch::Receiver<Identity>) -> Str {
+        loop {
+            if let Some(fault) = self.take_fault() {
+                return fault;
+            }
+            tokio::select! {
+                Ok(()) = identity.changed() => drop(child.send(&keys(identity)).await),
+                status = child.receive() => match status {
+                    Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
+                    _ => return "the process steer-network has ended".into(),
+                },
+            }
+        }
+    }
+
+    /// Removes the faults from the conditions of the process, and returns the first.
+    fn take_fault(&self) -> Option<Str> {
+        let mut conditions = self.conditions.lock();
+        let faults: Vec<Condition> = conditions.extract_if(.., |condition| condition.kind == Node::PART_DOWN).collect();
+        Some(faults.first()?.message.clone())
+    }
+
+    fn socket(&self) -> PathBuf {
+        self.sockets.process(&self.id.lock())
     }
 
     /// Sends a call to all network processes, since retired processes have connections too. A failure is only
@@ -156,7 +203,7 @@ impl NetworkProcess {
     }
 
     fn metrics(&self) -> io::Result<MetricsSnapshot> {
-        let mut stream = std::os::unix::net::UnixStream::connect(self.sockets.process())?;
+        let mut stream = std::os::unix::net::UnixStream::connect(self.socket())?;
         stream.set_read_timeout(Some(METRICS_TIMEOUT))?;
         stream.write_all(&wire::line(&Call::Metrics)?)?;
         let mut response = Vec::new();
@@ -202,19 +249,21 @@ impl TrafficDrain for NetworkProcess {
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {
         let attach = Call::Attach(Attach { pod: pod.clone(), address });
-        let attached: Result<(), String> = call(self.sockets.process(), attach, Duration::ZERO).await?;
+        let attached: Result<(), String> = call(self.socket(), attach, Duration::ZERO).await?;
         attached.map_err(io::Error::other)
     }
 
     async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {
         let count = trials.len();
-        match call(self.sockets.process(), Call::Try(trials), Duration::ZERO).await {
+        match call(self.socket(), Call::Try(trials), Duration::ZERO).await {
             Ok(outcomes) => outcomes,
             Err(error) => vec![Outcome::NotTried(format!("the network process did not respond: {error}")); count],
         }
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        self.conditions.lock().clone()
+        let mut conditions = self.conditions.lock().clone();
+        conditions.extend(self.supervisor.conditions());
+        conditions
     }
 }

@@ -49,6 +49,8 @@ pub(super) enum Call {
     Stop,
     /// Only the process of the same start gets this call.
     Try(Vec<Trial>),
+    /// Asks for a sign of life. The closed connection of an older process is one too.
+    Ping,
 }
 
 /// A request of a network process to the API of `steer`.

@@ -20,6 +20,7 @@ mod image;
 mod isolation;
 mod monitoring;
 mod network;
+mod parts;
 mod pods;
 mod pressure;
 mod pulls;

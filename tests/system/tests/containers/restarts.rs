@@ -17,7 +17,7 @@ use steersman_tests::wait::{eventually, until};
 const ECHO: &[u8] = b"\x04echo\x07default\x03svc\x07cluster\x05local";
 
 /// Returns the processes of a data directory with this name.
-fn named(data: &Path, name: &str) -> Vec<u32> {
+pub(crate) fn named(data: &Path, name: &str) -> Vec<u32> {
     let has_name = |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == name);
     using_dir(data).into_iter().filter(has_name).collect()
 }
@@ -77,8 +77,9 @@ fn connections_and_names_survive_a_crash_of_the_agent() {
         shell_until(&k, "echo", "echo hello | timeout 3 nc proxied 7", "hello");
 
         // A new router takes the running pods over.
-        assert!(signal(named(agent.data(), "steer-router")[0], Signal::KILL));
+        let router = named(agent.data(), "steer-router")[0];
         let restart = agent.crash();
+        assert!(signal(router, Signal::KILL));
         let _agent = hosts.on(1, || restart(up));
         shell_until(&k, "client", "echo hello | timeout 3 nc echo 7", "hello");
     });

@@ -38,6 +38,7 @@ fn calls_have_the_released_bytes() {
     assert_line(&Call::Metrics, r#""Metrics""#);
     assert_line(&Call::Retire, r#""Retire""#);
     assert_line(&Call::Stop, r#""Stop""#);
+    assert_line(&Call::Ping, r#""Ping""#);
 }
 
 #[test]

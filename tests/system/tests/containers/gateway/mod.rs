@@ -34,7 +34,7 @@ fn curl_until(args: &[&str], text: &str) -> String {
 }
 
 /// Returns an Ingress with one path to port `http` of a Service. Annotations get the prefix of ingress-nginx.
-fn ingress(name: &str, url: &str, service: &str, annotations: &[(&str, &str)]) -> Value {
+pub(crate) fn ingress(name: &str, url: &str, service: &str, annotations: &[(&str, &str)]) -> Value {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let annotations =
         annotations.iter().map(|(name, value)| (format!("nginx.ingress.kubernetes.io/{name}"), json!(value)));
@@ -71,7 +71,7 @@ fn tls_secret(name: &str, host: &str, year: i32) -> Value {
 }
 
 /// Runs `steer why`. Returns its success and its output.
-fn why(kubeconfig: &Path, subject: &str) -> (bool, String) {
+pub(crate) fn why(kubeconfig: &Path, subject: &str) -> (bool, String) {
     let output = Command::new(steersman_tests::steer::binary())
         .args(["why", subject])
         .env("KUBECONFIG", kubeconfig)

@@ -1,0 +1,146 @@
+//! Each process of a node is killed and frozen in turn, while clients use a container through the gateway.
+
+use crate::gateway::{ingress, why};
+use crate::network::{server, service};
+use crate::restarts::named;
+use crate::routed::load;
+use crate::{TIMEOUT, catalog, pod, shell, shell_until, start};
+use serde_json::json;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_tests::load::{Load, LoadConfig};
+use steersman_tests::netns::Hosts;
+use steersman_tests::process::{Signal, is_running, signal};
+use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::wait::{eventually, until};
+
+const RESTARTS: &str = "{.status.containerStatuses[0].restartCount}";
+
+fn start_on(data: &Arc<tempfile::TempDir>) -> SteerUp {
+    SteerUp::start_with(Options { data: Some(data.clone()), ..Options::with(&["--dashboard=off", "--node-name=a"]) })
+}
+
+/// Starts a cluster whose only pod is behind an Ingress.
+fn serving_cluster() -> SteerUp {
+    let up = start_on(&Arc::new(tempfile::tempdir().unwrap()));
+    load(binary(), &catalog::busybox().docker_archive(&["busybox:1"]), up.data().path());
+    let ports = json!([{"name": "http", "port": 80}]);
+    start(&up.kubectl(), &[server("web", 0), service("web", ports), ingress("web", "/", "web", &[])]);
+    up
+}
+
+/// Starts a client that keeps its connection to the gateway, and one that does not.
+fn start_clients() -> [Load; 2] {
+    let config = |keep_alive| LoadConfig { clients: 1, keep_alive, pause: Duration::from_millis(50) };
+    [true, false].map(|keep_alive| Load::start((Ipv4Addr::LOCALHOST, 80).into(), config(keep_alive)))
+}
+
+#[track_caller]
+fn are_served(clients: &[Load], up: &SteerUp) {
+    for client in clients {
+        let before = client.succeeded();
+        until(TIMEOUT, "more responses", || client.succeeded() > before + 5, || up.output());
+    }
+}
+
+/// Waits until the node has one process with this name, and returns it.
+#[track_caller]
+fn only(up: &SteerUp, name: &str) -> u32 {
+    eventually(TIMEOUT, name, || match named(up.data().path(), name)[..] {
+        [pid] => Ok(pid),
+        ref others => Err(format!("{others:?}\n{}", up.output())),
+    })
+}
+
+#[track_caller]
+fn ends(up: &SteerUp, pid: u32) {
+    until(TIMEOUT, "the process has ended", || !is_running(pid), || up.output());
+}
+
+#[track_caller]
+fn logs(up: &SteerUp, text: &str) {
+    until(TIMEOUT, text, || up.output().contains(text), || up.output());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn each_process_is_replaced_or_continued_under_load() {
+    Hosts::new("parts-each").on(0, || {
+        let up = serving_cluster();
+        let k = up.kubectl();
+        let clients = start_clients();
+        are_served(&clients, &up);
+
+        for (name, fault, line) in [
+            ("steer-router", Signal::KILL, "the process steer-router has ended"),
+            ("steer-router", Signal::STOP, "the process steer-router does not respond, and a signal has stopped it"),
+            ("steer-network", Signal::KILL, "the process steer-network has ended"),
+            ("steer-network", Signal::STOP, "the process steer-network does not respond, and a signal has stopped it"),
+        ] {
+            let network = only(&up, "steer-network");
+            let pid = only(&up, name);
+            assert!(signal(pid, fault));
+            logs(&up, line);
+            ends(&up, pid);
+            ends(&up, network);
+            are_served(&clients, &up);
+        }
+
+        let shim = only(&up, "steer-shim");
+        assert!(signal(shim, Signal::STOP));
+        logs(&up, "pod default/web: a signal has stopped its shim");
+        shell(&k, "web", "true");
+        k.wait_for(TIMEOUT, "pod/web", RESTARTS, "0");
+        assert!(signal(shim, Signal::KILL));
+        logs(&up, "pod default/web: its shim was killed");
+        k.wait_for(TIMEOUT, "pod/web", RESTARTS, "1");
+        are_served(&clients, &up);
+
+        for (client, fault, line) in [
+            ("first", Signal::KILL, "the process steer-template has ended"),
+            ("second", Signal::STOP, "the process steer-template does not respond"),
+        ] {
+            let template = only(&up, "steer-template");
+            assert!(signal(template, fault));
+            start(&k, &[pod(client, json!({}), json!({}))]);
+            logs(&up, line);
+            assert!(!is_running(template));
+            shell_until(&k, client, "timeout 3 wget -qO- web", "web");
+        }
+
+        // The other processes do not depend on a frozen `steer`, and it does not blame them afterwards.
+        let parts = || ["steer-router", "steer-network"].map(|name| only(&up, name));
+        let before = parts();
+        assert!(signal(up.pid(), Signal::STOP));
+        are_served(&clients, &up);
+        assert!(signal(up.pid(), Signal::CONT));
+        eventually(TIMEOUT, "no problem of the node", || match why(up.kubeconfig(), "node/a") {
+            (true, text) if !text.contains("PartDown") => Ok(()),
+            (_, text) => Err(text),
+        });
+        assert_eq!(parts(), before);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_start_gets_past_the_frozen_processes_of_an_earlier_one() {
+    Hosts::new("parts-start").on(0, || {
+        let mut up = serving_cluster();
+        let clients = start_clients();
+        are_served(&clients, &up);
+        let [network, router, shim] = ["steer-network", "steer-router", "steer-shim"].map(|name| only(&up, name));
+        up.stop(Signal::KILL);
+        for pid in [network, router, shim] {
+            assert!(signal(pid, Signal::STOP));
+        }
+
+        let up = start_on(&up.data());
+        ends(&up, network);
+        ends(&up, router);
+        are_served(&clients, &up);
+        shell(&up.kubectl(), "web", "true");
+        assert!(is_running(shim), "the pod was adopted");
+    });
+}
