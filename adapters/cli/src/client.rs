@@ -185,6 +185,15 @@ impl Api {
         Attempts::new(self, &call).response().await
     }
 
+    /// Returns the reasons why the current server is not live, if it is one of Steersman and names any.
+    pub(crate) async fn liveness_problems(&self) -> Option<String> {
+        // A retry would ask another server.
+        match self.attempt(&ApiRequest::get("/livez"), None).await {
+            Err(AttemptError::Status(status)) => Some(status.message.strip_prefix("not live: ")?.to_owned()),
+            _ => None,
+        }
+    }
+
     /// Sends a request once, with its idempotency key if it has one.
     async fn attempt(
         &self,

@@ -27,7 +27,7 @@ mod reader;
 mod scene;
 mod view;
 
-pub use checks::server_trouble;
+pub use checks::{server_not_live, server_trouble};
 pub use coverage::Coverage;
 pub use edit::Edit;
 pub use examine::examine;

@@ -40,7 +40,7 @@ mod workloads;
 
 use crate::finding::{Finding, ObjectRef, merge};
 use crate::view::View;
-pub use servers::server_trouble;
+pub use servers::{server_not_live, server_trouble};
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
 

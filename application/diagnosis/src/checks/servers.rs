@@ -1,19 +1,30 @@
-//! Servers that cannot write their store. Such a server cannot record its trouble in any object.
+//! Servers that cannot write their store, or are not live. Such a server may be unable to record its trouble in any object.
 
 use super::messages::mentions;
 use crate::finding::Finding;
+use steersman_domain::Key;
 use steersman_domain::dynamic::DynamicKind;
 
-/// Returns the finding for the message that the list of servers has for one of them. Returns `None` for a state that
-/// passes by itself, such as catching up after a restart.
-pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
+fn key_of(name: &str) -> Key {
     let kind = DynamicKind {
         group: "steersman.io".into(),
         kind: "Server".into(),
         plural: "servers".into(),
         namespaced: false,
     };
-    let key = kind.key("", name);
+    kind.key("", name)
+}
+
+/// Returns the finding for the problems that `/livez` of a server names.
+pub fn server_not_live(name: &str, problems: &str) -> Finding {
+    Finding::error(&key_of(name), "ServerNotLive", format!("it is not live: {problems}"))
+        .remedy("See its log. If this lasts, restart it.")
+}
+
+/// Returns the finding for the message that the list of servers has for one of them. Returns `None` for a state that
+/// passes by itself, such as catching up after a restart.
+pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
+    let key = key_of(name);
     if mentions(message, &["until a restart"]) {
         let finding = Finding::error(&key, "StoreStopped", "it has stopped writing its store").evidence(message);
         return Some(finding.remedy("See its log and `dmesg` on its host. Repair its disk, and restart it."));

@@ -4,7 +4,7 @@ use crate::client::{Api, ApiRequest};
 use crate::commands::cluster::SERVERS;
 use serde::Deserialize;
 use std::time::Duration;
-use steersman_diagnosis::{Finding, server_trouble};
+use steersman_diagnosis::{Finding, server_not_live, server_trouble};
 
 /// The wait for the list, for which the server asks all others.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,9 +21,18 @@ struct Server {
     message: String,
 }
 
-/// Returns the findings about servers. Kubernetes and stores without Raft have no such list, and most users may not
-/// read it.
+/// Returns the findings about servers. Only the server that this client uses is asked whether it is live.
 pub(super) async fn findings(api: &Api) -> Vec<Finding> {
+    let problems = api.liveness_problems().await;
+    let address = api.server().trim_start_matches("https://");
+    let mut findings = Vec::from_iter(problems.map(|problems| server_not_live(address, &problems)));
+    findings.extend(store_troubles(api).await);
+    findings
+}
+
+/// Returns the troubles in the list of servers. Kubernetes and stores without Raft have no such list, and
+/// most users may not read it.
+async fn store_troubles(api: &Api) -> Vec<Finding> {
     let Ok(Ok(list)) = tokio::time::timeout(TIMEOUT, api.json(ApiRequest::get(SERVERS))).await else {
         return Vec::new();
     };
