@@ -92,6 +92,7 @@ struct State {
     host_ranges: HostRanges,
     services: BTreeMap<String, Vec<RoutedPort>>,
     withdrawn: services::Withdrawn,
+    former: services::FormerAddresses,
 }
 
 /// Returns the name of the router's device for a pod.
@@ -132,9 +133,13 @@ impl State {
     /// routers serve one, that of its block is preferred, and then the oldest.
     fn route_from_host(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
         let Some((host, device)) = &self.host else { return Ok(()) };
+        host.append_route(&self.loopback_route(*device, network, prefix))
+    }
+
+    fn loopback_route(&self, device: u32, network: Ipv4Addr, prefix: u8) -> Route {
         let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
-        let way = Way::Device(*device, Some(Ipv4Addr::LOCALHOST));
-        host.append_route(&Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { *device } })
+        let way = Way::Device(device, Some(Ipv4Addr::LOCALHOST));
+        Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { device } }
     }
 
     /// Updates the host's routes to containers.
@@ -184,6 +189,7 @@ impl Router {
             host_ranges: HostRanges::avoiding(host_routes::overlapping(cluster_cidr)?),
             services: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
+            former: services::FormerAddresses::default(),
         };
         Ok(Router {
             out: Tun::new(holder.get(Held::Out)?)?,

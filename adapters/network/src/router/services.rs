@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// Time for which a pod stays withdrawn. Its EndpointSlices have followed by then.
 const HOLD: Duration = Duration::from_secs(10);
+/// Minimum interval between two searches for unused routes, each of which lists all connections.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const CONNTRACK: u16 = 1 << 8;
 
 /// A port of a Service.
@@ -42,6 +44,13 @@ pub enum Withdrawal {
 }
 
 pub(super) type Withdrawn = BTreeMap<Ipv4Addr, (Withdrawal, Instant)>;
+
+/// The addresses of deleted Services to which the host still has routes.
+#[derive(Debug, Default)]
+pub(super) struct FormerAddresses {
+    addresses: BTreeSet<Ipv4Addr>,
+    swept_at: Option<Instant>,
+}
 
 impl RoutedPort {
     fn endpoints(&self, withdrawn: &Withdrawn) -> Vec<SocketAddrV4> {
@@ -71,6 +80,28 @@ impl State {
         self.table.replace(service, items.collect())
     }
 
+    /// Notes that a Service has lost its address. Its route stays while connections use it, and goes at a later call.
+    fn retire(&mut self, address: Ipv4Addr) -> io::Result<()> {
+        let Some((host, device)) = &self.host else { return Ok(()) };
+        self.former.addresses.insert(address);
+        // While another process has the rules, this one does not know all Services.
+        if !self.table.is_loaded() || self.former.swept_at.is_some_and(|at| at.elapsed() < SWEEP_INTERVAL) {
+            return Ok(());
+        }
+        self.former.swept_at = Some(Instant::now());
+        for port in self.services.values().flatten() {
+            self.former.addresses.remove(port.address.ip());
+        }
+        let flows = list_flows(self.table.netlink())?;
+        let destinations = flows.iter().filter_map(|flow| flow_end(flow.get(4..)?, 1, 2));
+        let in_use: BTreeSet<Ipv4Addr> = destinations.map(|destination| *destination.ip()).collect();
+        for unused in self.former.addresses.difference(&in_use) {
+            let _already_gone = host.remove_route(&self.loopback_route(*device, *unused, 32));
+        }
+        self.former.addresses.retain(|address| in_use.contains(address));
+        Ok(())
+    }
+
     fn translate_for(&mut self, pod: Ipv4Addr) {
         let listing = self.services.iter().filter(|(_, ports)| ports.iter().any(|port| port.lists(pod)));
         for service in listing.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
@@ -91,7 +122,6 @@ impl Router {
         }
         state.translate(service)?;
         let address = |ports: &[RoutedPort]| ports.first().map(|port| *port.address.ip());
-        // The route outlasts the Service, as its connections do.
         if let Some(new) = address(&ports).filter(|new| is_proxied_address(*new) && address(&before) != Some(*new)) {
             state.route_from_host(new, 32)?;
         }
@@ -108,7 +138,10 @@ impl Router {
         if !moved.is_empty() {
             forget_datagrams(state.table.netlink(), &moved)?;
         }
-        Ok(())
+        match address(&before) {
+            Some(old) if is_proxied_address(old) && address(&ports) != Some(old) => state.retire(old),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Keeps new connections of this host away from a pod, until [`Router::restore`] or for ten seconds.
@@ -148,21 +181,27 @@ pub fn load_connection_tracking(filter: &Netlink) -> io::Result<()> {
     filter.call(&header().request(CONNTRACK | 5, 0)).map(drop)
 }
 
+/// Returns the tracked connections, each with a header of four bytes.
+fn list_flows(netlink: &Netlink) -> io::Result<Vec<Vec<u8>>> {
+    let flows = netlink.call(&header().request(CONNTRACK | 1, DUMP));
+    flows.map_err(|error| refused("list the tracked connections", error, &[]))
+}
+
+/// Returns the source (1) or destination (2) of the original (1) or the reply (2) direction.
+fn flow_end(flow: &[u8], direction: u16, end: u16) -> Option<SocketAddrV4> {
+    let ip: [u8; 4] = *attribute(flow, &[direction, 1, end])?.first_chunk()?;
+    let port = attribute(flow, &[direction, 2, end + 1])?.first_chunk()?;
+    Some(SocketAddrV4::new(ip.into(), u16::from_be_bytes(*port)))
+}
+
 /// Deletes the UDP flows to Service ports that lead elsewhere than to their endpoints. A flow has
 /// no end, and would keep its endpoint for as long as the client sends.
 fn forget_datagrams(netlink: &Netlink, services: &BTreeMap<SocketAddrV4, BTreeSet<SocketAddrV4>>) -> io::Result<()> {
-    // The source (1) or destination (2) of the original (1) or the reply (2) direction.
-    let end = |flow: &[u8], direction: u16, end: u16| {
-        let ip: [u8; 4] = *attribute(flow, &[direction, 1, end])?.first_chunk()?;
-        let port = attribute(flow, &[direction, 2, end + 1])?.first_chunk()?;
-        Some(SocketAddrV4::new(ip.into(), u16::from_be_bytes(*port)))
-    };
-    let flows = netlink.call(&header().request(CONNTRACK | 1, DUMP));
-    for flow in flows.map_err(|error| refused("list the tracked connections", error, &[]))? {
+    for flow in list_flows(netlink)? {
         let flow = flow.get(4..).unwrap_or_default();
         if attribute(flow, &[1, 2, 1]) == Some(&[17])
-            && let Some(kept) = end(flow, 1, 2).and_then(|service| services.get(&service))
-            && end(flow, 2, 1).is_some_and(|endpoint| !kept.contains(&endpoint))
+            && let Some(kept) = flow_end(flow, 1, 2).and_then(|service| services.get(&service))
+            && flow_end(flow, 2, 1).is_some_and(|endpoint| !kept.contains(&endpoint))
             && let Some(tuple) = attribute(flow, &[1])
         {
             let tuple = crate::netlink::Body(tuple.to_vec());

@@ -104,6 +104,11 @@ impl Table {
         self.name = None;
     }
 
+    /// Returns whether the rules in the kernel are those of this process.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.name.is_some()
+    }
+
     pub(super) fn is_missing(&self) -> io::Result<bool> {
         Ok(self.in_kernel()?.is_empty())
     }

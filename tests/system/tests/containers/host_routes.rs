@@ -2,9 +2,10 @@
 
 use crate::network::{check_cluster_network, pod_ip, server, service};
 use crate::routed::{load, with_spec};
-use crate::{TIMEOUT, apply, catalog, get_until, has, shell_until, start};
+use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell_until, start};
 use serde_json::json;
-use std::net::{SocketAddr, TcpListener};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use steersman_tests::agent::{Agent, token};
@@ -12,7 +13,7 @@ use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, ip};
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary};
-use steersman_tests::wait::until;
+use steersman_tests::wait::{eventually, until};
 
 const CONFLICT: &str = r#"{.status.conditions[?(@.type=="RouteConflict")].status}"#;
 
@@ -194,5 +195,45 @@ fn a_host_without_a_default_route_advertises_its_only_address_also_in_grants() {
         let (is_granted, output) = steer(up.data().path(), "access grant ann --role view --namespace default");
         assert!(is_granted, "{output}");
         has(&output, "server: https://10.214.7.1:6443");
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_route_to_a_deleted_service_goes_unless_a_connection_uses_it() {
+    let hosts = Hosts::new("former");
+    hosts.on(0, || {
+        let up = SteerUp::start_with(options(&hosts, &[]));
+        let k = up.kubectl();
+        load(binary(), &catalog::busybox().docker_archive(&["busybox:1"]), up.data().path());
+        let ports = json!([{"port": 8080, "targetPort": 80}]);
+        let echo = json!({"command": ["nc", "-ll", "-p", "80", "-e", "cat"], "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1}});
+        start(&k, &[pod("used", json!({}), echo), service("used", ports.clone()), service("unused", ports.clone())]);
+        let [used, unused] = ["used", "unused"].map(|name| k.service_address(name, 8080));
+        let has_route = |address: SocketAddr| routes().contains(&format!("{} dev steer", address.ip()));
+        until(TIMEOUT, "both have routes", || has_route(used) && has_route(unused), routes);
+        let exchange = |stream: &mut TcpStream| {
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(b"x")?;
+            stream.read_exact(&mut [0])
+        };
+        let mut connection = eventually(TIMEOUT, "the Service responds", || {
+            let mut stream = TcpStream::connect(used).map_err(|error| error.to_string())?;
+            exchange(&mut stream).map(|()| stream).map_err(|error| error.to_string())
+        });
+
+        // With an address of its own, this Service never takes one of the two.
+        apply(&k, &[service("later", ports.clone())]);
+        let later = with_spec(service("later", ports), json!({"clusterIP": k.service_address("later", 8080).ip()}));
+        k.ok(&["delete", "services", "used", "unused"]);
+        // Routes are checked at later deletions.
+        let has_lost_route = || {
+            apply(&k, std::slice::from_ref(&later));
+            k.ok(&["delete", "service", "later"]);
+            !has_route(unused)
+        };
+        until(TIMEOUT, "the unused route is gone", has_lost_route, routes);
+        assert!(has_route(used), "{}", routes());
+        exchange(&mut connection).expect("the connection outlasts its Service");
     });
 }
