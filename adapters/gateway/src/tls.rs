@@ -19,7 +19,7 @@ use steersman_network::tls::{NameCheck, Trust, certificates, client_checking, pr
 use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
-/// The configurations that are kept. Past this number, all are made again, which also drops those that are out of use.
+/// The configurations that are kept. Past this number, all are made again.
 const MAX_CONFIGS: usize = 10_000;
 
 /// A certificate, the authorities of clients, and whether the protocol is HTTP.
@@ -142,6 +142,10 @@ impl Configs {
         for pair in listener.certificates.iter().chain(further) {
             let key = (pair.clone(), listener.client_authorities.clone(), listener.protocol == Protocol::Https);
             let Some((config, names)) = all.get(&key).cloned().or_else(|| server_config(&key)) else { continue };
+            if !all.contains_key(&key) {
+                // A certificate that only this map holds was replaced or removed.
+                all.retain(|(pair, ..), _| Arc::strong_count(pair) > 1);
+            }
             if all.len() >= MAX_CONFIGS {
                 all.clear();
             }

@@ -4,17 +4,22 @@ use super::backend::Pod;
 use super::spec::{Endpoint, PodUid};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
-/// Maximum number of drained pods to remember, so that an endpoint list from before the drain does
-/// not revive them. Such lists are seconds old, and fewer pods than this end on one host in that
-/// time.
+/// Time for which a drained pod is remembered, so that an endpoint list from before the drain does
+/// not revive it. Such lists are seconds old. A pod that a port still lists is remembered for longer.
+const DRAIN_MEMORY: Duration = Duration::from_secs(300);
+
+/// Maximum number of drained pods to remember.
 const MAX_DRAINED_PODS: usize = 16_384;
 
 /// All pods that a port lists, and the drained ones.
 #[derive(Default)]
 pub(super) struct Pods {
     by_uid: HashMap<PodUid, Arc<Pod>>,
-    drained: VecDeque<PodUid>,
+    /// The times of drains, oldest first.
+    drained: VecDeque<(Instant, Arc<Pod>)>,
 }
 
 impl Pods {
@@ -33,12 +38,16 @@ impl Pods {
 
     pub(super) fn drain(&mut self, uid: &PodUid) -> Arc<Pod> {
         let pod = self.get_or_insert(uid);
+        let now = Instant::now();
         if !pod.is_drained() {
-            self.drained.push_back(uid.clone());
+            self.drained.push_back((now, pod.clone()));
         }
         pod.drain();
-        if self.drained.len() > MAX_DRAINED_PODS {
-            self.drained.pop_front().and_then(|oldest| self.by_uid.remove(&oldest));
+        let expired = self.drained.partition_point(|(at, _)| *at + DRAIN_MEMORY < now);
+        let count = expired.max(self.drained.len().saturating_sub(MAX_DRAINED_PODS));
+        if count > 0 {
+            self.drained.drain(..count);
+            self.prune();
         }
         pod
     }
@@ -46,7 +55,7 @@ impl Pods {
     pub(super) fn set_up(&mut self, uid: &PodUid) {
         if let Some(pod) = self.by_uid.get(uid) {
             pod.set_up();
-            self.drained.retain(|drained| drained != uid);
+            self.drained.retain(|(_, drained)| !Arc::ptr_eq(drained, pod));
         }
     }
 
@@ -55,8 +64,28 @@ impl Pods {
         self.by_uid.get(uid)
     }
 
-    /// Removes pods without ports and connections.
+    /// Removes pods without ports, connections and a recent drain.
     pub(super) fn prune(&mut self) {
-        self.by_uid.retain(|_, pod| Arc::strong_count(pod) > 1 || pod.is_drained());
+        self.by_uid.retain(|_, pod| Arc::strong_count(pod) > 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_drained_pod_is_forgotten_after_a_while_unless_a_port_lists_it() {
+        let [ended, listed, later] = ["ended", "listed", "later"].map(PodUid::from);
+        let mut pods = Pods::default();
+        pods.drain(&ended);
+        let _of_a_port = pods.drain(&listed);
+        pods.prune();
+        assert!(pods.find(&ended).is_some_and(|pod| pod.is_drained()));
+
+        tokio::time::advance(DRAIN_MEMORY * 2).await;
+        pods.drain(&later);
+        assert!(pods.find(&ended).is_none());
+        assert!(pods.find(&listed).is_some_and(|pod| pod.is_drained()));
     }
 }
