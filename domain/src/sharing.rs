@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 const MAX_EQUAL_HASHES: usize = 4;
 
 /// Minimum pool size before unused entries are removed.
-const MIN_SWEEP_SIZE: usize = 1024;
+const MIN_SWEEP_SIZE: usize = 64;
 
 /// Subtrees that stored objects share. It holds only weak references, and has at most about twice
 /// as many entries as there are live subtrees.

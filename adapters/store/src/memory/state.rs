@@ -13,6 +13,9 @@ use steersman_domain::{Key, Kind, Revision, Stored, Str, Time};
 /// behind. The JSON is half of a version's memory and is rarely needed later.
 const MAX_CACHED_VERSIONS: usize = 8192;
 
+/// Maximum number of kinds whose last compacted change is remembered. Custom kinds come and go.
+const MAX_COMPACTED_KINDS: usize = 1024;
+
 /// Everything that the lock protects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
@@ -287,6 +290,10 @@ impl State {
             log.shrink_to(log.len().next_power_of_two() * 2);
         }
         self.logs.retain(|_, log| !log.is_empty());
+        if self.compacted.len() > MAX_COMPACTED_KINDS {
+            self.compacted.clear();
+            self.unknown_up_to = oldest;
+        }
         // Otherwise a few large objects would stay in memory until thousands of others were
         // replaced.
         let expired = self.replaced.partition_point(|(replaced, _)| *replaced <= oldest);

@@ -14,6 +14,8 @@ use steersman_domain::{Event, EventSource, Key, Kind, Object, ObjectMeta, Object
 const MAX_CACHED_NOTES: usize = 4096;
 /// Maximum interval between equal notes that share an object.
 const AGGREGATION_WINDOW: Duration = Duration::from_secs(600);
+/// Minimum interval between two searches for expired notes.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum length of a message in bytes. Messages quote fields of objects, which can be of any length.
 const MAX_MESSAGE_BYTES: usize = 8192;
@@ -27,6 +29,8 @@ pub(super) struct EventCorrelator {
     cached: BTreeMap<NoteId, Arc<Event>>,
     order: VecDeque<NoteId>,
     sequence: u64,
+    /// Time at which expired notes were last dropped.
+    swept_at: Time,
 }
 
 impl EventCorrelator {
@@ -36,9 +40,10 @@ impl EventCorrelator {
             let end = (0..MAX_MESSAGE_BYTES).rfind(|at| note.message.is_char_boundary(*at)).unwrap_or(0);
             note.message = format!("{}…", &note.message[..end]);
         }
+        self.drop_expired(now);
         let id = (note.about.clone(), note.uid.clone(), controller, note.reason, note.message.clone());
         if let Some(cached) = self.cached.get_mut(&id)
-            && cached.last_timestamp.is_some_and(|last| now.since(last) <= AGGREGATION_WINDOW)
+            && is_recent(cached, now)
         {
             let event = Arc::make_mut(cached);
             event.count = event.count.saturating_add(1);
@@ -58,6 +63,21 @@ impl EventCorrelator {
         Write::Create(Object::Event(event))
     }
 
+    /// Drops the notes that no later one can be counted with.
+    fn drop_expired(&mut self, now: Time) {
+        // A clock that was set back must not suspend this.
+        if now >= self.swept_at && now.since(self.swept_at) < SWEEP_INTERVAL {
+            return;
+        }
+        self.swept_at = now;
+        self.retain(|event| is_recent(event, now));
+    }
+
+    fn retain(&mut self, keeps: impl Fn(&Event) -> bool) {
+        self.cached.retain(|_, cached| keeps(cached));
+        self.order.retain(|id| self.cached.contains_key(id));
+    }
+
     /// Returns the write that records a healing action. Each has its own object, because readers
     /// count them.
     pub(super) fn record_heal(&mut self, controller: &'static str, heal: Heal) -> Write {
@@ -74,13 +94,14 @@ impl EventCorrelator {
             if let (Write::Create(Object::Event(event)) | Write::Update(Object::Event(event), _), Err(_)) =
                 (write, result)
             {
-                let name = &event.metadata.name;
-                self.cached.retain(|_, cached| cached.metadata.name != *name);
-                let cached = &self.cached;
-                self.order.retain(|id| cached.contains_key(id));
+                self.retain(|cached| cached.metadata.name != event.metadata.name);
             }
         }
     }
+}
+
+fn is_recent(event: &Event, now: Time) -> bool {
+    event.last_timestamp.is_some_and(|last| now.since(last) <= AGGREGATION_WINDOW)
 }
 
 /// Two processes practically never share both the microsecond and the counter for one object. If
@@ -206,5 +227,7 @@ mod tests {
             book.record("rs", note(&n.to_string()), Time::from_secs(3));
         }
         assert_eq!((book.cached.len(), book.order.len()), (MAX_CACHED_NOTES, MAX_CACHED_NOTES));
+        book.record("rs", note("later"), Time::from_secs(604));
+        assert_eq!((book.cached.len(), book.order.len()), (1, 1), "the others have expired");
     }
 }

@@ -1,7 +1,7 @@
 //! Pod usage, averaged over some minutes, from the heartbeats of nodes. Rebalancing uses it for
 //! pods that use more than they request. It is not tracked if rebalancing is disabled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::scheduling::Weight;
 use steersman_domain::usage::NodeUsage;
@@ -14,6 +14,8 @@ const OWNER_AVERAGE_DIVISOR: i64 = 8;
 /// Changes below this fraction are not reported, because each report causes a new rebalancing run
 /// for the cluster.
 const REPORT_THRESHOLD_DIVISOR: i64 = 20;
+/// Number of owners below which those without pods are kept.
+const MIN_SWEEP_SIZE: usize = 64;
 
 /// The moving average of a pod.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,6 +30,8 @@ struct Mean {
 struct NodeUsageSample {
     at: Option<MicroTime>,
     pods: BTreeMap<Uid, Mean>,
+    /// The owners of these pods.
+    owners: BTreeSet<Uid>,
 }
 
 /// Usage of all pods.
@@ -36,6 +40,8 @@ pub(super) struct UsageAverages {
     nodes: BTreeMap<Str, NodeUsageSample>,
     /// Average usage per pod of each owner; the estimate for its new pods.
     owners: BTreeMap<Uid, Weight>,
+    /// Number of owners after the last sweep.
+    swept_size: usize,
 }
 
 /// Returns `from`, moved towards `to` by a fraction.
@@ -76,6 +82,7 @@ impl UsageAverages {
             return Vec::new();
         }
         let before = std::mem::take(&mut sample.pods);
+        sample.owners.clear();
         let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         let part = millis(usage.window().min(AVERAGING_PERIOD));
         let whole = millis(AVERAGING_PERIOD);
@@ -91,6 +98,7 @@ impl UsageAverages {
             let mut mean = before.get(&pod.uid).copied().unwrap_or(Mean { used: expected, reported: expected });
             mean.used = toward(mean.used, now, part, whole);
             if let Some(owner) = owner {
+                sample.owners.insert(owner.clone());
                 self.owners.insert(owner, toward(expected, mean.used, 1, OWNER_AVERAGE_DIVISOR));
             }
             if differs(mean.used, mean.reported) {
@@ -99,7 +107,17 @@ impl UsageAverages {
             }
             sample.pods.insert(pod.uid.clone(), mean);
         }
+        if self.owners.len() > MIN_SWEEP_SIZE.max(2 * self.swept_size) {
+            self.sweep_owners();
+        }
         changed
+    }
+
+    /// Drops the owners that have no measured pod, such as finished Jobs.
+    fn sweep_owners(&mut self) {
+        let in_use: BTreeSet<&Uid> = self.nodes.values().flat_map(|sample| &sample.owners).collect();
+        self.owners.retain(|owner, _| in_use.contains(owner));
+        self.swept_size = self.owners.len();
     }
 
     /// Drops the data of a removed node.
@@ -129,6 +147,18 @@ mod tests {
         };
         let at = MicroTime(Time::from_secs(at));
         NodeUsage { at, window_ms: 10_000, machine: None, pods: pods.iter().map(pod).collect() }
+    }
+
+    #[test]
+    fn owners_without_pods_are_dropped() {
+        let mut loads = UsageAverages::default();
+        let owner = |pod: &Uid| Some(pod.clone());
+        loads.record(&"n1".into(), &heartbeat(0, &[("web", 1000)]), owner);
+        for beat in 0..1000 {
+            loads.record(&"n2".into(), &heartbeat(beat, &[(&format!("job-{beat}"), 1000)]), owner);
+            assert!(loads.owners.len() <= MIN_SWEEP_SIZE);
+        }
+        assert!(loads.of_owner(&"web".into()).is_some());
     }
 
     #[test]
