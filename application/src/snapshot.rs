@@ -160,6 +160,11 @@ impl Snapshot {
         self.tables.get(&kind).into_iter().flat_map(|t| t.values())
     }
 
+    /// Returns the number of objects of a kind, in constant time.
+    pub(crate) fn count(&self, kind: Kind) -> usize {
+        self.tables.get(&kind).map_or(0, Table::len)
+    }
+
     /// Returns the objects of a kind in a namespace, in name order.
     pub fn in_namespace<T: Resource>(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> {
         self.objects_in(T::KIND, namespace).filter_map(T::from_object)

@@ -101,6 +101,7 @@ pub mod domain;
 mod error;
 pub mod functions;
 mod handle;
+mod history;
 pub mod http;
 pub mod kubernetes;
 mod live;

@@ -6,6 +6,7 @@ use super::host_ports::{HostClock, HostConsensus, HostStore};
 use super::repositories::HostRepositories;
 use crate::NetworkSettings;
 use crate::functions::Registry;
+use crate::history::HistoryLimits;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use crate::{Autoscaling, Backups, Healing, Metrics, Provisioner, Scheduling};
@@ -77,6 +78,7 @@ pub struct ClusterBuilder {
     pub(crate) healing: Healing,
     pub(crate) rebalancing: Option<Rebalancing>,
     pub(super) retention: Retention,
+    pub(crate) history: HistoryLimits,
     pub(super) backups: Option<Backups>,
     pub(crate) functions: Registry,
     pub(super) functions_on: Option<tokio::runtime::Handle>,
@@ -135,6 +137,7 @@ impl ClusterBuilder {
             healing: Healing::default(),
             rebalancing: None,
             retention: Retention::default(),
+            history: HistoryLimits::default(),
             backups: None,
             functions: Registry::new(),
             functions_on: None,
@@ -489,6 +492,23 @@ impl ClusterBuilder {
     #[must_use]
     pub fn retention(mut self, retention: Retention) -> Self {
         self.retention = retention;
+        self
+    }
+
+    /// Limits the history to this many bytes of JSON, at least 1 MiB, and the Events to one for each KiB of them.
+    ///
+    /// By default it is a 32nd of the memory of the host or the cgroup, with at most 128 MiB of history. Among several
+    /// servers, the smallest size holds for the history.
+    #[must_use]
+    pub fn history_size(mut self, bytes: u64) -> Self {
+        self.history.size = Some(bytes);
+        self
+    }
+
+    /// Sets how long an Event is kept after its last occurrence. By default one hour, as in Kubernetes.
+    #[must_use]
+    pub fn event_ttl(mut self, ttl: Duration) -> Self {
+        self.history.event_ttl = ttl;
         self
     }
 

@@ -50,7 +50,8 @@ impl ClusterBuilder {
     ///
     /// # Errors
     /// When the data directory, an address or a key is unavailable. Nothing is left running.
-    pub async fn start(self) -> Result<Cluster, StartError> {
+    pub async fn start(mut self) -> Result<Cluster, StartError> {
+        self.history.memory = crate::history::available_memory();
         let tls = self.api_server.tls.clone();
         let cluster = Box::pin(start(self)).await?;
         if let Some(tls) = &tls {
@@ -83,7 +84,11 @@ impl ClusterBuilder {
         core.retention = self.retention;
         core.is_api_server_only = self.api_server.is_alone;
         core.exempts_host = self.api_server.exempts_host;
-        core.mirror_history = self.api_server.mirror.as_ref().map(|(_, bytes)| *bytes);
+        core.history = self.history;
+        if let Some((_, bytes)) = &self.api_server.mirror {
+            core.is_mirror = true;
+            core.history.size = Some(*bytes);
+        }
         Arc::new(core)
     }
 
@@ -245,7 +250,7 @@ async fn create_initial_objects(core: &Core, options: &ClusterBuilder) -> Result
     core.meters.add(Arc::new(LeaderMeter(core.consensus.clone())));
     core.meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     let mut range = ClusterCidr::default();
-    if core.mirror_history.is_none() {
+    if !core.is_mirror {
         range = Box::pin(cluster_cidr::load_or_choose(core, options)).await?;
         core.api.bootstrap().await?;
     }
@@ -401,6 +406,7 @@ fn spawn_loops(
         core.supervised("leader", move |core| core.run_when_leader(spawner.clone())),
         core.supervised("routes", move |_| functions.route()),
         core.supervised("heartbeats", move |core| servers.clone().sync_heartbeats(core)),
+        core.supervised("history", |core| core.limit_history()),
         core.supervised("usage", |core| {
             Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()))
         }),

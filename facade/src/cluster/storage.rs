@@ -288,6 +288,7 @@ async fn open_replicated(
         clock: opener.clock.clone(),
         router: opener.router.clone(),
         partitions: options.partitions.clone(),
+        timing: options.history.raft_timing(),
     };
     let group = Arc::new(replication::open(config, import).await?);
     let marker = marker_beside(path.join(SQLITE_FILE));

@@ -5,10 +5,12 @@ mod explain;
 mod gateway;
 mod own_thread;
 
+use crate::history::HistoryLimits;
 use crate::{Autoscaling, Healing, Scheduling};
 use explain::{MAX_DRY_RUNS, RecordExplainer};
 use gateway::GatewayCertificates;
 use own_thread::on_own_thread;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_apiserver::ApiServer;
 use steersman_application::client::Client;
@@ -16,6 +18,7 @@ use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::cluster::housekeeping::Retention;
 use steersman_application::controllers::{Reconciler, Settings};
 use steersman_application::scheduling::SchedulingContext;
+use steersman_domain::Key;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Consensus, Entropy, Spawner, Store};
 use steersman_driver::api::logs::LogRegistry;
@@ -87,12 +90,13 @@ pub(crate) struct Core {
     acme: Option<acme::AcmeSettings>,
     /// Limits of the store's history.
     pub(crate) retention: Retention,
+    pub(crate) history: HistoryLimits,
     /// True if only the controllers of the API server run, and no scheduler.
     pub(crate) is_api_server_only: bool,
     /// True if the writes of the host program skip admission and schemas.
     pub(crate) exempts_host: bool,
-    /// The limit of a mirror's history in bytes. A mirror runs no controllers.
-    pub(crate) mirror_history: Option<u64>,
+    /// True for the mirror of another cluster, which runs no controllers.
+    pub(crate) is_mirror: bool,
     /// Metrics of this process.
     pub(crate) meters: Meters,
     pub(crate) supervisor: Supervisor,
@@ -152,9 +156,10 @@ impl Core {
             api_access,
             acme,
             retention: Retention::default(),
+            history: HistoryLimits::default(),
             is_api_server_only: false,
             exempts_host: false,
-            mirror_history: None,
+            is_mirror: false,
             meters,
             supervisor,
             custom_loops: Vec::new(),
@@ -194,7 +199,7 @@ impl Core {
     fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
             let housekeeping = ("housekeeping", self.supervised("housekeeping", move |core| core.housekeeping(term)));
-            if self.mirror_history.is_some() {
+            if self.is_mirror {
                 return vec![housekeeping];
             }
             let controllers = self.supervised("controllers", move |core| core.controllers_of(None, term));
@@ -258,10 +263,16 @@ impl Core {
     }
 
     pub(crate) fn reconcilers(&self) -> Vec<Box<dyn Reconciler>> {
-        match self.is_api_server_only {
+        let mut all = match self.is_api_server_only {
             true => steersman_application::controllers::of_api_server(&self.api_access),
             false => steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
+        };
+        // The released `Settings` cannot take the limits of Events.
+        let housekeeping = self.history.housekeeping();
+        if let Some(default) = all.iter_mut().find(|reconciler| reconciler.name() == housekeeping.name()) {
+            *default = Box::new(housekeeping);
         }
+        all
     }
 
     pub(crate) fn run_controllers(&self, reconcilers: Vec<Box<dyn Reconciler>>, client: Arc<dyn Client>) -> Task {
@@ -284,13 +295,20 @@ impl Core {
         Box::pin(scheduler::run(core, client, self.clock.clone()))
     }
 
-    /// Starts the compaction of the store's history for one term.
+    /// Starts the compaction of old revisions for one term.
     pub(crate) fn housekeeping(&self, term: u64) -> Task {
-        let store = self.store.clone();
-        let clock = self.clock.clone();
-        match self.mirror_history {
-            Some(bytes) => Box::pin(housekeeping::compact_within(store, clock, self.retention, term, bytes)),
-            None => Box::pin(housekeeping::compact(store, clock, self.retention, term)),
-        }
+        Box::pin(housekeeping::expire(self.store.clone(), self.clock.clone(), self.retention, term))
+    }
+
+    /// Starts the limit on the size of the history, which every server runs. The explanations of deleted objects
+    /// go with their history.
+    pub(crate) fn limit_history(&self) -> Task {
+        let records = self.records.clone();
+        let reasons = self.reasons.clone();
+        let forget = move |gone: &BTreeSet<Key>| {
+            records.forget(gone);
+            reasons.forget(gone);
+        };
+        Box::pin(housekeeping::limit_size(self.store.clone(), self.clock.clone(), self.history.bytes(), forget))
     }
 }

@@ -52,6 +52,7 @@ pub(crate) struct GroupConfig<'a> {
     pub(crate) router: Option<Arc<SniRouter<ApiService>>>,
     /// Simulated network partitions between the servers of this process.
     pub(crate) partitions: Option<Partitions>,
+    pub(crate) timing: Timing,
 }
 
 /// Returns the folder of the CA for certificates between servers, and creates it if it is missing.
@@ -112,7 +113,7 @@ pub(crate) async fn open(
     config: GroupConfig<'_>,
     load_initial: impl AsyncFnOnce() -> Result<Option<(InitialState, u64)>, StartError>,
 ) -> Result<Group, StartError> {
-    let GroupConfig { path, keys, local, clock, router, partitions } = config;
+    let GroupConfig { path, keys, local, clock, router, partitions, timing } = config;
     formats::migrate(path, &keys).await?;
     let identity = match Identity::read(path)? {
         Some(identity) if identity.servers.is_empty() && !path.join(RAFT_DIR).exists() => {
@@ -144,7 +145,7 @@ pub(crate) async fn open(
         keys: Some(keys.clone()),
         host: Host::new(clock.clone(), spawner, Arc::new(OsEntropy)),
         peers: Arc::new(PartitionedPeers { local_name: local.name, partitions, transport: transport.clone() }),
-        timing: Timing::default(),
+        timing,
     };
     let is_joining = !identity.servers.is_empty();
     let member = if id == FIRST_MEMBER_ID { Member::open_single(settings).await } else { Member::open(settings).await };

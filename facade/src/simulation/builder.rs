@@ -8,6 +8,7 @@ use crate::cluster::repositories::{HostRepositories, OpenRepositories};
 use crate::core::{Core, CorePorts};
 use crate::error::describe_bootstrap;
 use crate::functions::{self, FunctionEnvironment, Functions, Registry};
+use crate::history::HistoryLimits;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use crate::{Autoscaling, Healing, Metrics, Scheduling, Timeout};
@@ -90,6 +91,7 @@ pub struct SimulationBuilder {
     functions: Option<Registry>,
     default_runtime: Str,
     pub(super) exempts_host: bool,
+    pub(super) history: HistoryLimits,
     pub(super) repositories: Option<HostRepositories>,
     /// A setting that cannot be simulated.
     pub(super) needs_machine: Option<&'static str>,
@@ -132,6 +134,7 @@ impl SimulationBuilder {
             functions: None,
             default_runtime: "simulated".into(),
             exempts_host: false,
+            history: HistoryLimits::default(),
             repositories: None,
             needs_machine: None,
             adapters: NodeAdapters::default(),
@@ -424,6 +427,7 @@ impl SimulationBuilder {
         let toleration = self.healing.not_ready_toleration();
         let mut core = Core::new(ports, config, self.scheduling, None, |api| api.not_ready_toleration(toleration));
         core.exempts_host = self.exempts_host;
+        core.history = self.history;
         core.settings.node_grace = grace;
         core.settings.healer = self.healing.healer.clone();
         core.settings.recovery = self.healing.recovery;

@@ -28,6 +28,7 @@ struct Loops {
     controllers: Option<SpawnHandle>,
     scheduler: Option<SpawnHandle>,
     _housekeeping: Option<SpawnHandle>,
+    _history: Option<SpawnHandle>,
     _routes: Option<SpawnHandle>,
     _provisioning: Vec<SpawnHandle>,
     /// Number of schedulers started so far. Each has its own random number generator.
@@ -149,6 +150,7 @@ impl SimulatedCluster {
         self.start_scheduler();
         let housekeeping = self.spawn_loop("housekeeping", |core, term| core.housekeeping(term.unwrap_or(0)));
         self.loops()._housekeeping = Some(housekeeping);
+        self.loops()._history = Some(self.0.spawner.spawn("history", self.0.core.limit_history()));
         let routes = self.0.functions.as_ref().map(|functions| self.0.spawner.spawn("routes", functions.route()));
         self.loops()._routes = routes;
     }

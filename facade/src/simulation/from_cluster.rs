@@ -29,6 +29,7 @@ impl ClusterBuilder {
         let needs_machine = self.needs_machine();
         let mut builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
         builder.exempts_host = self.api_server.exempts_host;
+        builder.history = self.history;
         let builder = if self.declared.is_empty() {
             let provisioned = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);
             let nodes = if self.simulated_nodes > 0 { self.simulated_nodes } else { self.nodes + provisioned };

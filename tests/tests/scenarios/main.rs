@@ -24,6 +24,7 @@ mod priorities;
 mod probes;
 mod replication;
 mod resize;
+mod retention;
 mod rollouts;
 mod scheduling;
 mod scripts;

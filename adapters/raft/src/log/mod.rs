@@ -35,6 +35,9 @@ use tokio::sync::oneshot;
 /// Maximum segment size: small enough to be read quickly and removed soon.
 const MAX_SEGMENT_BYTES: u64 = 16 << 20;
 
+/// Minimum segment size. Between the two limits, a segment is as large as the entries in memory.
+const MIN_SEGMENT_BYTES: u64 = 256 << 10;
+
 /// Maximum bytes of entries that wait for disk space.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
@@ -99,7 +102,8 @@ impl Log {
     /// # Errors
     /// If the log cannot be read or is damaged.
     pub(crate) fn open(disk: Arc<dyn Disk>, keys: Option<KeyRing>, memory: usize) -> Result<Self, LogError> {
-        Self::with_limits(disk, keys, LogLimits { segment: MAX_SEGMENT_BYTES, memory })
+        let segment = (memory as u64).clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
+        Self::with_limits(disk, keys, LogLimits { segment, memory })
     }
 
     fn with_limits(disk: Arc<dyn Disk>, keys: Option<KeyRing>, limits: LogLimits) -> Result<Self, LogError> {

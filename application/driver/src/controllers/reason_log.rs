@@ -1,6 +1,6 @@
 //! The latest reasons of every controller for the state of each object, for `steer why`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use steersman_domain::{Key, Time};
 
@@ -32,6 +32,16 @@ impl ReasonLog {
     /// Returns the latest reasons for an object, by controller.
     pub fn get(&self, key: &Key) -> Vec<Reasons> {
         self.lock().records.get(key).cloned().unwrap_or_default()
+    }
+
+    /// Drops the reasons for objects that are gone.
+    #[doc(hidden)]
+    pub fn forget(&self, keys: &BTreeSet<Key>) {
+        let mut inner = self.lock();
+        for key in keys {
+            inner.records.remove(key);
+        }
+        inner.order.retain(|key| !keys.contains(key));
     }
 
     /// Stores reasons. An empty list keeps the previous ones.

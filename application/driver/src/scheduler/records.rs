@@ -1,8 +1,8 @@
-//! Decision records of all pods that the scheduler has seen: why a pod is on its node, or why it is
-//! pending.
+//! Decision records of pods: why a pod is on its node, or why it is pending. The record of a deleted pod
+//! stays as long as the history has the pod.
 
 use super::phase::{Outcome, Phase, WaitReason};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use steersman_domain::ports::{Decision, NodeVerdict, NodeVerdicts, Placement};
 use steersman_domain::{Key, Resource, Time};
@@ -90,6 +90,16 @@ impl Records {
     /// Returns the record of a pod with its phase and outcomes.
     pub fn detailed(&self, pod: &Key) -> Option<DetailedRecord> {
         self.lock().records.get(pod).cloned()
+    }
+
+    /// Drops the records of objects that are gone.
+    #[doc(hidden)]
+    pub fn forget(&self, keys: &BTreeSet<Key>) {
+        let inner = &mut *self.lock();
+        for key in keys {
+            inner.weight -= inner.records.remove(key).map_or(0, |record| record.weight());
+        }
+        inner.order.retain(|key| !keys.contains(key));
     }
 
     pub(super) fn record_decision(&self, decision: &Decision, waits_for: Option<WaitReason>, now: Time) {

@@ -12,7 +12,7 @@ use steersman_domain::{Event, Key, Kind, Resource, Revision, Time};
 
 /// Time after its last occurrence for which an event is kept, as in Kubernetes.
 pub const EVENT_TTL: Duration = Duration::from_secs(3600);
-/// Maximum number of deletions per pass, so that the group of writes does not delay others.
+/// Maximum number of deletions per pass and cause, so that the group of writes does not delay others.
 const MAX_DELETES_PER_PASS: usize = 500;
 /// Minimum interval between two passes, so that events are deleted in batches.
 const MIN_PASS_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +21,7 @@ const MIN_PASS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub struct Housekeeping {
     event_ttl: Duration,
+    max_events: usize,
     /// Monotonic time of the last pass.
     last_pass: Option<Duration>,
 }
@@ -28,7 +29,14 @@ pub struct Housekeeping {
 impl Housekeeping {
     /// Creates a controller that keeps events for this long.
     pub fn new(event_ttl: Duration) -> Self {
-        Housekeeping { event_ttl, last_pass: None }
+        Housekeeping { event_ttl, max_events: usize::MAX, last_pass: None }
+    }
+
+    /// Deletes the events that have not changed for the longest time while there are more than `count`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_events(self, count: usize) -> Self {
+        Housekeeping { max_events: count, ..self }
     }
 
     fn events_key() -> Key {
@@ -47,12 +55,13 @@ impl Reconciler for Housekeeping {
         "housekeeping"
     }
 
-    /// New events cannot expire before those already seen, but there may be too many healing
-    /// events.
-    fn triggers(&self, change: &Change, _snapshot: &Snapshot) -> Vec<Key> {
+    /// New events cannot expire before those already seen, but there may be too many of them.
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change {
             Change::Put { before: None, after }
-                if after.typed::<Event>().is_some_and(|event| is_healing_event(event)) =>
+                if after
+                    .typed::<Event>()
+                    .is_some_and(|event| is_healing_event(event) || snapshot.count(Kind::Event) > self.max_events) =>
             {
                 vec![Self::events_key()]
             }
@@ -79,16 +88,19 @@ impl Reconciler for Housekeeping {
         let mut next = self.event_ttl;
         let (healing, others): (Vec<_>, Vec<_>) =
             snapshot.all::<Event>().filter(|e| !e.metadata.is_deleting()).partition(|event| is_healing_event(event));
-        outcome.writes.extend(surplus(healing).map(|event| delete(event)));
+        let max_others = self.max_events.saturating_sub(healing.len());
+        outcome.writes.extend(surplus(healing, MAX_HEALING_EVENTS).map(|event| delete(event)));
         if !outcome.writes.is_empty() {
             next = Duration::ZERO;
             outcome.why.push(format!("{} healing events above the limit", outcome.writes.len()));
         }
         let mut old = 0;
+        let mut fresh = Vec::new();
         for event in others {
             let left = self.event_ttl.saturating_sub(now.time.since(last_seen(event, now.time)));
             if !left.is_zero() {
                 next = next.min(left);
+                fresh.push(event);
             } else if outcome.writes.len() < MAX_DELETES_PER_PASS {
                 old += 1;
                 outcome.writes.push(delete(event));
@@ -99,6 +111,11 @@ impl Reconciler for Housekeeping {
         if old > 0 {
             outcome.why.push(format!("{old} events are older than {} s", self.event_ttl.as_secs()));
         }
+        if fresh.len() > max_others {
+            next = Duration::ZERO;
+            outcome.why.push(format!("there are more than {} events", self.max_events));
+            outcome.writes.extend(surplus(fresh, max_others).map(|event| delete(event)));
+        }
         outcome.requeue_after(next.max(MIN_PASS_INTERVAL));
         outcome
     }
@@ -108,11 +125,13 @@ fn is_healing_event(event: &Event) -> bool {
     event.metadata.labels.contains_key(HEALING_EVENT)
 }
 
-/// Returns the oldest healing events above the limit.
-fn surplus(mut events: Vec<&Arc<Event>>) -> impl Iterator<Item = &Arc<Event>> {
-    let count = events.len().saturating_sub(MAX_HEALING_EVENTS).min(MAX_DELETES_PER_PASS);
+/// Returns the oldest events above a limit.
+fn surplus(mut events: Vec<&Arc<Event>>, limit: usize) -> impl Iterator<Item = &Arc<Event>> {
+    let count = events.len().saturating_sub(limit).min(MAX_DELETES_PER_PASS);
     if count > 0 {
-        events.sort_by_key(|event| event.metadata.resource_version);
+        // Only the oldest are sorted, since there may be a hundred thousand.
+        events.select_nth_unstable_by_key(count - 1, |event| event.metadata.resource_version);
+        events[..count].sort_by_key(|event| event.metadata.resource_version);
     }
     events.into_iter().take(count)
 }
@@ -175,6 +194,7 @@ mod tests {
             event.metadata.namespace = "default".into();
             event.metadata.uid = event.metadata.name.as_str().into();
             event.metadata.creation_timestamp = Some(Time::from_secs(1));
+            event.metadata.resource_version = Revision(at as u64 + 1);
             event.last_timestamp = Some(Time::from_secs(NOW.time.secs() - age));
             snapshot.put(&Stored::new(event.key(), Revision(at as u64 + 1), Event::into_object(Arc::new(event))));
         }
@@ -230,6 +250,24 @@ mod tests {
             (true, Some(MIN_PASS_INTERVAL)),
             "not with every event"
         );
+    }
+
+    #[test]
+    fn the_oldest_events_above_the_limit_are_deleted_before_they_expire() {
+        let snapshot = snapshot_with([40, 30, 20, 10, 0]);
+        let newest = snapshot.objects(Kind::Event).last().expect("there are five");
+        let after = Arc::new(Stored::new(newest.key(), Revision(5), newest.clone()));
+        let created = Change::Put { before: None, after };
+        assert_eq!(Housekeeping::default().max_events(5).triggers(&created, &snapshot), []);
+
+        let mut housekeeping = Housekeeping::default().max_events(3);
+        assert_eq!(housekeeping.triggers(&created, &snapshot), [Housekeeping::events_key()]);
+        let outcome = housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW);
+        let gone = outcome.writes.iter().map(|w| match w {
+            Write::Delete(key, _) => key.name.to_string(),
+            other => panic!("only deletions: {other:?}"),
+        });
+        assert_eq!(gone.collect::<Vec<_>>(), ["e0", "e1"]);
     }
 
     #[test]

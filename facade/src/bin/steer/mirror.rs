@@ -2,6 +2,7 @@
 
 use crate::config::DashboardAddress;
 use crate::dashboard;
+use crate::server::settings::size;
 use crate::server::stop::{self, StopSignals};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman::domain::ports::Store;
-use steersman::domain::{Quantity, Str, spans};
+use steersman::domain::{Str, spans};
 use steersman::{Cluster, Retention};
 use steersman_cli::client::{ApiRequest, ClientFlags, StatusError};
 use steersman_cli::dump::Dump;
@@ -53,11 +54,6 @@ fn namespace(text: &str) -> Result<Str, String> {
 
 fn retention(text: &str) -> Result<Duration, String> {
     spans::read(text).ok().filter(|time| !time.is_zero()).ok_or_else(|| "write a time such as 12h".into())
-}
-
-fn size(text: &str) -> Result<u64, String> {
-    let bytes = Quantity::parse(text).ok().and_then(|size| u64::try_from(size.value()).ok());
-    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or_else(|| "write a size of at least 1Mi, such as 1Gi".into())
 }
 
 fn response(code: u16, body: Body) -> Result<Response<Body>, String> {

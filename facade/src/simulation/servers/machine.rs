@@ -124,6 +124,7 @@ impl SimulatedServers {
         let cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
         let core = self.options.core(ports, self.options.pod_runtime(), cidr);
         tasks.spawn("heartbeats", Box::pin(leader.poll(heartbeats, core.settings.signs.clone(), clock))).detach();
+        tasks.spawn("history", core.limit_history()).detach();
         let gate = core.gate(Arc::new(tasks.clone()));
         tasks.spawn("leader", Box::pin(gate.run(self.leader_tasks(core.clone())))).detach();
         core

@@ -1,6 +1,7 @@
 //! Several servers of one cluster, with a shared PostgreSQL database or a replicated store: all
 //! respond, one leads, and another takes over when the leader crashes or pauses.
 
+mod history;
 mod members;
 mod quorum;
 mod rejoining;

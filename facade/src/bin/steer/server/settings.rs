@@ -8,6 +8,7 @@ use clap::Args;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman::domain::Quantity;
 use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
@@ -128,6 +129,13 @@ pub(crate) struct Serve {
     /// Keep at most this many past changes
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     history_revisions: u64,
+    /// Size of the past changes as JSON, above which the oldest are dropped; it also allows one Event
+    /// per KiB. Default: 1/32 of the memory, with at most 128Mi of changes
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    history_size: Option<u64>,
+    /// Seconds for which an Event is kept after its last occurrence
+    #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = seconds::<1, 31_536_000>)]
+    event_ttl: u64,
     /// Schedule of backups: a cron line in UTC, or `off`
     #[arg(long, value_name = "CRON", default_value = "0 */12 * * *", value_parser = cron_line)]
     backup_schedule_cron: String,
@@ -162,6 +170,12 @@ pub(crate) fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64,
         seconds if (MIN..=MAX).contains(&seconds) => Ok(seconds),
         seconds => Err(format!("{seconds} is not in {MIN}..={MAX}")),
     }
+}
+
+/// Parses the size of a history in bytes, such as `16Mi`.
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    let bytes = Quantity::parse(text).ok().and_then(|size| u64::try_from(size.value()).ok());
+    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or_else(|| "write a size of at least 1Mi, such as 1Gi".into())
 }
 
 /// Parses the name of a runtime, or a further handler name of containers.
@@ -238,6 +252,9 @@ pub(crate) struct ServeOptions {
     pub(crate) healing: [Duration; 3],
     /// Retention of past changes.
     pub(crate) retention: Retention,
+    /// Size of past changes in bytes; `None`: by the memory.
+    history_size: Option<u64>,
+    event_ttl: Duration,
     /// Scheduled backups; `None` disables them.
     pub(crate) backups: Option<Backups>,
 }
@@ -278,6 +295,7 @@ impl ServeOptions {
             .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
             .healing(self.healing())
             .retention(self.retention)
+            .event_ttl(self.event_ttl)
             .functions(functions)
             .pod_security(admission_file::read(self.admission.as_deref())?)
             .authentication(self.authentication.settings()?)
@@ -293,6 +311,7 @@ impl ServeOptions {
         let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
         let builder = audit_log.into_iter().fold(builder, ClusterBuilder::audit_log);
         let builder = self.acme.settings()?.into_iter().fold(builder, ClusterBuilder::acme);
+        let builder = self.history_size.into_iter().fold(builder, ClusterBuilder::history_size);
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
         let rebalancing = self.rebalance.map(|min_age| {
             let default = Rebalancing::default();
@@ -392,6 +411,8 @@ impl Serve {
             rebalance,
             healing,
             retention,
+            history_size: self.history_size,
+            event_ttl: Duration::from_secs(self.event_ttl),
             backups,
         })
     }
