@@ -5,6 +5,7 @@
 
 mod growth;
 mod large_objects;
+mod year;
 
 use http::{Method, Request, header};
 use serde_json::json;
@@ -86,6 +87,7 @@ async fn deploy(cluster: &SimulatedCluster, name: &str, replicas: usize) {
 fn allocations_stay_within_their_budgets() {
     frequent_work_stays_within_its_budget();
     growth::no_object_takes_more_than_a_multiple_of_its_size();
+    year::the_last_week_of_churn_holds_no_more_memory_than_the_first();
 }
 
 fn frequent_work_stays_within_its_budget() {
