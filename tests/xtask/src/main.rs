@@ -37,6 +37,7 @@ mod schema;
 mod semver_report;
 mod simulate;
 mod site;
+mod soak;
 mod stopwatch;
 mod suites;
 mod tally;
@@ -76,6 +77,9 @@ usage: cargo xtask TASK
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
                     as root, run Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed network
+  soak [--minutes N] [--round-seconds N]
+                    as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
+                    files still grow in the second half
   gateway [--test NAME]
                     as root, run the conformance tests of the Gateway API on two hosts
   kubernetes [--seed N] [--pods N] [--steer FILE]
@@ -113,6 +117,7 @@ fn main() -> ExitCode {
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
+        ["soak", options @ ..] => soak::soak(options),
         ["gateway", options @ ..] => gateway::gateway(options),
         ["kubernetes", options @ ..] => kubernetes::kubernetes(options),
         ["vm", options @ ..] => vm::vm(options),

@@ -11,7 +11,8 @@ const PACKAGE: &str = "PyYAML==6.0.3";
 /// The linter and the type checker.
 const CHECKERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
 
-/// Checks the format, the lints and the types of the scripts in `tests/conformance`, and of the package.
+/// Checks the format, the lints and the types of the scripts in `tests/conformance`, and of the package. Runs the
+/// unit tests of those scripts.
 ///
 /// # Errors
 /// When a checker is not available or has a finding.
@@ -28,7 +29,8 @@ pub(crate) fn check_scripts() -> Result<()> {
         mypy.args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null"]).args(sources);
         run(mypy.env("PYTHONPATH", &checkers).current_dir(&dir))?;
     }
-    Ok(())
+    let mut tests = Command::new("python3");
+    run(tests.args(["-B", "-m", "unittest", "--quiet"]).current_dir(root()?.join("tests/conformance")))
 }
 
 /// Returns a directory for `PYTHONPATH` with the dependencies of the Python tests.
