@@ -23,6 +23,8 @@
 
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub mod authority;
 pub mod autoscaling;
 pub mod client;
 pub mod controllers;

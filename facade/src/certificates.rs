@@ -1,5 +1,5 @@
 //! The certificates that this process presents. Each is renewed after two thirds of its lifetime,
-//! while the process runs. `/metrics` exports the remaining lifetime.
+//! and in each stage of a replacement of the authority, while the process runs. `/metrics` exports the remaining lifetime.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,11 +7,16 @@ use std::time::Duration;
 use steersman_application::wall_clock::CHECK_INTERVAL;
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, Family, Meter, Page, Value};
-use steersman_http::auth::pki::validity;
+use steersman_http::auth::pki::{Authority, validity};
+use tokio::sync::watch;
 
 /// Delay before a failed renewal is retried. An hour is harmless: the old certificate is valid for
 /// months.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Time before the expiry of the authority from which the log warns, and the interval between those warnings.
+const AUTHORITY_NOTICE: Duration = Duration::from_secs(365 * 24 * 3600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Expiry times of certificates by name, exported as a metric. Clones share the same state.
 #[derive(Clone)]
@@ -74,6 +79,8 @@ impl<F: FnMut() -> Result<String, String> + Send> CertificateEndpoint for F {
 struct Entry {
     name: &'static str,
     valid: (Time, Time),
+    /// The generation of the authority at the last renewal.
+    generation: usize,
     /// Earliest time of the next attempt after a failed one, by the monotonic clock.
     retry_at: Duration,
     endpoint: Box<dyn CertificateEndpoint>,
@@ -93,11 +100,15 @@ pub(crate) struct Certificates {
     clock: Arc<dyn Clock>,
     expiries: CertificateExpiries,
     entries: Vec<Entry>,
+    authority: Option<Arc<Authority>>,
+    /// Earliest time of the next warning about the expiry of the authority, by the monotonic clock.
+    warn_at: Duration,
 }
 
 impl Certificates {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Certificates { expiries: CertificateExpiries::new(clock.clone()), clock, entries: Vec::new() }
+        let expiries = CertificateExpiries::new(clock.clone());
+        Certificates { expiries, clock, entries: Vec::new(), authority: None, warn_at: Duration::ZERO }
     }
 
     /// Returns the metric with the remaining lifetimes.
@@ -105,27 +116,36 @@ impl Certificates {
         Arc::new(self.expiries.clone())
     }
 
-    /// Exports the expiry time of a certificate that is not renewed here.
-    pub(crate) fn export_expiry(&self, name: &'static str, certificate: &str) {
-        self.expiries.put(name, certificate);
+    /// Has all certificates renewed when this authority changes, and reports its own expiry.
+    pub(crate) fn follow(&mut self, authority: Arc<Authority>) {
+        self.expiries.put("authority", authority.certificate());
+        self.authority = Some(authority);
+    }
+
+    fn generation(&self) -> usize {
+        self.authority.as_ref().map_or(0, |authority| authority.generation())
     }
 
     /// Adds an endpoint whose certificate is to be renewed; `certificate` is the current one.
     pub(crate) fn add(&mut self, name: &'static str, certificate: &str, endpoint: impl CertificateEndpoint + 'static) {
         let Some(valid) = validity(certificate) else { return };
         self.expiries.put(name, certificate);
-        self.entries.push(Entry { name, valid, retry_at: Duration::ZERO, endpoint: Box::new(endpoint) });
+        let generation = self.generation();
+        self.entries.push(Entry { name, valid, generation, retry_at: Duration::ZERO, endpoint: Box::new(endpoint) });
     }
 
     /// Renews all certificates that are due.
     fn renew(&mut self) {
         let now = self.clock.now();
+        let generation = self.generation();
         for entry in &mut self.entries {
-            if self.clock.monotonic() < entry.retry_at || !(entry.is_due(now) || entry.endpoint.is_outdated()) {
+            let is_due = entry.generation != generation || entry.is_due(now) || entry.endpoint.is_outdated();
+            if !is_due || self.clock.monotonic() < entry.retry_at {
                 continue;
             }
             match entry.endpoint.renew() {
                 Ok(certificate) => {
+                    entry.generation = generation;
                     entry.valid = validity(&certificate).unwrap_or(entry.valid);
                     self.expiries.put(entry.name, &certificate);
                     tracing::info!(certificate = entry.name, until = %entry.valid.1, "certificate renewed");
@@ -136,15 +156,52 @@ impl Certificates {
                 }
             }
         }
+        if let Some(authority) = &self.authority
+            && self.entries.iter().all(|entry| entry.generation == generation)
+        {
+            authority.confirm(generation);
+        }
+    }
+
+    /// Exports the expiry of the authority, and warns once a day in its last year.
+    fn report_authority(&mut self) {
+        let Some(authority) = &self.authority else { return };
+        self.expiries.put("authority", authority.certificate());
+        if let Some((_, end)) = validity(authority.certificate())
+            && end.since(self.clock.now()) < AUTHORITY_NOTICE
+            && self.clock.monotonic() >= self.warn_at
+        {
+            self.warn_at = self.clock.monotonic() + WARNING_INTERVAL;
+            tracing::warn!(%end, "kubectl and pods refuse the API once its authority expires: replace the authority \
+                with `steer authority add`");
+        }
     }
 
     /// Renews each certificate when it is due. Never returns.
     pub(crate) async fn run(mut self) {
+        let mut changes = self.authority.as_ref().map(|authority| authority.changes());
+        let clock = self.clock.clone();
         loop {
-            self.clock.sleep(CHECK_INTERVAL).await;
+            self.report_authority();
+            tokio::select! {
+                biased;
+                // An administrator waits for the result, and may have mended the cause of a failure.
+                () = changed(&mut changes) => self.entries.iter_mut().for_each(|entry| entry.retry_at = Duration::ZERO),
+                () = clock.sleep(CHECK_INTERVAL) => {}
+            }
             self.renew();
         }
     }
+}
+
+/// Waits for a change of the authority, if there is one.
+async fn changed(changes: &mut Option<watch::Receiver<()>>) {
+    if let Some(changes) = changes
+        && changes.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }
 
 #[cfg(test)]
@@ -152,7 +209,6 @@ mod tests {
     use super::*;
     use steersman_domain::meter::MetricsSnapshot;
     use steersman_domain::testing::ManualClock;
-    use steersman_http::auth::pki::Authority;
 
     const DAY: u64 = 24 * 3600;
 

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod apply;
+pub mod authority;
 pub mod cluster;
 pub mod delete;
 pub mod describe;

@@ -69,6 +69,7 @@ impl ApiService {
             node.check(self.api()).await?;
         }
         if let Some(user) = parts.extensions.get::<User>() {
+            self.check_issuer(parts, user)?;
             return Ok(identity(user));
         }
         let token = bearer(&parts.headers).ok_or_else(Failure::unauthorized)?;
@@ -76,7 +77,10 @@ impl ApiService {
             return Ok(Identity { uid: uid.clone(), ..identity(user) });
         }
         match self.tokens().authenticate(self.api(), &token, &[ISSUER]).await {
-            Ok((identity, _)) => Ok(identity),
+            Ok((identity, _)) => {
+                self.note_token(parts, &identity.user, &token);
+                Ok(identity)
+            }
             Err(TokenError::Unavailable(error)) => Err(error.into()),
             Err(error) => {
                 tracing::debug!(%error, "a token was refused");

@@ -3,6 +3,7 @@
 //! client may take, and does not depend on Kubernetes types. Other protocols share the port under
 //! their own TLS server names (SNI), so a cluster has a single address.
 
+use crate::auth::pki::rotation::Issue;
 use crate::auth::pki::{self, Peer};
 use crate::auth::registration::NodeConnection;
 #[allow(deprecated)]
@@ -235,11 +236,15 @@ async fn serve_connection<H: Handler>(
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = certificate.and_then(|c| pki::peer(c)).map(Arc::new);
     let node = certificate.and_then(|c| NodeConnection::of(c));
+    let issue = certificate.and_then(|c| Issue::of(c)).map(Arc::new);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let handler = handler.clone();
         let peer = peer.clone();
         request.extensions_mut().insert(permit.clone());
         request.extensions_mut().insert(source);
+        if let Some(issue) = &issue {
+            request.extensions_mut().insert(issue.clone());
+        }
         if let Some(node) = &node {
             request.extensions_mut().insert(node.clone());
         }

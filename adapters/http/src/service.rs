@@ -5,6 +5,7 @@ mod deprecated;
 
 use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
+use crate::auth::outdated::OutdatedClients;
 use crate::auth::pki::Authority;
 use crate::auth::pki::requests::Signer;
 use crate::auth::tokens::Tokens;
@@ -100,6 +101,7 @@ pub(crate) struct Shared {
     supervisor: Option<Supervisor>,
     stop: watch::Sender<bool>,
     tokens: Arc<Tokens>,
+    outdated_clients: OutdatedClients,
     queues: FairQueues,
     shares: Shares,
     audit_log: OnceLock<Arc<AuditLog>>,
@@ -128,6 +130,7 @@ impl Shared {
             supervisor: None,
             stop,
             tokens,
+            outdated_clients: OutdatedClients::default(),
             queues: FairQueues::default(),
             shares: Shares::default(),
             audit_log: OnceLock::new(),
@@ -212,6 +215,10 @@ impl ApiService {
         }
     }
 
+    pub(crate) fn outdated_clients(&self) -> &OutdatedClients {
+        &self.0.outdated_clients
+    }
+
     pub(crate) fn queues(&self) -> &FairQueues {
         &self.0.queues
     }
@@ -249,8 +256,12 @@ impl ApiService {
         self.0.local_nodes.get_or_init(|| names);
     }
 
+    pub(crate) fn local_nodes(&self) -> &[Str] {
+        self.0.local_nodes.get().map(Vec::as_slice).unwrap_or_default()
+    }
+
     pub(crate) fn is_local_node(&self, node: &str) -> bool {
-        self.0.local_nodes.get().is_some_and(|names| names.iter().any(|name| name == node))
+        self.local_nodes().iter().any(|name| name == node)
     }
 
     pub(crate) fn function_names(&self) -> Option<&FunctionNames> {

@@ -212,6 +212,11 @@ pub trait Certificates: fmt::Debug + Send + Sync {
     /// The reason why the name cannot have one.
     fn issue(&self, host: &str) -> Result<KeyPair, String>;
 
+    /// Returns whether a certificate from [`Certificates::issue`] is of the authority that issues now.
+    fn has_issued(&self, _pair: &KeyPair) -> bool {
+        true
+    }
+
     /// Returns the URL of the ACME directory at which this server orders certificates, if it orders any.
     fn acme_directory(&self) -> Option<&str> {
         None

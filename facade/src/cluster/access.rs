@@ -1,5 +1,5 @@
-//! Publishes the API endpoints to the controllers, so that programs in pods can find the API and
-//! verify its certificate, and applies the settings for requests.
+//! Publishes the API endpoints to the controllers, so that programs in pods can find the API, and
+//! applies the settings for requests.
 
 use super::{ApiEndpoint, ClusterBuilder};
 use crate::core::Core;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiAccess;
 use steersman_domain::Str;
 use steersman_domain::ports::{Member, Task};
-use steersman_http::auth::pki::Authority;
 use steersman_http::{ApiService, ApiServiceBuilder};
 
 /// Interval between lookups of the server addresses.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Completes a service with the settings for requests, and gives its signer to the controllers.
+/// Completes a service with the settings for requests, and gives its signer to the controllers, which
+/// also publish its CA certificates.
 pub(super) fn build_service(builder: ApiServiceBuilder, options: &ClusterBuilder, core: &Core) -> ApiService {
     let mut builder = builder.authentication(options.api_server.authentication.clone());
     if let Some((source, _)) = &options.api_server.mirror {
@@ -33,16 +33,9 @@ pub(super) fn build_service(builder: ApiServiceBuilder, options: &ClusterBuilder
     service
 }
 
-/// Has the controllers publish the certificate of the authority. The token volumes of pods need it, even if the API
-/// does not listen.
-pub(super) fn publish_certificate(authority: &Authority, core: &Core) {
-    core.api_access.put(ApiAccess { certificate: authority.certificate().into(), ..ApiAccess::default() });
-}
-
 /// The API endpoint of this server.
 #[derive(Clone, Debug)]
 pub(super) struct EndpointPublisher {
-    certificate: Str,
     /// URL of this server.
     local_url: Str,
     /// The URL that pods use in its place.
@@ -58,11 +51,11 @@ fn address(url: &str) -> Option<SocketAddrV4> {
 impl EndpointPublisher {
     /// Publishes this server's endpoint at once, since controllers may start before other servers
     /// are known.
-    pub(super) fn new(endpoint: &ApiEndpoint, authority: &Authority, core: &Core) -> Self {
+    pub(super) fn new(endpoint: &ApiEndpoint, core: &Core) -> Self {
         let local_url = endpoint.url.as_str().into();
         let cluster_ip = core.config.service_cidr.of_api();
         let for_pods = endpoint.listener.for_pods.map(|address| format!("https://{address}").into());
-        let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, for_pods, cluster_ip };
+        let access = EndpointPublisher { local_url, for_pods, cluster_ip };
         core.api_access.set_service_cidr(core.config.service_cidr.to_string());
         core.api_access.put(access.endpoints(&[]));
         access
@@ -73,7 +66,7 @@ impl EndpointPublisher {
         let urls = others.iter().map(|other| &other.address).chain([&self.local_url]);
         let urls = urls.map(|url| self.for_pods.as_ref().filter(|_| *url == self.local_url).unwrap_or(url));
         let servers = urls.filter_map(|url| address(url)).collect();
-        ApiAccess { certificate: self.certificate.clone(), servers, cluster_ip: Some(self.cluster_ip) }
+        ApiAccess { servers, cluster_ip: Some(self.cluster_ip), ..ApiAccess::default() }
     }
 
     /// Keeps the published endpoints and the signatures of tokens in line with the current set of servers.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use steersman_domain::Str;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::NodeProvisioner;
-use steersman_http::auth::pki::Authority;
+use steersman_http::auth::pki::{Authority, cluster_id};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
@@ -120,7 +120,7 @@ async fn start_data_path(
     certificates.add("node", &identity.certificate, move || {
         let nodes: Vec<&str> = owned_names.iter().map(Str::as_str).collect();
         let identity = issuer.node(&nodes).map_err(|error| error.to_string())?;
-        renewed.renew(&identity).map_err(|error| error.to_string())?;
+        renewed.replace(issuer.certificate(), &identity).map_err(|error| error.to_string())?;
         Ok(identity.certificate)
     });
     let mut settings = options.network.clone();
@@ -138,8 +138,7 @@ async fn start_data_path(
         stand_ins: (stand_ins.first, stand_ins.count),
         data_dir: data_dir.dir.path().into(),
         shim: options.shim.clone(),
-        authority: authority.certificate().to_owned(),
-        fingerprint: authority.fingerprint(),
+        fingerprint: cluster_id(authority.certificate()),
     };
     let pages = pages(names, &core.logs, &Reviewer::Local(cluster.service.clone()));
     let ports =

@@ -6,17 +6,15 @@
 
 use super::{DataDirLease, StartError};
 use std::sync::Arc;
+use steersman_application::authority::{CERTIFICATES, shared_settings};
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Entropy, Rejected, Store, Txn};
-use steersman_domain::{ConfigMap, Key, Kind, Resource as _, Stored};
+use steersman_domain::{ConfigMap, Resource as _, Stored};
 use steersman_driver::api::ServiceCidr;
 use steersman_http::auth::pki::{Authority, fingerprint};
 use steersman_store::StateFile;
 
-const NAMESPACE: &str = "kube-system";
-const NAME: &str = "steersman-servers";
 const CIDR: &str = "serviceCidr";
-const AUTHORITY: &str = "ca.crt";
 
 /// Reads the shared settings, or writes them if this server is the first. Returns the range of
 /// Service addresses. A server that runs alone replaces settings that came with restored objects.
@@ -32,12 +30,10 @@ pub(super) async fn load_or_create(
     cidr: ServiceCidr,
     is_single: bool,
 ) -> Result<ServiceCidr, StartError> {
-    let key = key();
+    let key = shared_settings();
     store.fresh().await.map_err(ApiError::from)?;
     let stored = store.get(&key, None).await.map_err(ApiError::from)?;
-    let is_foreign = stored
-        .as_ref()
-        .is_some_and(|stored| is_single && fingerprint(&read(stored, AUTHORITY)) != authority.fingerprint());
+    let is_foreign = stored.as_ref().is_some_and(|stored| is_single && !is_trusted(stored, authority));
     if stored.is_none() || is_foreign {
         let mut map = stored
             .as_ref()
@@ -45,10 +41,11 @@ pub(super) async fn load_or_create(
             .map(|map| ConfigMap::clone(map))
             .unwrap_or_default();
         if stored.is_none() {
-            (map.metadata.namespace, map.metadata.name) = (NAMESPACE.into(), NAME.into());
+            (map.metadata.namespace, map.metadata.name) = (key.namespace.clone(), key.name.clone());
             (map.metadata.uid, map.metadata.creation_timestamp) = (entropy.uid(), Some(clock.now().truncated()));
         }
-        map.data = [(AUTHORITY, authority.certificate().into()), (CIDR, cidr.to_string().into())].into_iter().collect();
+        map.data =
+            [(CERTIFICATES, authority.certificate().into()), (CIDR, cidr.to_string().into())].into_iter().collect();
         let map = ConfigMap::into_object(Arc::new(map));
         let write = match stored {
             None => Txn::create(key.clone(), map, clock.now()),
@@ -62,21 +59,22 @@ pub(super) async fn load_or_create(
         }
     }
     let stored = store.get(&key, None).await.map_err(ApiError::from)?.ok_or(ApiError::NotFound(key))?;
-    if fingerprint(&read(&stored, AUTHORITY)) != authority.fingerprint() {
+    if !is_trusted(&stored, authority) {
         return Err(StartError::OtherAuthority(data_dir.dir.path().to_owned()));
     }
     Ok(ServiceCidr::parse(&read(&stored, CIDR))?)
 }
 
-fn key() -> Key {
-    Key::new(Kind::ConfigMap, NAMESPACE, NAME)
+/// Returns whether this server trusts the CA that issues for the others.
+fn is_trusted(stored: &Stored, authority: &Authority) -> bool {
+    authority.trusts(&fingerprint(&read(stored, CERTIFICATES)))
 }
 
 /// Returns a saved state without the shared settings, for servers that create new ones: the former
 /// keys may be lost.
 pub(super) fn without_shared_config(state: &StateFile) -> StateFile {
     let mut state = state.clone();
-    state.objects.retain(|object| object.key != key());
+    state.objects.retain(|object| object.key != shared_settings());
     state
 }
 

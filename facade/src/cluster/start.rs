@@ -2,7 +2,7 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::access::{EndpointPublisher, build_service, publish_certificate};
+use super::access::{EndpointPublisher, build_service};
 use super::addresses::advertised_url;
 use super::backup::StoreAdmin;
 use super::cluster_cidr;
@@ -153,8 +153,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });
     let (api, kubeconfig) = opened.transpose()?.unzip();
-    let access =
-        api.as_ref().zip(authority.as_deref()).map(|(api, authority)| EndpointPublisher::new(api, authority, &core));
+    let access = api.as_ref().map(|api| EndpointPublisher::new(api, &core));
     let mut cluster = Cluster {
         handle: Handle::new(core.host_client(), core.clock.clone(), Some(functions.board.clone()))
             .with_reader(steersman_http::reader(core.server.clone())),
@@ -269,7 +268,7 @@ fn schedule_renewals(
     backend: &storage::ConcreteStore,
 ) -> Result<(), StartError> {
     if let Some(authority) = authority {
-        certificates.export_expiry("authority", authority.certificate());
+        certificates.follow(authority.clone());
     }
     if let (Some(authority), Some(peers)) = (authority.cloned(), servers.peers.clone()) {
         let first = peers.renew_certificate(&authority)?;
@@ -338,11 +337,7 @@ async fn core(
     let store = supervisor.watch_store(store);
     let consensus = supervisor.watch_consensus(consensus);
     let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network, supervisor };
-    let core = options.core(ports, options.pod_runtime(), service_cidr);
-    if let Some(authority) = authority {
-        publish_certificate(authority, &core);
-    }
-    Ok(core)
+    Ok(options.core(ports, options.pod_runtime(), service_cidr))
 }
 
 /// Returns the name of this server in the cluster. It includes the port, since several servers can

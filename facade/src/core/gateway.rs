@@ -25,6 +25,10 @@ impl Certificates for GatewayCertificates {
         Ok(KeyPair { chain: certificate, key })
     }
 
+    fn has_issued(&self, pair: &KeyPair) -> bool {
+        self.authority.as_ref().is_none_or(|authority| authority.has_issued(&pair.chain))
+    }
+
     fn acme_directory(&self) -> Option<&str> {
         self.acme.as_ref().map(acme::directory)
     }

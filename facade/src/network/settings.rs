@@ -68,9 +68,7 @@ pub(crate) struct PathConfig {
     pub(crate) stand_ins: (Ipv4Addr, u32),
     pub(crate) data_dir: OsString,
     pub(crate) shim: Vec<OsString>,
-    /// The certificate of the cluster's CA.
-    pub(crate) authority: String,
-    /// Its fingerprint, which is part of the lock's name.
+    /// The fingerprint of the cluster's first CA, which is part of the lock's name.
     pub(crate) fingerprint: String,
 }
 

@@ -32,7 +32,7 @@ use steersman_domain::{Str, Time};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::Stop;
 use steersman_driver::supervision::Supervisor;
-use steersman_http::auth::pki::{PkiError, fingerprint};
+use steersman_http::auth::pki::{PkiError, cluster_id};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig};
 use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
@@ -226,8 +226,7 @@ impl JoinedNode {
             stand_ins: (stand_ins.first, stand_ins.count),
             data_dir: data_dir.path().into(),
             shim: options.shim.clone(),
-            authority: config.authority.clone(),
-            fingerprint: fingerprint(&config.authority),
+            fingerprint: cluster_id(&config.authority),
         };
         let pages = pages(&[name.as_str().into()], &logs, &Reviewer::Remote(RemoteClient::clone(&client)));
         let ports = PathPorts {

@@ -6,6 +6,7 @@ pub(crate) mod authorizer;
 pub(crate) mod join;
 pub(crate) mod jwt;
 pub(crate) mod oidc;
+pub(crate) mod outdated;
 pub mod pki;
 pub(crate) mod registration;
 pub(crate) mod settings;

@@ -1,33 +1,40 @@
 //! The cluster's certificate authority, with server and client certificates and the kubeconfig.
 //! Keys are ECDSA P-256, and files are readable only by their owner. Certificates are issued at
-//! each start and renewed while a server runs, so only the CA is stored.
+//! each start and renewed while a server runs, so only the CA is stored. The CA can be replaced in stages
+//! while it is in use.
 
+pub(crate) mod key_set;
 pub(crate) mod node;
 pub(crate) mod requests;
+pub(crate) mod rotation;
 mod sec1;
 mod serving;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use key_set::{KeySet, Pair};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
+use rotation::{Generation, REPLACES};
+#[doc(hidden)]
+pub use rotation::{cluster_id, lineage};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 pub use serving::ServingTls;
 use sha2::{Digest as _, Sha256};
-use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use steersman_domain::ports::Clock;
 use steersman_domain::{Str, Time};
 use steersman_files::{Durability, Replacement};
 use time::{Duration, OffsetDateTime};
+use tokio::sync::watch;
 
 /// Validity of the CA certificate, in days.
 const CA_VALIDITY_DAYS: i64 = 3650;
@@ -92,8 +99,15 @@ impl std::fmt::Debug for Identity {
 
 /// The certificate authority of a cluster.
 pub struct Authority {
-    certificate: String,
-    issuer: Issuer<'static, KeyPair>,
+    /// The keys with which the authority was opened. Later ones are appended.
+    first: Generation,
+    /// `None`: the keys are not stored.
+    directory: Option<PathBuf>,
+    /// Held while the keys change.
+    writing: Mutex<()>,
+    changes: watch::Sender<()>,
+    /// The generation to which all certificates of this process belong.
+    confirmed: watch::Sender<usize>,
     /// Validity of certificates for joining nodes.
     node_lifetime: Duration,
     /// Clock for the validity of certificates. `None`: the system clock.
@@ -121,20 +135,15 @@ impl Authority {
     /// # Errors
     /// If the files cannot be read or written, or do not contain a certificate and its key.
     pub fn open(directory: &Path) -> Result<Self, PkiError> {
-        let certificate_path = directory.join("ca.crt");
-        let key_path = directory.join("ca.key");
-        let read = |path: &Path| fs::read_to_string(path);
-        match (read(&certificate_path), read(&key_path)) {
-            (Ok(certificate), Ok(key)) => Self::from_pem(certificate, &key),
-            (Err(a), Err(b)) if a.kind() == io::ErrorKind::NotFound && b.kind() == io::ErrorKind::NotFound => {
-                let (certificate, key) = new_authority().map_err(|e| invalid("new authority")(e.to_string()))?;
-                write_private(&key_path, &key)?;
-                write_private(&certificate_path, &certificate)?;
-                Self::from_pem(certificate, &key)
+        let keys = match KeySet::read(directory)? {
+            Some(keys) => keys,
+            None => {
+                let keys = first_keys()?;
+                keys.write(directory)?;
+                keys
             }
-            (Err(source), _) => Err(PkiError::Io { path: certificate_path, source }),
-            (_, Err(source)) => Err(PkiError::Io { path: key_path, source }),
-        }
+        };
+        Self::with_keys(keys, Some(directory.to_owned()))
     }
 
     /// Creates a CA that is not stored.
@@ -142,14 +151,19 @@ impl Authority {
     /// # Errors
     /// If no key can be created.
     pub fn generate() -> Result<Self, PkiError> {
-        let (certificate, key) = new_authority().map_err(|e| invalid("new authority")(e.to_string()))?;
-        Self::from_pem(certificate, &key)
+        Self::with_keys(first_keys()?, None)
     }
 
-    fn from_pem(certificate: String, key: &str) -> Result<Self, PkiError> {
-        let key = KeyPair::from_pem(key).map_err(|e| invalid("ca.key")(e.to_string()))?;
-        let issuer = Issuer::from_ca_cert_pem(&certificate, key).map_err(|e| invalid("ca.crt")(e.to_string()))?;
-        Ok(Authority { certificate, issuer, node_lifetime: Duration::days(CERT_VALIDITY_DAYS), clock: None })
+    fn with_keys(keys: KeySet, directory: Option<PathBuf>) -> Result<Self, PkiError> {
+        Ok(Authority {
+            first: Generation::new(keys, 0)?,
+            directory,
+            writing: Mutex::default(),
+            changes: watch::Sender::default(),
+            confirmed: watch::Sender::default(),
+            node_lifetime: Duration::days(CERT_VALIDITY_DAYS),
+            clock: None,
+        })
     }
 
     /// Sets the clock from which certificates take their validity. Default: the system clock.
@@ -165,17 +179,19 @@ impl Authority {
         Authority { node_lifetime, ..self }
     }
 
-    /// Returns the CA certificate as PEM.
+    /// Returns the CA certificate as PEM. While the CA is being replaced, the text has both certificates, and begins
+    /// with the one that issues.
     pub fn certificate(&self) -> &str {
-        &self.certificate
+        &self.current().certificates
     }
 
-    /// Returns whether an issued certificate (PEM) is to be replaced: two thirds of its lifetime have passed, or its
-    /// validity begins in the future, because the clock was set back.
+    /// Returns whether an issued certificate (PEM) is to be replaced: two thirds of its lifetime have passed, its
+    /// validity begins in the future because the clock was set back, or another CA issues now.
     #[doc(hidden)]
     pub fn is_due(&self, certificate: &str) -> bool {
         let now = Time::from_secs(self.now().unix_timestamp());
-        validity(certificate).is_none_or(|(from, until)| now < from || now >= from.after(until.since(from) * 2 / 3))
+        let Some((from, until)) = validity(certificate) else { return true };
+        now < from || now >= from.after(until.since(from) * 2 / 3) || !self.has_issued(certificate)
     }
 
     fn now(&self) -> OffsetDateTime {
@@ -186,14 +202,18 @@ impl Authority {
 
     /// Returns the SHA-256 of the CA certificate in hexadecimal, as join tokens contain it.
     pub fn fingerprint(&self) -> String {
-        fingerprint(&self.certificate)
+        fingerprint(self.certificate())
     }
 
     /// Returns a secret that all servers of the cluster share. It reveals nothing about the key of
     /// the CA, or about the secret for another purpose.
     pub(crate) fn derive_secret(&self, purpose: &str) -> [u8; 32] {
-        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, purpose.as_bytes());
-        Sha256::digest(ring::hmac::sign(&key, &self.issuer.key().serialize_der())).into()
+        derive_secret(self.current().issuer.key(), purpose)
+    }
+
+    /// Returns the same secret of the CA that is trusted and does not issue, during a replacement.
+    pub(crate) fn derive_other_secret(&self, purpose: &str) -> Option<[u8; 32]> {
+        self.current().other_key.as_ref().map(|key| derive_secret(key, purpose))
     }
 
     /// Returns a root store that trusts only this CA.
@@ -201,7 +221,7 @@ impl Authority {
     /// # Errors
     /// If the CA certificate is invalid.
     pub fn roots(&self) -> Result<RootCertStore, PkiError> {
-        roots(&self.certificate)
+        roots(self.certificate())
     }
 
     /// Issues a client certificate with a new key for a user (common name) and a group
@@ -296,7 +316,7 @@ impl Authority {
             .map_err(|e| fail(&e))?;
         let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|e| fail(&e))?;
         // The chain includes the CA certificate, since a joining node knows only its fingerprint.
-        let chain = [&identity.certificate, &self.certificate];
+        let chain = [identity.certificate.as_str(), self.certificate()];
         let chain = chain.map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()));
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -319,14 +339,14 @@ impl Authority {
         key: &impl PublicKeyData,
     ) -> Result<Certificate, rcgen::Error> {
         set_validity(&mut params, lifetime, self.now());
-        params.signed_by(key, &self.issuer)
+        params.signed_by(key, &self.current().issuer)
     }
 
     /// Returns a kubeconfig for a client of this CA. The cluster extension `steersman.io/servers`
     /// lists the other servers, for clients that support it. The key is in SEC 1 format, which
     /// every client reads: some take a `PRIVATE KEY` for an RSA key.
     pub fn kubeconfig(&self, server: &str, others: &[Str], identity: &Identity) -> String {
-        let ca = STANDARD.encode(&self.certificate);
+        let ca = STANDARD.encode(self.certificate());
         let certificate = STANDARD.encode(&identity.certificate);
         let key = STANDARD.encode(sec1::from_pkcs8(&identity.key).as_ref().unwrap_or(&identity.key));
         let others = match others {
@@ -351,16 +371,34 @@ pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-fn new_authority() -> Result<(String, String), rcgen::Error> {
-    let key = generate_key()?;
+fn derive_secret(key: &KeyPair, purpose: &str) -> [u8; 32] {
+    let purpose = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, purpose.as_bytes());
+    Sha256::digest(ring::hmac::sign(&purpose, &key.serialize_der())).into()
+}
+
+fn first_keys() -> Result<KeySet, PkiError> {
+    new_authority(&[], Time::from_secs(OffsetDateTime::now_utc().unix_timestamp())).map(KeySet::Single)
+}
+
+/// Creates a CA that replaces those with these fingerprints. Its name differs from theirs, so that the issuer in a
+/// certificate tells them apart.
+fn new_authority(predecessors: &[String], now: Time) -> Result<Pair, PkiError> {
+    let fail = |e: rcgen::Error| invalid("new authority")(e.to_string());
+    let key = generate_key().map_err(fail)?;
     let mut params = CertificateParams::default();
-    set_validity(&mut params, Duration::days(CA_VALIDITY_DAYS), OffsetDateTime::now_utc());
     // Clients check the validity of the CA too, and it cannot be issued again after the clock was set back.
     params.not_before = OffsetDateTime::UNIX_EPOCH;
-    params.distinguished_name = name("steersman-ca", None);
+    params.not_after = OffsetDateTime::UNIX_EPOCH + Duration::seconds(now.secs()) + Duration::days(CA_VALIDITY_DAYS);
+    params.distinguished_name = match predecessors.len() {
+        0 => name("steersman-ca", None),
+        count => name(&format!("steersman-ca-{}", count + 1), None),
+    };
+    for fingerprint in predecessors {
+        params.subject_alt_names.push(SanType::URI(format!("{REPLACES}{fingerprint}").try_into().map_err(fail)?));
+    }
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
+    Ok(Pair { certificate: params.self_signed(&key).map_err(fail)?.pem(), key: key.serialize_pem() })
 }
 
 fn set_validity(params: &mut CertificateParams, lifetime: Duration, now: OffsetDateTime) {

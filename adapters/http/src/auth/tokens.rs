@@ -1,7 +1,8 @@
 //! Signs the tokens of service accounts, and verifies them and those of OIDC providers.
 //!
 //! The built-in keys are derived from that of the CA, so every server has them without a further secret to
-//! distribute. Release accfa4c6 knows only the one for EdDSA, which therefore signs while it runs on any server.
+//! distribute, and they are replaced with the CA. Release accfa4c6 knows only the one for EdDSA, which therefore signs
+//! while it runs on any server.
 
 use crate::auth::jwt::{Jwt, SigningKey};
 use crate::auth::pki::Authority;
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
+use steersman_application::authority::Stage;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::service_account::{Claims, ISSUER, TokenSigner};
 use steersman_domain::ports::Entropy;
@@ -25,6 +27,10 @@ const MAX_CACHED: usize = 4096;
 const MAX_CLOCK_SKEW_SECS: i64 = 60;
 /// Time for which a token outlives the deletion time of an object that finalizers keep.
 const DELETION_GRACE_SECS: i64 = 60;
+
+/// The purposes for which the keys are derived.
+const EDDSA_PURPOSE: &str = "steersman service account tokens";
+const ES256_PURPOSE: &str = "steersman service account tokens, ES256";
 
 /// Reason why a token is not accepted.
 #[derive(Debug, thiserror::Error)]
@@ -44,20 +50,25 @@ pub(crate) struct Tokens {
     authority: Option<Arc<Authority>>,
     entropy: Arc<dyn Entropy>,
     settings: OnceLock<Authentication>,
-    keys: OnceLock<Keys>,
+    keys: Mutex<Option<Arc<Keys>>>,
     pub(crate) has_older_servers: AtomicBool,
-    /// Verified tokens by their hash.
-    verified: Mutex<HashMap<[u8; 32], Arc<Verified>>>,
 }
 
 struct Keys {
+    /// The generation of the CA from which they are derived.
+    generation: usize,
     current: Arc<SigningKey>,
     older: SigningKey,
     /// All that verify, the current one first.
     public: Vec<Value>,
+    /// Those among them that belong to the CA that does not issue, during a replacement.
+    of_other: Vec<Value>,
+    /// Verified tokens by their hash.
+    verified: Mutex<HashMap<[u8; 32], Arc<Verified>>>,
 }
 
 struct Verified {
+    is_of_other: bool,
     claims: Claims,
     identity: Identity,
 }
@@ -84,8 +95,8 @@ impl TokenSigner for Tokens {
 
 impl Tokens {
     pub(crate) fn new(authority: Option<Arc<Authority>>, entropy: Arc<dyn Entropy>) -> Self {
-        let (settings, keys, has_older_servers, verified) = Default::default();
-        Tokens { authority, entropy, settings, keys, has_older_servers, verified }
+        let (settings, keys, has_older_servers) = Default::default();
+        Tokens { authority, entropy, settings, keys, has_older_servers }
     }
 
     /// Has no effect after the first use of the settings.
@@ -101,46 +112,67 @@ impl Tokens {
         self.settings().audiences().next().unwrap_or(ISSUER)
     }
 
-    fn keys(&self) -> &Keys {
-        self.keys.get_or_init(|| {
-            let secret = |purpose| match &self.authority {
-                Some(authority) => authority.derive_secret(purpose),
-                None => Sha256::digest([self.entropy.uid().0, self.entropy.uid().0].concat()).into(),
-            };
-            let older = SigningKey::ed25519(secret("steersman service account tokens"));
-            let derived = Arc::new(SigningKey::p256(secret("steersman service account tokens, ES256")));
-            let current = self.settings().signing_key.clone().unwrap_or_else(|| derived.clone());
-            let mut public = Vec::new();
-            for key in
-                [&current.public, &derived.public, &older.public].into_iter().chain(&self.settings().verifying_keys)
-            {
-                public.extend((!public.contains(key)).then(|| key.clone()));
-            }
-            Keys { current, older, public }
-        })
+    fn keys(&self) -> Arc<Keys> {
+        let generation = self.authority.as_ref().map_or(0, |authority| authority.generation());
+        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        keys.take_if(|keys| keys.generation < generation);
+        keys.get_or_insert_with(|| Arc::new(self.derive_keys(generation))).clone()
+    }
+
+    fn derive_keys(&self, generation: usize) -> Keys {
+        let secret = |purpose| match &self.authority {
+            Some(authority) => authority.derive_secret(purpose),
+            None => Sha256::digest([self.entropy.uid().0, self.entropy.uid().0].concat()).into(),
+        };
+        let older = SigningKey::ed25519(secret(EDDSA_PURPOSE));
+        let derived = Arc::new(SigningKey::p256(secret(ES256_PURPOSE)));
+        let current = self.settings().signing_key.clone().unwrap_or_else(|| derived.clone());
+        let mut of_other = Vec::new();
+        if let Some(authority) = &self.authority {
+            of_other.extend(authority.derive_other_secret(ES256_PURPOSE).map(|it| SigningKey::p256(it).public));
+            of_other.extend(authority.derive_other_secret(EDDSA_PURPOSE).map(|it| SigningKey::ed25519(it).public));
+        }
+        let mut public = Vec::new();
+        let own = [&current.public, &derived.public, &older.public];
+        for key in own.into_iter().chain(&of_other).chain(&self.settings().verifying_keys) {
+            public.extend((!public.contains(key)).then(|| key.clone()));
+        }
+        Keys { generation, current, older, public, of_other, verified: Mutex::default() }
     }
 
     /// Returns the JSON Web Keys that verify tokens.
-    pub(crate) fn public_keys(&self) -> &[Value] {
-        &self.keys().public
+    pub(crate) fn public_keys(&self) -> Vec<Value> {
+        self.keys().public.clone()
     }
 
     /// Checks the signature.
     fn verify(&self, token: &str) -> Option<Arc<Verified>> {
+        let keys = self.keys();
         let hash: [u8; 32] = Sha256::digest(token).into();
-        let cache = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || keys.verified.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(verified) = cache().get(&hash) {
             return Some(verified.clone());
         }
         let token = Jwt::parse(token)?;
-        let claims = Claims::deserialize(&token.claims).ok().filter(|_| token.is_signed_by(self.public_keys()))?;
-        let verified = Arc::new(Verified { identity: identity(&claims), claims });
+        let claims = Claims::deserialize(&token.claims).ok().filter(|_| token.is_signed_by(&keys.public))?;
+        let is_of_other = token.is_signed_by(&keys.of_other);
+        let verified = Arc::new(Verified { is_of_other, identity: identity(&claims), claims });
         let mut cache = cache();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
         cache.insert(hash, verified.clone());
         Some(verified)
+    }
+
+    /// Returns whether the holder of a token is not ready for the next stage of the CA. Before the switch, that is a
+    /// kubeconfig from the time when there was one CA; pods have their certificates in a file of their own.
+    pub(crate) fn is_outdated(&self, token: &str) -> bool {
+        let Some((authority, verified)) = self.authority.as_ref().zip(self.verify(token)) else { return false };
+        match authority.trusting_since() {
+            Some(since) => verified.claims.objects.pod.is_none() && verified.claims.iat < since.secs(),
+            None => authority.stage() == Stage::Issuing && verified.is_of_other,
+        }
     }
 
     /// Returns the identity in the token of a provider.

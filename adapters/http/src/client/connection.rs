@@ -44,7 +44,7 @@ struct OpenConnection {
 pub(super) struct Connection {
     pub(super) servers: ServerPool,
     /// CA certificate of the servers as PEM; empty while a node joins.
-    pub(super) authority: Str,
+    authority: RwLock<Str>,
     tls: RwLock<Arc<ClientConfig>>,
     token: Option<HeaderValue>,
     open: Mutex<Option<OpenConnection>>,
@@ -98,7 +98,7 @@ impl Connection {
         let roots = pki::roots(&config.authority).map_err(|e| ClientError::Tls(e.to_string()))?;
         let connection =
             Self::with_tls(&config.server, tls(roots, config.identity.as_ref())?, config.token.as_deref())?;
-        Ok(Connection { authority: config.authority.as_str().into(), ..connection })
+        Ok(Connection { authority: RwLock::new(config.authority.as_str().into()), ..connection })
     }
 
     pub(super) fn with_tls(server: &str, tls: ClientConfig, token: Option<&str>) -> Result<Self, ClientError> {
@@ -116,7 +116,7 @@ impl Connection {
         let tls = RwLock::new(Arc::new(tls));
         Ok(Connection {
             servers,
-            authority: Str::default(),
+            authority: RwLock::default(),
             tls,
             token,
             open: Mutex::new(None),
@@ -124,8 +124,13 @@ impl Connection {
         })
     }
 
-    /// Uses this TLS configuration for new connections. An established connection stays open.
-    pub(super) fn set_tls(&self, tls: ClientConfig) {
+    pub(super) fn authority(&self) -> Str {
+        self.authority.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Uses this TLS configuration, which trusts `authority`, for new connections. An established connection stays open.
+    pub(super) fn set_tls(&self, authority: &str, tls: ClientConfig) {
+        *self.authority.write().unwrap_or_else(PoisonError::into_inner) = authority.into();
         *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
     }
 

@@ -5,6 +5,7 @@
 //! `Unavailable`; callers decide whether to retry them and to reopen watches. With several servers,
 //! the client uses one until it is unreachable or unavailable.
 
+pub(crate) mod authority;
 mod connection;
 mod foreign;
 mod join;
@@ -264,7 +265,7 @@ impl Client for RemoteClient {
         let body = token::encode(request);
         let response =
             self.exchange(Method::POST, &format!("{}/token", paths::of("v1", key)), body.into(), key).await?;
-        token::decode(&response, self.0.authority.clone())
+        token::decode(&response, self.0.authority())
     }
 
     /// Reports metrics of Ingresses and routes. The paths of other kinds need discovery.

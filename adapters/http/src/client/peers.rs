@@ -16,7 +16,7 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Clients of the other servers, connected on demand.
 pub struct Peers {
     consensus: Arc<dyn Consensus>,
-    authority: String,
+    authority: Mutex<String>,
     identity: Mutex<Identity>,
     clients: Mutex<BTreeMap<Str, RemoteClient>>,
 }
@@ -39,7 +39,7 @@ impl Peers {
     /// If no certificate can be issued.
     pub fn new(consensus: Arc<dyn Consensus>, authority: &Authority) -> Result<Self, PkiError> {
         let identity = Mutex::new(client_identity(authority)?);
-        let authority = authority.certificate().to_owned();
+        let authority = Mutex::new(authority.certificate().to_owned());
         Ok(Peers { consensus, authority, identity, clients: Mutex::default() })
     }
 
@@ -53,6 +53,7 @@ impl Peers {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         // Clients are recreated on demand. Requests in flight finish with the old ones.
         clients.clear();
+        *self.authority.lock().unwrap_or_else(PoisonError::into_inner) = authority.certificate().to_owned();
         *self.identity.lock().unwrap_or_else(PoisonError::into_inner) = identity.clone();
         Ok(identity.certificate)
     }
@@ -64,7 +65,7 @@ impl Peers {
             return Ok(client.clone());
         }
         let server = member.address.to_string();
-        let authority = self.authority.clone();
+        let authority = self.authority.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let config = RemoteConfig { server, authority, identity: Some(identity), token: None };
         let unusable = |error: ClientError| ApiError::Unavailable(format!("the server {}: {error}", member.name));
@@ -99,22 +100,30 @@ impl Peers {
         others.filter_map(|member| self.client(member).ok()).collect()
     }
 
+    /// Returns the name of each other member with its client, or with the reason why it has none.
+    pub(crate) async fn all_others(&self) -> Vec<(Str, Result<RemoteClient, ApiError>)> {
+        let mut others = Vec::new();
+        for member in self.other_members().await {
+            let client = match member.address.is_empty() {
+                true => Err(ApiError::Unavailable("it has no API address".into())),
+                false => self.client(&member),
+            };
+            others.push((member.name, client));
+        }
+        others
+    }
+
     /// Sends an encryption key to all other servers, which store it.
     ///
     /// # Errors
     /// The server that failed and its error. Other servers may already have the key.
     pub async fn give_key(&self, key: &str) -> Result<(), ApiError> {
-        for member in self.other_members().await {
-            let sent = async {
-                if member.address.is_empty() {
-                    return Err(ApiError::Unavailable("it has no API address".into()));
-                }
-                self.client(&member)?.send_key(key).await
-            };
+        for (name, client) in self.all_others().await {
+            let sent = async { client?.send_key(key).await };
             let timed_out = |_| Err(ApiError::Unavailable("no response".into()));
             let sent = tokio::time::timeout(KEY_TIMEOUT, sent).await.unwrap_or_else(timed_out);
             sent.map_err(|error| {
-                ApiError::Unavailable(format!("server {} did not store the new encryption key: {error}", member.name))
+                ApiError::Unavailable(format!("server {name} did not store the new encryption key: {error}"))
             })?;
         }
         Ok(())

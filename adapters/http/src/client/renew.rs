@@ -59,14 +59,14 @@ impl RemoteClient {
         Ok(Identity { certificate, key: key.serialize_pem() })
     }
 
-    /// Presents another client certificate from the next connection on, to servers of the same CA
+    /// Presents another client certificate from the next connection on, to servers of these CAs
     /// (PEM).
     ///
     /// # Errors
     /// If the certificate or its key is invalid. The old certificate then stays in use.
     pub fn show(&self, authority: &str, identity: &Identity) -> Result<(), ClientError> {
         let roots = pki::roots(authority).map_err(|e| ClientError::Tls(e.to_string()))?;
-        self.0.set_tls(tls(roots, Some(identity))?);
+        self.0.set_tls(authority, tls(roots, Some(identity))?);
         Ok(())
     }
 }

@@ -102,7 +102,8 @@ impl Call<'_> {
         let base = host.map_or_else(|| ISSUER.to_owned(), |host| format!("https://{host}"));
         let tokens = self.service.tokens();
         let keys_url = tokens.settings().keys_url.clone().unwrap_or_else(|| format!("{base}/openid/v1/jwks"));
-        let algorithms: BTreeSet<&str> = tokens.public_keys().iter().filter_map(|key| key["alg"].as_str()).collect();
+        let keys = tokens.public_keys();
+        let algorithms: BTreeSet<&str> = keys.iter().filter_map(|key| key["alg"].as_str()).collect();
         let document = json!({"issuer": tokens.issuer(), "jwks_uri": keys_url,
             "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": algorithms});

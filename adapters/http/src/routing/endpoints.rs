@@ -309,6 +309,27 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, body| Box::pin(async move { call.encryption_keys(body).await }),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/authority"],
+        methods: READ_AND_POST,
+        access: Access::only(Users::Masters, "User {user} may not manage the authority of the cluster"),
+        label: ["steersman.io", "v1", "authority", ""],
+        handler: |call, _, body| Box::pin(async move { call.authority(body).await }),
+    },
+    Endpoint {
+        paths: &["/apis/steersman.io/v1/authority/certificates"],
+        methods: READ,
+        access: Access::AUTHENTICATED,
+        label: ["steersman.io", "v1", "authority", "certificates"],
+        handler: |call, _, _| Box::pin(async move { call.authority_certificates() }),
+    },
+    Endpoint {
+        paths: &["/apis/steersman.io/v1/authority/server"],
+        methods: READ_AND_POST,
+        access: Access::only(Users::Masters, "User {user} is not a server: use `steer authority`"),
+        label: ["steersman.io", "v1", "authority", "server"],
+        handler: |call, _, body| Box::pin(async move { call.authority_of_server(body).await }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/inheritance"],
         methods: READ,
         access: Access::only(

@@ -4,7 +4,7 @@
 use super::revocations::Revocations;
 use crate::auth::pki::{self, Identity, PkiError};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -14,7 +14,6 @@ use tokio::sync::watch;
 
 /// Certificate, key and trusted CA of a node's tunnels.
 pub struct TunnelKeys {
-    roots: Arc<RootCertStore>,
     configs: RwLock<Configs>,
     identity: watch::Sender<Identity>,
     pub(super) revocations: Revocations,
@@ -23,6 +22,8 @@ pub struct TunnelKeys {
 
 #[derive(Clone)]
 pub(super) struct Configs {
+    /// The trusted CAs as PEM.
+    authority: Arc<str>,
     pub(super) server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
 }
@@ -39,10 +40,9 @@ impl TunnelKeys {
     /// # Errors
     /// If a certificate or a key is invalid.
     pub fn new(authority: &str, identity: &Identity) -> Result<Self, PkiError> {
-        let roots = Arc::new(pki::roots(authority)?);
-        let configs = RwLock::new(configs(&roots, identity)?);
+        let configs = RwLock::new(configs(authority, identity)?);
         let identity = watch::Sender::new(identity.clone());
-        Ok(TunnelKeys { roots, configs, identity, revocations: Revocations::default(), links: OnceLock::new() })
+        Ok(TunnelKeys { configs, identity, revocations: Revocations::default(), links: OnceLock::new() })
     }
 
     /// Uses another certificate for new connections. Open connections stay.
@@ -50,7 +50,22 @@ impl TunnelKeys {
     /// # Errors
     /// As [`TunnelKeys::new`]. The old certificate then stays in use.
     pub fn renew(&self, identity: &Identity) -> Result<(), PkiError> {
-        let new = configs(&self.roots, identity)?;
+        self.replace(&self.authority(), identity)
+    }
+
+    /// Returns the trusted CAs as PEM.
+    #[doc(hidden)]
+    pub fn authority(&self) -> Arc<str> {
+        self.configs().authority
+    }
+
+    /// Like [`TunnelKeys::renew`], and trusts these CAs from now on.
+    ///
+    /// # Errors
+    /// As [`TunnelKeys::renew`].
+    #[doc(hidden)]
+    pub fn replace(&self, authority: &str, identity: &Identity) -> Result<(), PkiError> {
+        let new = configs(authority, identity)?;
         *self.configs.write().unwrap_or_else(PoisonError::into_inner) = new;
         self.identity.send_replace(identity.clone());
         Ok(())
@@ -79,7 +94,8 @@ impl TunnelKeys {
     }
 }
 
-fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, PkiError> {
+fn configs(authority: &str, identity: &Identity) -> Result<Configs, PkiError> {
+    let roots = Arc::new(pki::roots(authority)?);
     let fail = |reason: &dyn std::fmt::Display| PkiError::Invalid { what: "tunnel".into(), why: reason.to_string() };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(identity.certificate.as_bytes()).collect();
     let chain = chain.map_err(|e| fail(&e))?;
@@ -96,13 +112,13 @@ fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, P
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| fail(&e))?
-        .with_root_certificates(roots.clone())
+        .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)
         .map_err(|e| fail(&e))?;
     // Tunnels offer only HTTP/2, and need a certificate. Monitors offer both, and may have a token.
     server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec(), super::link::PROTOCOL.to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(Configs { server: Arc::new(server), client: Arc::new(client) })
+    Ok(Configs { authority: authority.into(), server: Arc::new(server), client: Arc::new(client) })
 }
 
 /// Returns the DNS name in a node's certificate.

@@ -37,7 +37,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// TLS credentials of a member and the CA that it trusts, as PEM.
 #[derive(Clone)]
 pub struct PeerKeys {
-    /// CA that signs only members.
+    /// CA that signs only members, or two while one replaces the other.
     pub authority: String,
     /// Certificate of this member for server and client authentication, with the DNS name from
     /// [`PeerKeys::name`].
@@ -81,7 +81,9 @@ impl PeerKeys {
 
     fn configs(&self) -> io::Result<(ServerConfig, ClientConfig)> {
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(self.authority.as_bytes()).map_err(invalid)?).map_err(invalid)?;
+        for authority in CertificateDer::pem_slice_iter(self.authority.as_bytes()) {
+            roots.add(authority.map_err(invalid)?).map_err(invalid)?;
+        }
         let roots = Arc::new(roots);
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(invalid)?;

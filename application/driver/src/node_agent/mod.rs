@@ -204,6 +204,7 @@ impl Agent {
             last_usage: std::sync::Mutex::default(),
             disks: watch::Sender::default(),
             disk_state: disk_monitor::DiskState::default(),
+            authorities: watch::Sender::default(),
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),
             client,

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::authority::NODE_AUTHORITIES;
 use steersman_application::client::{ApiError, Part, WriteOptions};
 pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_application::disk_health;
@@ -219,6 +220,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 async fn heartbeat(shared: &Shared, state: &mut NodeTaskState) -> Result<(), ApiError> {
     let node = sync_node(shared, state).await?;
+    let authorities = node.metadata.annotations.get(NODE_AUTHORITIES).cloned();
+    if *shared.authorities.borrow() != authorities {
+        shared.authorities.send_replace(authorities);
+    }
     // The node must not be lost for want of metrics.
     let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE / 2;
     let usage = within(&*shared.clock, limit, "MetricsSource", state.sampler.sample(shared)).await.flatten();

@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use steersman_application::client::Client;
 use steersman_application::eviction::Pressure;
 use steersman_application::sandbox::AllowedSysctl;
-use steersman_domain::Pod;
 use steersman_domain::ports::{Clock, Entropy, HealthMonitor, MetricsSource, Runtime};
 use steersman_domain::usage::NodeUsage;
+use steersman_domain::{Pod, Str};
 use tokio::sync::watch;
 
 /// Runtimes by handler.
@@ -48,6 +48,8 @@ pub(super) struct Shared {
     pub(super) last_usage: Mutex<Option<NodeUsage>>,
     pub(super) disks: watch::Sender<DiskScan>,
     pub(super) disk_state: DiskState,
+    /// The authorities that the Node has confirmed. The tokens of pods are replaced after each change.
+    pub(super) authorities: watch::Sender<Option<Str>>,
     pub(super) fence: LeaseFence,
     pub(super) pressure: watch::Sender<Pressure>,
 }

@@ -4,6 +4,7 @@
 //! format: Kubernetes `pkg/controlplane/controller/kubernetesservice`,
 //! `pkg/controlplane/reconcilers` and `pkg/controller/certificates/rootcacertpublisher`.
 
+use crate::authority::announcement;
 use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::controllers::endpoints::SERVICE_NAME;
 use crate::controllers::{Moment, Outcome, Reconciler};
@@ -37,7 +38,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// Addresses and CA certificate of the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiAccess {
-    /// CA certificate of all servers in PEM; empty: none.
+    /// CA certificate of all servers in PEM, unless the signer of tokens has one; empty: none.
     pub certificate: Str,
     /// Server addresses reachable from pods; empty: none.
     pub servers: BTreeSet<SocketAddrV4>,
@@ -88,6 +89,12 @@ impl ApiBoard {
         self.service_cidr.get().map(String::as_str)
     }
 
+    /// Returns the CA certificates of the servers as PEM, or an empty text.
+    fn authority(&self) -> Str {
+        let of_signer = self.signer().map(|signer| signer.authority()).filter(|certificates| !certificates.is_empty());
+        of_signer.unwrap_or_else(|| self.read().certificate.clone())
+    }
+
     /// Returns the current data.
     pub fn read(&self) -> Arc<ApiAccess> {
         self.access.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -103,9 +110,10 @@ impl Reconciler for RootCertificates {
         "root-ca-certificate-publisher"
     }
 
-    fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let key = change.key();
         match key.kind {
+            Kind::ConfigMap if *key == announcement() => self.all(snapshot),
             Kind::Namespace => vec![key.clone()],
             Kind::ConfigMap if key.name == ROOT_CERTIFICATE => vec![Key::cluster(Kind::Namespace, &key.namespace)],
             _ => Vec::new(),
@@ -118,7 +126,7 @@ impl Reconciler for RootCertificates {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, _: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        let certificate = self.0.read().certificate.clone();
+        let certificate = self.0.authority();
         let is_active = snapshot.get::<Namespace>("", &key.name).is_some_and(|namespace| !namespace.is_terminating());
         if certificate.is_empty() || !is_active {
             return outcome;

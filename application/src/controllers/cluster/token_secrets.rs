@@ -1,7 +1,9 @@
 //! Fills Secrets of the type `kubernetes.io/service-account-token` with a token that is valid as
-//! long as the Secret and its service account exist. A Secret that has a token stays unchanged.
+//! long as the Secret and its service account exist. A Secret that has a token stays unchanged,
+//! except that it gets a new one in each stage of a replacement of the cluster's authority.
 
 use super::api_access::ApiBoard;
+use crate::authority::{CERTIFICATES, announcement};
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::service_account::Claims;
@@ -12,7 +14,9 @@ use std::sync::Arc;
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Kind, Resource, Secret, ServiceAccount, Str};
 
-const TYPE: &str = "kubernetes.io/service-account-token";
+/// The type of the Secrets.
+#[doc(hidden)]
+pub const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 const TOKEN_KEY: &str = "token";
@@ -21,11 +25,25 @@ const TOKEN_KEY: &str = "token";
 #[derive(Clone, Debug)]
 pub struct TokenSecrets(pub Arc<ApiBoard>);
 
-/// Returns the name of the service account whose token a Secret lacks.
-fn wanted_account(secret: &Secret) -> Option<&Str> {
-    let is_open = secret.kind == TYPE && secret.immutable != Some(true) && !secret.metadata.is_deleting();
-    let lacks_token = is_open && secret.data.get(TOKEN_KEY).is_none_or(|token| token.is_empty());
-    secret.metadata.annotations.get(ACCOUNT_NAME).filter(|_| lacks_token)
+impl TokenSecrets {
+    /// Returns the name of the service account whose token a Secret lacks.
+    fn wanted_account<'a>(&self, secret: &'a Secret, snapshot: &Snapshot) -> Option<&'a Str> {
+        if secret.kind != TOKEN_SECRET || secret.immutable == Some(true) || secret.metadata.is_deleting() {
+            return None;
+        }
+        let lacks_token = secret.data.get(TOKEN_KEY).is_none_or(|token| token.is_empty());
+        if lacks_token || self.is_of_former_stage(secret, snapshot) {
+            secret.metadata.annotations.get(ACCOUNT_NAME)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether a Secret was filled before the last change of the authority.
+    fn is_of_former_stage(&self, secret: &Secret, snapshot: &Snapshot) -> bool {
+        let Some((signer, stored)) = self.0.signer().zip(secret.data.get(CERTIFICATES)) else { return false };
+        snapshot.object(&announcement()).is_some() && stored.as_str() != STANDARD.encode(signer.authority().as_bytes())
+    }
 }
 
 impl Reconciler for TokenSecrets {
@@ -35,24 +53,29 @@ impl Reconciler for TokenSecrets {
 
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let Change::Put { after, .. } = change else { return Vec::new() };
+        if after.key.kind == Kind::ConfigMap && after.key == announcement() {
+            return self.all(snapshot);
+        }
         if after.key.kind == Kind::ServiceAccount {
             let secrets = snapshot.in_namespace::<Secret>(&after.key.namespace);
-            let waiting = secrets.filter(|secret| wanted_account(secret) == Some(&after.key.name));
+            let waiting = secrets.filter(|secret| self.wanted_account(secret, snapshot) == Some(&after.key.name));
             return waiting.map(|secret| secret.key()).collect();
         }
-        let is_waiting = after.typed::<Secret>().is_some_and(|secret| wanted_account(secret).is_some());
+        let is_waiting = after.typed::<Secret>().is_some_and(|secret| self.wanted_account(secret, snapshot).is_some());
         if is_waiting { vec![after.key.clone()] } else { Vec::new() }
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        let waiting = snapshot.all::<Secret>().filter(|secret| wanted_account(secret).is_some());
+        let waiting = snapshot.all::<Secret>().filter(|secret| self.wanted_account(secret, snapshot).is_some());
         waiting.map(|secret| secret.key()).collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
         let Some(secret) = snapshot.get::<Secret>(&key.namespace, &key.name) else { return outcome };
-        let (Some(name), Some(signer)) = (wanted_account(secret), self.0.signer()) else { return outcome };
+        let (Some(name), Some(signer)) = (self.wanted_account(secret, snapshot), self.0.signer()) else {
+            return outcome;
+        };
         let Some(account) = snapshot.get::<ServiceAccount>(&key.namespace, name) else {
             outcome.why.push(format!("{key} gets its token once the service account {name} exists"));
             return outcome;
@@ -61,8 +84,11 @@ impl Reconciler for TokenSecrets {
         claims.objects.secret = Some((&secret.metadata).into());
         let mut filled = Secret::clone(secret);
         filled.metadata.annotations.insert(ACCOUNT_UID, account.metadata.uid.0.clone());
-        let data =
-            [(TOKEN_KEY, signer.sign(&claims)), ("ca.crt", signer.authority()), ("namespace", key.namespace.clone())];
+        let data = [
+            (TOKEN_KEY, signer.sign(&claims)),
+            (CERTIFICATES, signer.authority()),
+            ("namespace", key.namespace.clone()),
+        ];
         for (name, value) in data {
             filled.data.insert(name, STANDARD.encode(value.as_bytes()).into());
         }

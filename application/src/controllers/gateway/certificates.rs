@@ -2,6 +2,7 @@
 
 use super::api::Reference;
 use super::view::View;
+use crate::authority::announcement;
 use crate::gateway::limits::MAX_BYTES;
 use crate::gateway::{Certificates, ISSUED_BY, KeyPair, Order, Problem, ServiceRef, Source, Validity, hosts};
 use base64::Engine as _;
@@ -94,12 +95,16 @@ impl View<'_> {
             return None;
         }
         let authority = self.certificates.clone()?;
+        // The read has this object reconciled again when the authority is replaced.
+        let announcement = announcement();
+        self.get::<ConfigMap>(&announcement.namespace, &announcement.name);
         let published = self.published_entry();
         let of_ingress = published.certificates.iter().filter(|old| old.hosts == [host]).flat_map(|old| &old.pair);
         let of_listeners = published.listeners.iter().filter(|old| old.host == host).flat_map(|old| &old.certificates);
         for pair in of_ingress.chain(of_listeners) {
             if let Some(renewal) = local_renewal_time(authority.as_ref(), pair, host, self.now)
                 && renewal > self.now
+                && authority.has_issued(pair)
             {
                 self.wake_at(renewal);
                 return Some(pair.clone());

@@ -16,8 +16,8 @@ use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward,
-    rollout, scale, secrets, token, top, version, why,
+    access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
+    port_forward, rollout, scale, secrets, token, top, version, why,
 };
 
 /// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
@@ -112,6 +112,9 @@ pub(crate) enum Command {
     /// Manage the encryption of Secrets
     #[command(subcommand)]
     Secrets(secrets::Secrets),
+    /// Show and replace the certificate authority of the cluster
+    #[command(subcommand)]
+    Authority(authority::Authority),
     /// Check and show the settings of `up`, `server` and `agent`
     #[command(subcommand)]
     Config(config::Config),

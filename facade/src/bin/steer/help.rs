@@ -45,6 +45,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "backup save --name before-update",
             "state save cluster.state",
             "secrets rotate",
+            "authority status",
             "config show",
         ],
     ),

@@ -27,8 +27,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    access, apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward,
-    rollout, scale, secrets, token, top, version, why,
+    access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
+    port_forward, rollout, scale, secrets, token, top, version, why,
 };
 use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
 use steersman_cli::out;
@@ -102,6 +102,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::State(args) => return run_client(state::run(*args)),
         Command::Backup(args) => run_client(backup::run(*args)),
         Command::Image(args) => run_client(image::run(*args)),
+        Command::Authority(args) => run_client(authority::run(args)),
         Command::Secrets(args) => run_client(secrets::run(args)),
         Command::Demo(demo) => demo::run(demo),
         Command::Kubeconfig(options) => kubeconfig::run(&options),

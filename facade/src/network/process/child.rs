@@ -52,7 +52,7 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     let Start { id, config, keys } = parent.receive().await?;
     let sockets = Arc::new(Sockets::open(config.data_dir())?);
     let socket = sockets.process(&id);
-    let keys = Arc::new(TunnelKeys::new(&config.authority, &identity(keys)).map_err(io::Error::other)?);
+    let keys = Arc::new(TunnelKeys::new(&keys.authority, &identity(&keys)).map_err(io::Error::other)?);
     let api = ParentApi::new(sockets.clone());
     let ports = PathPorts {
         keys: keys.clone(),
@@ -109,8 +109,8 @@ fn is_needed(path: &DataPath, config: &PathConfig, phase: &watch::Sender<Phase>)
         && config.running_pods(|pods| pods.next().is_some())
 }
 
-fn identity(keys: Keys) -> Identity {
-    Identity { certificate: keys.certificate, key: keys.key }
+fn identity(keys: &Keys) -> Identity {
+    Identity { certificate: keys.certificate.clone(), key: keys.key.clone() }
 }
 
 /// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends,
@@ -127,9 +127,12 @@ async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) ->
             _ = conflicts.changed() => {}
             _ = links.changed() => {}
             _ = problems.changed() => {}
-            renewed = parent.receive() => if let Err(error) = keys.renew(&identity(renewed?)) {
-                tracing::error!(%error, "cannot use the renewed certificate of this node");
-            },
+            renewed = parent.receive() => {
+                let renewed: Keys = renewed?;
+                if let Err(error) = keys.replace(&renewed.authority, &identity(&renewed)) {
+                    tracing::error!(%error, "cannot use the renewed certificate of this node");
+                }
+            }
         }
     }
 }

@@ -31,9 +31,10 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use steersman_domain::{Condition, Str};
 
-/// The certificate of the node and its private key, as PEM.
+/// The trusted authorities, the certificate of the node and its private key, as PEM.
 #[derive(Serialize, Deserialize)]
 struct Keys {
+    authority: String,
     certificate: String,
     key: String,
 }

@@ -27,6 +27,7 @@ use steersman_domain::{Backoff, Condition, Node, Pod, Str, Uid};
 use steersman_driver::node_agent::TrafficDrain;
 use steersman_driver::supervision::Supervisor;
 use steersman_http::auth::pki::Identity;
+use steersman_http::tunnel::TunnelKeys;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -43,6 +44,7 @@ pub(in crate::network) struct NetworkProcess {
     /// The ID of the process that takes the calls for new pods.
     id: Mutex<String>,
     sockets: Sockets,
+    keys: Arc<TunnelKeys>,
     supervisor: Supervisor,
     cluster_cidr: ClusterCidr,
     conditions: Mutex<Vec<Condition>>,
@@ -52,9 +54,9 @@ fn failed(error: impl std::fmt::Display) -> PathError {
     PathError::Threads(io::Error::other(format!("the network process did not start: {error}")))
 }
 
-fn keys(identity: &mut watch::Receiver<Identity>) -> Keys {
+fn keys(tunnel: &TunnelKeys, identity: &mut watch::Receiver<Identity>) -> Keys {
     let Identity { certificate, key } = identity.borrow_and_update().clone();
-    Keys { certificate, key }
+    Keys { authority: tunnel.authority().to_string(), certificate, key }
 }
 
 async fn call<T: DeserializeOwned>(socket: PathBuf, call: Call, deadline: Duration) -> io::Result<T> {
@@ -89,12 +91,13 @@ impl NetworkProcess {
         let process = Arc::new(NetworkProcess {
             id: Mutex::default(),
             sockets,
+            keys: ports.keys.clone(),
             supervisor: Supervisor::new(ports.clock.clone()),
             cluster_cidr: config.cluster_cidr,
             conditions: Mutex::default(),
         });
         let mut identity = ports.keys.identity();
-        let child = process.launch(&mut config, keys(&mut identity), &*ports.entropy).await?;
+        let child = process.launch(&mut config, keys(&process.keys, &mut identity), &*ports.entropy).await?;
         let nodes = config.nodes.clone();
         let supervised = process.clone();
         let task = process.supervisor.once(
@@ -152,7 +155,7 @@ impl NetworkProcess {
             child = loop {
                 tokio::time::sleep(delay).await;
                 delay = RESTART.after(delay);
-                match self.launch(&mut config, keys(&mut identity), entropy).await {
+                match self.launch(&mut config, keys(&self.keys, &mut identity), entropy).await {
                     Ok(child) => break child,
                     Err(error) => tracing::error!("{error}"),
                 }
@@ -170,7 +173,7 @@ impl NetworkProcess {
                 return fault;
             }
             tokio::select! {
-                Ok(()) = identity.changed() => drop(child.send(&keys(identity)).await),
+                Ok(()) = identity.changed() => drop(child.send(&keys(&self.keys, identity)).await),
                 status = child.receive() => match status {
                     Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
                     _ => return "the process steer-network has ended".into(),

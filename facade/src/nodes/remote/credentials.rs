@@ -15,7 +15,7 @@ use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Key, Kind, Time};
-use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
+use steersman_http::auth::pki::{Identity, PkiError, lineage, validity, write_private};
 use steersman_http::tunnel::TunnelKeys;
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_as_node, keep_renewed};
 
@@ -32,7 +32,7 @@ const PLACE_FILE: &str = "place";
 /// File with the range of the cluster's containers. A node needs it at its start, when no server may respond.
 const CIDR_FILE: &str = "cluster-cidr";
 
-/// Delay before a node that has moved asks for a new registration again.
+/// Delay before a node asks again for a new registration, or for a certificate of the next authority.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for a server to refuse a stored certificate at the start. A node also starts without a
@@ -85,7 +85,8 @@ pub(super) async fn load_or_join(
     let mut refused = None;
     if let Ok(text) = std::fs::read_to_string(&path) {
         let stored: NodeCredentials = serde_json::from_str(&text).map_err(|_| corrupt(data_dir))?;
-        let is_same_cluster = |token: &JoinToken| fingerprint(&stored.authority) == token.fingerprint;
+        // The settings of a node keep the token of its join, whose authority may have been replaced since.
+        let is_same_cluster = |token: &JoinToken| lineage(&stored.authority).contains(&token.fingerprint);
         if stored.node == name && options.token.as_ref().is_none_or(is_same_cluster) {
             let (_, at) = validity(&stored.certificate).ok_or_else(|| corrupt(data_dir))?;
             if at <= now {
@@ -161,18 +162,27 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// Renews the certificate when it is due. A new one is stored before it is used.
+    /// Stores a certificate with the trusted authorities, and then uses both.
+    fn install(&self, client: &RemoteClient, authority: &str, identity: &Identity) -> Result<(), String> {
+        save_credentials(&self.directory.join(CREDENTIALS_FILE), &self.node, authority, identity)
+            .map_err(|e| e.to_string())?;
+        self.expiries.put("node", &identity.certificate);
+        self.keys.replace(authority, identity).map_err(|e| e.to_string())?;
+        client.show(authority, identity).map_err(|e| e.to_string())
+    }
+
+    /// Installs other authorities with a new certificate, and returns that certificate.
+    async fn adopt(&self, client: &RemoteClient, authority: &str) -> Result<String, String> {
+        let identity = client.renew().await.map_err(|e| e.to_string())?;
+        self.install(client, authority, &identity)?;
+        Ok(identity.certificate)
+    }
+
+    /// Renews the certificate when it is due, and in each stage of a replacement of the authority.
     ///
     /// A directory in a new place first gets a new registration, which ends that of its original.
     pub(super) async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
-        let authority = &self.config.authority;
-        let install = |identity: &Identity| -> Result<(), String> {
-            save_credentials(&self.directory.join(CREDENTIALS_FILE), &self.node, authority, identity)
-                .map_err(|e| e.to_string())?;
-            self.expiries.put("node", &identity.certificate);
-            self.keys.renew(identity).map_err(|e| e.to_string())?;
-            client.show(authority, identity).map_err(|e| e.to_string())
-        };
+        let install = |identity: &Identity| self.install(&client, &self.keys.authority(), identity);
         let mut certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
         let file = self.directory.join(PLACE_FILE);
         let here = place(&self.directory);
@@ -188,7 +198,24 @@ impl Renewal {
                 tracing::warn!(%error, "the node will register again at its next start");
             }
         }
-        keep_renewed(&client, (&*clock, &*entropy), certificate, install).await;
+        loop {
+            let former = self.keys.authority();
+            let authority = tokio::select! {
+                () = keep_renewed(&client, (&*clock, &*entropy), certificate.clone(), &install) => return,
+                authority = client.next_authorities(&self.node, &*clock) => authority,
+            };
+            match self.adopt(&client, &authority).await {
+                Ok(issued) => {
+                    tracing::info!("this node follows a change of the cluster's authority");
+                    certificate = issued;
+                    client.reconnect_after_switch(&former).await;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot follow a change of the cluster's authority");
+                    clock.sleep(RETRY_INTERVAL).await;
+                }
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the authority, its files and its certificates.
 
 use super::*;
+use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 #[test]

@@ -45,6 +45,7 @@ pub(in crate::node_agent) async fn keep_credentials(
     let mut retry_interval = RETRY.first;
     loop {
         let is_written = *ready.borrow();
+        let authorities = shared.authorities.subscribe();
         let token = match request(&context, is_written).await {
             Ok(None) => return,
             Ok(token) => token,
@@ -83,7 +84,7 @@ pub(in crate::node_agent) async fn keep_credentials(
         match renewal {
             Some(renewal) => {
                 retry_interval = RETRY.first;
-                renewal.due(shared).await;
+                renewal.due(shared, authorities).await;
             }
             None => {
                 shared.clock.sleep(retry_interval).await;

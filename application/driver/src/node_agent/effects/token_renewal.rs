@@ -4,7 +4,8 @@ use crate::node_agent::shared::Shared;
 use std::time::Duration;
 use steersman_application::service_account::Token;
 use steersman_application::wall_clock::{CHECK_INTERVAL, before};
-use steersman_domain::Time;
+use steersman_domain::{Str, Time};
+use tokio::sync::watch;
 
 /// Time by which the clock may be set back before a token is replaced. Servers tolerate twice as much.
 const MAX_STEP_BACK: Duration = Duration::from_secs(30);
@@ -29,8 +30,16 @@ impl TokenRenewal {
         TokenRenewal { interval, from: before(from, MAX_STEP_BACK), until: issued.after(interval) }
     }
 
-    /// Waits until the token is to be replaced.
-    pub(super) async fn due(self, shared: &Shared) {
+    /// Waits until the token is to be replaced. `authorities` has to be subscribed before the token is requested.
+    pub(super) async fn due(self, shared: &Shared, mut authorities: watch::Receiver<Option<Str>>) {
+        tokio::select! {
+            biased;
+            _ = authorities.changed() => {}
+            () = self.end(shared) => {}
+        }
+    }
+
+    async fn end(self, shared: &Shared) {
         let clock = &shared.clock;
         let end = clock.monotonic() + self.interval;
         loop {

@@ -29,6 +29,7 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
     for key in &keys {
         context.shared.sources.subscribe(key.clone(), &context.inbox);
     }
+    let authorities = context.shared.authorities.subscribe();
     let outcome = try_volumes(&context, &runtime, keys).await;
     if let Err(block) = &outcome {
         context.record_event(EventRecord::warning("FailedMount", "", block.message.to_string()));
@@ -36,7 +37,7 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
     let renewal = outcome.as_ref().ok().copied().flatten();
     context.inbox.push(Observation::Volumes(outcome.map(drop)));
     if let Some(renewal) = renewal {
-        renewal.due(&context.shared).await;
+        renewal.due(&context.shared, authorities).await;
         context.inbox.push(Observation::SourcesChanged);
     }
 }

@@ -1,0 +1,110 @@
+//! `steer authority`: shows and replaces the certificate authority of a cluster.
+
+use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::out;
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use steersman_application::authority::{AuthorityStatus, Stage, StageRequest};
+
+const PATH: &str = "/apis/steersman.io/v1/authority";
+
+/// Subcommands of `authority`.
+#[derive(Debug, Subcommand)]
+pub enum Authority {
+    /// Show the trusted authorities with their expiry, and everything that is not ready for the next step
+    Status(ClientFlags),
+    /// Step 1: create a new authority, and have servers, nodes and pods trust both
+    Add(ClientFlags),
+    /// Step 2: issue all certificates and tokens from the new authority
+    Switch(Step),
+    /// Step 3: stop trusting the old authority, and delete its key
+    Retire(Step),
+}
+
+/// The arguments of a step that can break clients.
+#[derive(Debug, Args)]
+pub struct Step {
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Continue although nodes, pods or clients are not ready; they may lose their access to the API
+    #[arg(long)]
+    force: bool,
+}
+
+/// Runs `authority`.
+///
+/// # Errors
+/// When the server rejects the request.
+pub async fn run(command: Authority) -> anyhow::Result<()> {
+    let (client, request) = match command {
+        Authority::Status(client) => {
+            let status = Api::new(&client)?.json(ApiRequest::get(PATH)).await?;
+            let status = serde_json::from_value(status).context("does the server run another version?")?;
+            return out::print_escaped(&summary(&status, out::now()));
+        }
+        Authority::Add(client) => (client, StageRequest { stage: Stage::Trusting, force: false }),
+        Authority::Switch(Step { client, force }) => (client, StageRequest { stage: Stage::Issuing, force }),
+        Authority::Retire(Step { client, force }) => (client, StageRequest { stage: Stage::Single, force }),
+    };
+    Api::new(&client)?.json(ApiRequest::post(PATH, &json!(request))).await?;
+    out::println(match request.stage {
+        Stage::Trusting => {
+            "the servers trust both authorities: replace all copies of kubeconfigs, restart the pods that call the \
+                API, and see `steer authority status`"
+        }
+        Stage::Issuing => {
+            "the new authority issues: replace all copies of kubeconfigs again, and see `steer authority status`"
+        }
+        Stage::Single => "the servers trust one authority: keep a backup of their ca.crt and ca.key",
+    })
+}
+
+/// Describes the authorities, and the next step.
+fn summary(status: &AuthorityStatus, now: i64) -> String {
+    let (roles, next): (&[&str], _) = match status.stage {
+        Stage::Single => (&["issues"], None),
+        Stage::Trusting => (&["old, issues", "new, trusted"], Some("steer authority switch")),
+        Stage::Issuing => (&["new, issues", "old, trusted"], Some("steer authority retire")),
+    };
+    let mut rows = vec![["AUTHORITY", "ROLE", "EXPIRES"].map(str::to_owned).to_vec()];
+    for (authority, role) in status.authorities.iter().zip(roles) {
+        let expires = authority.expires;
+        let left = match expires.secs() - now {
+            ..=0 => "expired".to_owned(),
+            seconds => format!("in {} days", seconds / 86_400),
+        };
+        rows.push(vec![authority.fingerprint.clone(), (*role).to_owned(), format!("{expires} ({left})")]);
+    }
+    let mut text = out::columns(&rows, false);
+    if !status.dependents.is_empty() {
+        text += &format!("\nNot ready for `{}`:\n", next.unwrap_or("steer authority add"));
+        text.extend(status.dependents.iter().map(|dependent| format!("  {dependent}\n")));
+    } else if let Some(next) = next {
+        text += &format!(
+            "\nNothing that the cluster knows holds up `{next}`. It does not know of kubeconfigs that are not in use.\n"
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_names_the_next_step_and_its_dependents() {
+        let mut status: AuthorityStatus = serde_json::from_value(json!({"stage": "Issuing",
+            "authorities": [{"fingerprint": "b", "expires": "1970-01-11T00:00:00Z"},
+                {"fingerprint": "a", "expires": "1970-01-01T00:00:00Z"}],
+            "dependents": [{"kind": "Node", "name": "n1", "reason": "is away"}]}))
+        .expect("a status");
+        let text = summary(&status, 0);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[1].contains("new, issues") && lines[1].contains("(in 10 days)"), "{text}");
+        assert!(lines[2].contains("old, trusted") && lines[2].contains("(expired)"), "{text}");
+        assert!(text.ends_with("Not ready for `steer authority retire`:\n  node n1: is away\n"), "{text}");
+        status.dependents.clear();
+        assert!(summary(&status, 0).contains("Nothing that the cluster knows holds up `steer authority retire`"));
+    }
+}
