@@ -1,8 +1,11 @@
 //! Process lifecycle under failures: under load, after SIGKILL, and when `steer` itself crashes.
 
 mod access;
+mod authority;
 mod background;
 mod backups;
+mod clocks;
+mod credentials;
 mod dns;
 mod durability;
 mod failing_disk;

@@ -222,3 +222,26 @@ async fn a_record_is_deleted_when_it_neither_counts_nor_is_wanted() {
     world.lead_for(DAY + 2 * HOUR).await;
     assert!(!is_stored());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_with_a_jump_forward_and_keeps_its_length_after_a_jump_back() {
+    for (jump, rest) in [(86_400, MINUTE), (-400 * 86_400, HOUR)] {
+        let world = World::new();
+        world.jump(1000 * 86_400);
+        world.state().authority.refusals.insert("new", refusal(429, "rateLimited", Some("3600")));
+        world.order("shop", "a.test", &["tls"]);
+        let observe = async {
+            tokio::time::sleep(10 * MINUTE).await;
+            world.jump(jump);
+            tokio::time::sleep(rest - MINUTE.max(rest / 4)).await;
+            assert!(world.secret("shop", "tls").is_none(), "{jump}");
+            tokio::time::sleep(MINUTE.max(rest / 4)).await;
+            assert!(world.secret("shop", "tls").is_some(), "{jump}");
+        };
+        tokio::select! {
+            biased;
+            () = observe => {}
+            () = Box::pin(world.issuer().await.run()) => panic!("it runs until it is dropped"),
+        }
+    }
+}

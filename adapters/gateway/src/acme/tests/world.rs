@@ -22,6 +22,8 @@ use steersman_domain::{Event, Key, Kind, Revision, Secret, Stored, Time};
 pub(super) struct State {
     pub(super) authority: Authority,
     pub(super) now: Time,
+    /// The sum of all jumps of the wall clock, in seconds.
+    jumps: i64,
     /// The namespace that gets the requests for a name. It is taken to have a pending order for that name.
     pub(super) owners: BTreeMap<&'static str, &'static str>,
     /// The names without an address.
@@ -91,6 +93,13 @@ impl World {
 
     pub(super) fn secret(&self, namespace: &str, name: &str) -> Option<Arc<Secret>> {
         self.state().objects.get(&Key::new(Kind::Secret, namespace, name))?.typed::<Secret>().cloned()
+    }
+
+    /// Sets the wall clock forward or back.
+    pub(super) fn jump(&self, seconds: i64) {
+        let mut state = self.state();
+        state.now = Time::from_micros(state.now.micros() + seconds * 1_000_000);
+        state.jumps += seconds;
     }
 
     pub(super) fn advance(&self, duration: Duration) {
@@ -171,7 +180,8 @@ impl Clock for World {
     }
 
     fn monotonic(&self) -> Duration {
-        self.now().since(Time::default())
+        let state = self.state();
+        state.now.since(Time::from_secs(state.jumps))
     }
 
     async fn sleep(&self, duration: Duration) {

@@ -3,9 +3,11 @@
 use super::fixture::AgentFixture;
 use crate::node_agent::SimulatedLife;
 use serde_json::json;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::CREDENTIALS_VOLUME;
+use steersman_domain::testing::ManualClock;
 use steersman_domain::{Kind, Object, PodPhase};
 
 const PLAIN: &str = r#"{"containers":[{"name":"c"}]}"#;
@@ -59,4 +61,34 @@ async fn a_pod_starts_without_a_refused_token_and_gets_it_later() {
     fixture.api.refuses_tokens.store(false, Ordering::Relaxed);
     fixture.advance(Duration::from_secs(20)).await;
     assert_eq!(writes(&fixture, CREDENTIALS_VOLUME), 2);
+}
+
+#[tokio::test]
+async fn tokens_are_renewed_once_after_a_jump_of_the_clock() {
+    let fixture = agent(None);
+    let spec = r#"{"containers":[{"name":"c"}],"volumes":[{"name":"v","projected":{"sources":[
+        {"serviceAccountToken":{"path":"t"}}]}}]}"#;
+    run(&fixture, spec).await;
+    for (jump, expected) in [(10, 1), (-10, 1), (3600, 2), (0, 2), (-300, 3), (0, 3), (-400 * 86_400, 4)] {
+        fixture.clock.set(jump);
+        fixture.advance(Duration::from_secs(20)).await;
+        assert_eq!((writes(&fixture, "v"), writes(&fixture, CREDENTIALS_VOLUME)), (expected, expected), "{jump}");
+    }
+}
+
+#[tokio::test]
+async fn tokens_are_renewed_until_the_clock_of_the_server_has_jumped_too() {
+    for jump in [-86_400, 86_400] {
+        let fixture = agent(None);
+        let of_server = Arc::new(ManualClock::default());
+        *fixture.api.clock.lock().unwrap() = of_server.clone();
+        run(&fixture, PLAIN).await;
+        fixture.clock.set(jump);
+        for (jump_of_server, expected) in [(0, 2), (0, 3), (jump, 4), (0, 4)] {
+            of_server.set(jump_of_server);
+            of_server.advance(Duration::from_secs(20));
+            fixture.advance(Duration::from_secs(20)).await;
+            assert_eq!(writes(&fixture, CREDENTIALS_VOLUME), expected, "{jump}");
+        }
+    }
 }
