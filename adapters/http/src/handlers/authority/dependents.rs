@@ -117,7 +117,8 @@ impl Call<'_> {
             } else if secret.kind == TOKEN_SECRET
                 && secret.data.get(CERTIFICATES).is_some_and(|theirs| theirs.as_str() != current)
             {
-                let reason = "has a token from before the last step: wait, or create it again if it is immutable";
+                let reason =
+                    "has a token from before the last step: wait, or delete it if it is immutable or has no account";
                 dependents.push(dependent(DependentKind::Secret, name, reason));
             }
         }
