@@ -108,12 +108,30 @@ impl BackupFolder {
         let series = sanitize(series);
         let mut old: Vec<Backup> = self.list()?.into_iter().filter(|backup| backup.series == series).collect();
         old.sort_by_key(|backup| backup.time <= now);
-        old.truncate(old.len().saturating_sub(retention));
+        let kept = old.split_off(old.len().saturating_sub(retention));
+        if let Some(oldest) = kept.iter().map(|backup| backup.time).min() {
+            self.remove_unfinished(&series, oldest)?;
+        }
         for backup in &old {
             remove_if_present(VolumeArchives::of(&backup.path).path())?;
             fs::remove_file(&backup.path)?;
         }
         Ok(old)
+    }
+
+    /// Removes the temporary files, `NAME.PID.new`, that crashes have left of the backups of a series before a time.
+    fn remove_unfinished(&self, series: &str, before: Time) -> io::Result<()> {
+        for entry in fs::read_dir(&self.0)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            let Some((name, _pid)) = name.to_str().and_then(|name| name.strip_suffix(".new")?.rsplit_once('.')) else {
+                continue;
+            };
+            if parse_name(name).is_some_and(|(of, time)| of == series && time < before) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads a saved state, compressed or not.
@@ -158,6 +176,20 @@ mod tests {
     fn state(text: &'static str) -> SavedState {
         let chunk: <SavedState as Iterator>::Item = text.into();
         Box::new(std::iter::once(chunk))
+    }
+
+    #[test]
+    fn an_unfinished_backup_goes_when_it_is_older_than_all_that_are_kept() {
+        let home = tempfile::tempdir().expect("a folder");
+        let dir = BackupFolder::new(home.path());
+        let unfinished = [("a", 1), ("a", 3), ("b", 1)].map(|(series, second)| {
+            let path = home.path().join(format!("{series}-{}{EXTENSION}.71.new", timestamp(Time::from_secs(second))));
+            fs::write(&path, "half").expect("written");
+            path
+        });
+        dir.save("a", Time::from_secs(2), state("x")).expect("written");
+        assert_eq!(dir.prune("a", 1).expect("pruned"), []);
+        assert_eq!(unfinished.map(|path| path.exists()), [false, true, true]);
     }
 
     #[test]
