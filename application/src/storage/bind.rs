@@ -12,8 +12,10 @@ const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Assigns a claim to a provisioner.
 const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
-/// Gives a provisioner the node that needs the volume.
-const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+/// The former name of that annotation, which older provisioners read.
+const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
+/// Gives a provisioner the node that needs the volume. The provisioner removes it if it fails there.
+pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Provisioner name of classes with manually created volumes.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// The node label that volumes refer to.
@@ -41,6 +43,7 @@ impl ProvisioningMethod {
         }
         let mut annotated = claim.clone();
         annotated.metadata.annotations.insert(PROVISIONER, class.provisioner.clone());
+        annotated.metadata.annotations.insert(BETA_PROVISIONER, class.provisioner.clone());
         if let Some(node) = node {
             annotated.metadata.annotations.insert(SELECTED_NODE, node.metadata.name.clone());
         }
@@ -53,12 +56,13 @@ pub fn is_possible(claim: &PersistentVolumeClaim, class: &StorageClass, node: &N
     // A selector only matches existing volumes.
     claim.spec.selector.is_none()
         && class.allows(&node.metadata.labels)
+        && claim.metadata.annotations.get(SELECTED_NODE).is_none_or(|selected| *selected == node.metadata.name)
         && match class.provisioner.as_str() {
             LOCAL_PROVISIONER => {
                 claim.spec.volume_mode != "Block" && node.metadata.annotations.contains_key(VOLUMES_DIRECTORY)
             }
             NO_PROVISIONER => false,
-            _ => claim.metadata.annotations.get(SELECTED_NODE).is_none_or(|chosen| *chosen == node.metadata.name),
+            _ => true,
         }
 }
 

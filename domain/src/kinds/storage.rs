@@ -178,15 +178,16 @@ impl PersistentVolume {
         self.metadata.labels.get(VOLUME_NODE).filter(|_| is_local)
     }
 
-    /// Returns why the volume does not satisfy the claim, regardless of its binding; `None` if it
-    /// does. The text continues a sentence that starts with "it".
+    /// Returns why the volume does not satisfy the claim, even if it were free; `None` if it
+    /// does. The text continues a sentence that starts with "it". A volume that is reserved for the
+    /// claim may have another class, as in Kubernetes.
     pub fn lacks(&self, claim: &PersistentVolumeClaim) -> Option<String> {
         let own = &self.spec;
         let wanted = &claim.spec;
         let missing = wanted.access_modes.iter().find(|mode| !own.access_modes.contains(mode));
         if self.metadata.is_deleting() {
             Some("is being deleted".into())
-        } else if own.storage_class_name != claim.class() {
+        } else if own.storage_class_name != claim.class() && !self.is_for(claim) {
             let named = |class: &str| if class.is_empty() { "no class".into() } else { format!("class {class:?}") };
             Some(format!("has {}, not {}", named(&own.storage_class_name), named(claim.class())))
         } else if mode(&own.volume_mode) != mode(&wanted.volume_mode) {

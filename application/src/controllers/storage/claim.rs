@@ -4,12 +4,12 @@ use super::{Storage, note};
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
-use crate::storage::{MatchingVolumes, ProvisioningMethod, bound, is_possible, is_settled, taken};
+use crate::storage::{MatchingVolumes, ProvisioningMethod, SELECTED_NODE, bound, is_possible, is_settled, taken};
 use std::sync::Arc;
 use steersman_domain::meta::condition;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Resource, StorageClass, Time, default_class,
+    PersistentVolumeClaimStatus, Pod, Resource, StorageClass, Str, Time, default_class,
 };
 
 /// Maximum number of unsuitable volumes named for a pending claim.
@@ -127,6 +127,11 @@ impl Storage {
         let suitable = MatchingVolumes::of(claim, prebound.chain(snapshot.volumes_of("", "")));
         let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
         let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
+        if let Some(class) = class.filter(|_| waits)
+            && let Some(selected) = meta.annotations.get(SELECTED_NODE)
+        {
+            return self.provision_on_selected(snapshot, claim, class, selected, outcome);
+        }
         // A pod that was created with a node name has bypassed the scheduler.
         let pods = || snapshot.pods_with(&meta.namespace, &meta.name).filter(|pod| pod.is_active());
         let node = pods().find(|pod| !pod.spec.node_name.is_empty()).map(|pod| &pod.spec.node_name);
@@ -166,6 +171,31 @@ impl Storage {
                 );
             }
         }
+    }
+
+    /// Provisions a volume on the node that a scheduler has selected. It has found no existing volume for the claim, and
+    /// may have planned the free ones for others. If the node cannot create one, the removal of the annotation tells the
+    /// scheduler to select again.
+    fn provision_on_selected(
+        &mut self,
+        snapshot: &Snapshot,
+        claim: &Claim,
+        class: &StorageClass,
+        selected: &Str,
+        outcome: &mut Outcome,
+    ) {
+        let obstacle = match snapshot.get::<Node>("", selected) {
+            Some(node) if is_possible(claim, class, node) => {
+                return self.provision(snapshot, claim, class, Some(node), outcome);
+            }
+            Some(_) => format!("cannot provision a volume of the class {} for this claim", class.metadata.name),
+            None => "does not exist".to_owned(),
+        };
+        let mut unselected = PersistentVolumeClaim::clone(claim);
+        unselected.metadata.annotations.remove(SELECTED_NODE);
+        outcome.writes.push(update_claim(unselected, Part::Main));
+        let message = format!("the selected node {selected} {obstacle}");
+        self.record_event(claim, true, "ProvisioningFailed", message, outcome);
     }
 
     /// Provisions a volume for the claim, as its storage class defines.
@@ -315,14 +345,24 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     }
 }
 
+/// Returns whether a pod keeps a terminating claim.
+fn keeps_claim(pod: &Pod, claim: &Str) -> bool {
+    // A pod without a node cannot start any more: terminating claims are never mounted.
+    if pod.spec.node_name.is_empty() {
+        return false;
+    }
+    // In a foreground deletion, a pod that has ended waits for the claims of its ephemeral volumes.
+    let has_ended = pod.metadata.is_deleting() && pod.metadata.deletion_grace_period_seconds == Some(0);
+    !has_ended || pod.claims().any(|(volume, name)| name == *claim && volume.ephemeral.is_none())
+}
+
 /// Removes the finalizer of a terminating claim when no pod on a node uses it.
 fn finalize(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     let meta = &claim.metadata;
     if !meta.has_finalizer(CLAIM_PROTECTION) {
         return;
     }
-    // A pod without a node cannot start any more: terminating claims are never mounted.
-    let user = snapshot.pods_with(&meta.namespace, &meta.name).find(|pod| !pod.spec.node_name.is_empty());
+    let user = snapshot.pods_with(&meta.namespace, &meta.name).find(|pod| keeps_claim(pod, &meta.name));
     if let Some(pod) = user {
         outcome.why.push(format!("terminating, but still used by pod {}", pod.metadata.name));
         return;

@@ -4,7 +4,8 @@
 //! Each binding starts with the volume: its `claimRef`, written with a revision precondition,
 //! decides which claim owns it, so that two claims never share one. The claim is updated
 //! afterwards. The scheduler binds claims with `WaitForFirstConsumer` together with their pod; this
-//! controller does so only for pods that were created with a node name. Source of the algorithm:
+//! controller does so only for pods that were created with a node name, and for claims on which
+//! another scheduler has selected a node. Source of the algorithm:
 //! Kubernetes `pkg/controller/volume/persistentvolume/pv_controller.go` and
 //! `pkg/controller/volume/{pvcprotection,pvprotection}`.
 

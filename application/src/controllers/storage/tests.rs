@@ -3,6 +3,7 @@
 use super::*;
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::garbage::cluster::{Cluster, running_pod};
+use crate::storage::SELECTED_NODE;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use steersman_domain::{CLAIM_PROTECTION, Condition, DIRECTORY, Pod, StorageClass, VOLUME_PROTECTION};
@@ -135,6 +136,70 @@ fn directory_is_provisioned_on_the_pods_node_and_deleted_with_the_claim() {
     cluster.advance(61);
     cluster.converge(&mut storage);
     assert_eq!(cluster.names(Kind::PersistentVolume, "").len(), 0);
+}
+
+/// Returns a claim of the class `local` on which a scheduler has selected a node.
+fn selected(name: &str, node: &str) -> PersistentVolumeClaim {
+    let mut claim = claim(name, json!({"storageClassName": "local"}));
+    claim.metadata.annotations.insert(SELECTED_NODE, node.into());
+    claim
+}
+
+#[test]
+fn directory_is_provisioned_on_the_selected_node() {
+    for mode in ["WaitForFirstConsumer", "Immediate"] {
+        let mut cluster = Cluster::new();
+        cluster.put(node("n1"));
+        cluster.put(node("n2"));
+        cluster.put(class("local", "steersman.io/local", mode));
+        cluster.put(selected("c", "n2"));
+        cluster.converge_with_crashes(Storage::default);
+        let claim = cluster.get::<PersistentVolumeClaim>("d", "c");
+        let volume = cluster.get::<PersistentVolume>("", &claim.spec.volume_name);
+        assert_eq!(volume.made_by().map(Str::as_str), Some("n2"), "{mode}");
+        // kube-scheduler waits for both.
+        assert!(is_settled(&claim) && claim.metadata.annotations.contains_key(SELECTED_NODE), "{mode}");
+    }
+}
+
+#[test]
+fn a_selected_node_that_cannot_provision_is_handed_back_to_the_scheduler() {
+    let mut cluster = Cluster::new();
+    let mut diskless = node("diskless");
+    diskless.metadata.annotations.remove(VOLUMES_DIRECTORY);
+    cluster.put(diskless);
+    cluster.put(class("local", "steersman.io/local", "WaitForFirstConsumer"));
+    for (node, reason) in [("diskless", "cannot provision"), ("absent", "does not exist")] {
+        cluster.put(selected(node, node));
+        assert!(reasons(&cluster, node).contains(reason), "{}", reasons(&cluster, node));
+        cluster.converge(&mut Storage::default());
+        let claim = cluster.get::<PersistentVolumeClaim>("d", node);
+        assert!(claim.spec.volume_name.is_empty() && !claim.metadata.annotations.contains_key(SELECTED_NODE));
+    }
+}
+
+#[test]
+fn a_reserved_volume_is_bound_whatever_its_class() {
+    let mut cluster = Cluster::new();
+    cluster.put(class("local", "steersman.io/local", "WaitForFirstConsumer"));
+    cluster.put(volume("v", json!({"claimRef": {"name": "c", "namespace": "d"}})));
+    cluster.put(claim("c", json!({"storageClassName": "local"})));
+    cluster.converge(&mut Storage::default());
+    assert_eq!(phases(&cluster, "c", "v"), ("Bound".into(), "Bound".into()));
+}
+
+#[test]
+fn a_surplus_volume_of_an_external_provisioner_is_released_for_deletion() {
+    let mut cluster = Cluster::new();
+    cluster.put(volume("v", json!({})));
+    let uid = cluster.put(claim("c", json!({}))).metadata.uid.clone();
+    cluster.converge(&mut Storage::default());
+    let reference = json!({"name": "c", "namespace": "d", "uid": uid});
+    let mut late = volume("late", json!({"claimRef": reference, "persistentVolumeReclaimPolicy": "Delete"}));
+    late.metadata.annotations.insert(steersman_domain::PROVISIONED_BY, "example.com/disk".into());
+    cluster.put(late);
+    cluster.converge(&mut Storage::default());
+    assert_eq!(phases(&cluster, "c", "late"), ("Bound".into(), "Released".into()));
 }
 
 #[test]

@@ -50,8 +50,12 @@ pub(super) fn reconcile(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Ou
         }
         (Some(_), Some(claim)) => {
             outcome.why.push(format!("its claim uses volume {}: this one is not needed", claim.spec.volume_name));
-            if volume.made_by().is_some() && volume.spec.reclaim_policy == "Delete" {
-                outcome.writes.push(delete(volume));
+            if volume.metadata.annotations.contains_key(PROVISIONED_BY) && volume.spec.reclaim_policy == "Delete" {
+                // An external provisioner deletes its volume once that is released.
+                match volume.made_by() {
+                    Some(_) => outcome.writes.push(delete(volume)),
+                    None => set_phase(volume, "Released", "", "", now, &mut outcome),
+                }
             } else {
                 outcome
                     .writes

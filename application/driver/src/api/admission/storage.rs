@@ -11,6 +11,9 @@ use steersman_domain::{
     default_class,
 };
 
+/// The annotation by which older charts name the class of a claim.
+const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+
 fn add_finalizer(meta: &mut ObjectMeta, finalizer: &str) {
     if !meta.has_finalizer(finalizer) {
         meta.finalizers.push(finalizer.into());
@@ -40,12 +43,23 @@ impl WriteBatch<'_> {
                 default_if_empty(&mut claim.spec.volume_mode, "Filesystem");
                 claim.status.phase = "Pending".into();
                 if claim.spec.storage_class_name.is_none() {
-                    claim.spec.storage_class_name = self.default_class().await?;
+                    claim.spec.storage_class_name = match self.annotated_class(claim).await? {
+                        Some(class) => Some(class),
+                        None => self.default_class().await?,
+                    };
                 }
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the class in the annotation of a claim, if it exists. Earlier releases gave every such claim the default
+    /// class, so one with an unknown class must not begin to wait.
+    async fn annotated_class(&mut self, claim: &PersistentVolumeClaim) -> Result<Option<Str>, ApiError> {
+        let Some(name) = claim.metadata.annotations.get(BETA_CLASS) else { return Ok(None) };
+        let class = self.get_cached(&Key::cluster(Kind::StorageClass, name)).await?;
+        Ok(class.map(|_| name.clone()))
     }
 
     async fn default_class(&mut self) -> Result<Option<Str>, ApiError> {
