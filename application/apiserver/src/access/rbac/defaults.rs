@@ -95,9 +95,8 @@ fn objects() -> Vec<(&'static DynamicKind, Value)> {
             "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": label(name)}]}});
         all.push(object(&CLUSTER_ROLE, name, role));
     }
-    let resource_names = vec!["extension-apiserver-authentication".into()];
     let reader = json!({"metadata": {"namespace": "kube-system"},
-        "rules": [Rule { resource_names, ..rule("read core configmaps") }]});
+        "rules": [rule("read core configmaps name=extension-apiserver-authentication")]});
     all.push(object(&ROLE, "extension-apiserver-authentication-reader", reader));
     all
 }
@@ -129,10 +128,11 @@ fn rule(line: &str) -> Rule {
     let verbs = verbs.replace("read", "get,list,watch").replace("write", "create,delete,deletecollection,patch,update");
     let mut verbs: Vec<Str> = verbs.split(',').map(Str::from).collect();
     verbs.sort();
-    let targets = words.map(Str::from).collect();
+    let resource_names = words.clone().filter_map(|word| word.strip_prefix("name=")).map(Str::from).collect();
+    let targets = words.filter(|word| !word.starts_with("name=")).map(Str::from).collect();
     if groups == "path" {
         return Rule { verbs, paths: targets, ..Rule::default() };
     }
     let api_groups = groups.split(',').map(|group| if group == "core" { "" } else { group }.into()).collect();
-    Rule { verbs, api_groups, resources: targets, ..Rule::default() }
+    Rule { verbs, api_groups, resources: targets, resource_names, ..Rule::default() }
 }
