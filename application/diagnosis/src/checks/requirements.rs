@@ -7,11 +7,13 @@
 use super::capacity::Room;
 use super::messages::{KnownFailure, mentions, recognize};
 use super::nodes::{ROUTER_REMEDY, cordoned};
-use crate::finding::{Fields, Finding};
+use crate::finding::{Fields, Finding, named};
 use crate::near::{self, Candidate};
 use crate::view::{View, has_labels};
 use steersman_application::network::policy::missing_router;
-use steersman_domain::{Kind, Node, Pod, PodSpec, Resource as _, Taint, untolerated};
+use steersman_domain::{
+    Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, Resource as _, Taint, untolerated,
+};
 
 /// The rules that only the scheduler evaluates.
 const SCHEDULER_RULES: &[KnownFailure] = &[
@@ -131,6 +133,10 @@ impl View<'_> {
             return vec![too_large];
         }
 
+        if let Some(finding) = self.cordoned_volume(pod, &tolerated) {
+            return vec![finding];
+        }
+
         let open: Vec<&Node> = tolerated.iter().copied().filter(|node| is_open(pod, node)).collect();
         if open.is_empty() {
             let of_nodes = self.closed_nodes(&tolerated);
@@ -166,6 +172,26 @@ impl View<'_> {
         self.fits_nowhere(pod, "Tainted", &why, &["tolerations"])
             .suspect(&node.key(), &["taints"])
             .remedy("Add a toleration, or remove the taint.")
+    }
+
+    /// Explains a pod whose volume only cordoned nodes can reach, as after `kubectl drain`.
+    fn cordoned_volume(&self, pod: &Pod, nodes: &[&Node]) -> Option<Finding> {
+        for (_, name) in pod.claims() {
+            let Some(claim) = self.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name) else { continue };
+            let Some(volume) = self.get::<PersistentVolume>("", &claim.spec.volume_name) else { continue };
+            let mut near = nodes.to_vec();
+            near.retain(|node| volume.is_reachable_from(&node.metadata.name, &node.metadata.labels));
+            if volume.spec.node_affinity.is_some()
+                && let [node, ..] = near[..]
+                && near.iter().all(|node| node.spec.unschedulable)
+            {
+                let cause = format!("it is cordoned, but has the data of {}, which cannot move", named(&claim.key()));
+                let finding = Finding::error(&node.key(), "Cordoned", cause)
+                    .remedy(format!("`kubectl uncordon {}`. The pod waits until then.", node.metadata.name));
+                return Some(finding.suspect(&node.key(), &["spec.unschedulable"]));
+            }
+        }
+        None
     }
 
     /// Explains why none of the nodes takes pods: they fail, or else one of them is cordoned.

@@ -37,10 +37,13 @@ fn absent_nodes(required: &NodeSelector) -> Option<String> {
     }
 }
 
-fn unreachable_data(claim: &PersistentVolumeClaim, place: &str) -> Finding {
+/// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
+fn unreachable_data(claim: &PersistentVolumeClaim, place: &str, lost: Option<&Node>) -> Finding {
     let key = claim.key();
+    let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
+    let delete = format!("kubectl delete {node}{}", argument(&key));
     Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}"))
-        .remedy(format!("Start that node, or begin empty: `kubectl delete {}`, and then its pod.", argument(&key)))
+        .remedy(format!("Start that node, or begin empty: `{delete}`, and then its pod."))
 }
 
 impl View<'_> {
@@ -86,10 +89,10 @@ impl View<'_> {
         if let Some(finding) = nodes.iter().find_map(|node| self.cut_off(node)) {
             return Some(finding);
         }
-        let Some(node) = nodes.first() else { return Some(unreachable_data(claim, &absent_nodes(required)?)) };
+        let Some(node) = nodes.first() else { return Some(unreachable_data(claim, &absent_nodes(required)?, None)) };
         let since = condition(&node.status.conditions, "Ready").and_then(|ready| ready.last_transition_time);
         let place = format!("node {}, which has been unreachable for {}", node.metadata.name, self.age(since));
-        Some(unreachable_data(claim, &place).since(since))
+        Some(unreachable_data(claim, &place, Some(*node)).since(since))
     }
 
     fn missing_class(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
@@ -113,10 +116,14 @@ impl View<'_> {
         let class = self.get::<StorageClass>("", claim.class());
         let mut needed_since = meta.creation_timestamp;
         if class.is_some_and(StorageClass::waits_for_consumer) {
-            // Such a claim gets its volume only when a pod uses it. Without a pod, nothing is wrong.
+            // Such a claim gets its volume only when a pod uses it, or a node is selected. Until then, nothing is wrong.
             self.load(Kind::Pod, &meta.namespace);
             let pods = self.scene.snapshot.pods_with(&meta.namespace, &meta.name);
-            needed_since = pods.map(|pod| pod.metadata.creation_timestamp).min()?;
+            match pods.map(|pod| pod.metadata.creation_timestamp).min() {
+                Some(created) => needed_since = created,
+                None if meta.annotations.contains_key(SELECTED_NODE) => {}
+                None => return None,
+            }
         }
         match class {
             Some(class) if class.provisioner != NO_PROVISIONER => self.unprovisioned(claim, class, needed_since),
