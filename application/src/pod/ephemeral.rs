@@ -9,6 +9,10 @@ use steersman_domain::{Pod, Time};
 
 /// Returns the step that starts an ephemeral container, if one is due.
 pub(super) fn start(pod: &Pod, observed: &PodRuntimeState, now: Time, until: &mut Earliest) -> Option<Step> {
+    // It may mount a volume that no other container does.
+    if observed.volumes.preparing {
+        return None;
+    }
     let containers = pod.spec.ephemeral_containers();
     let due = containers.iter().find(|container| match observed.run(&container.name) {
         None => true,

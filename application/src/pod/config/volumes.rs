@@ -183,8 +183,7 @@ fn projected(
             files.extend(downward_api_files(pod, &downward.items, mode, context.allocatable, budget)?);
         } else if source.extra.get(PROJECTION).is_some() {
             has_secret = true;
-        } else {
-            let kind = source.extra.iter().next().map_or("no source", |(name, _)| name);
+        } else if let Some((kind, _)) = source.extra.iter().next() {
             return Err(ConfigError(format!(
                 "a projected volume has the unsupported source {kind}: use configMap, secret, downwardAPI or \
                     {PROJECTION}"
@@ -294,6 +293,7 @@ mod tests {
         let all = json!([
             {"configMap": {"name": "m", "items": [{"key": "a", "path": "conf/a"}]}},
             {"secret": {"name": "none", "optional": true}},
+            {},
             {"downwardAPI": {"items": [
                 {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}},
                 {"path": "memory", "mode": 0o444, "resourceFieldRef":

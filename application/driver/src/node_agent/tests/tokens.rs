@@ -44,7 +44,8 @@ async fn the_pod_decides_about_credentials_before_its_account() {
 #[tokio::test]
 async fn tokens_are_renewed_after_four_fifths_of_their_lifetime() {
     let fixture = agent(None);
-    let spec = r#"{"containers":[{"name":"c"}],"volumes":[{"name":"v","projected":{"sources":[
+    let spec = r#"{"containers":[{"name":"c","volumeMounts":[{"name":"v","mountPath":"/v"}]}],
+        "volumes":[{"name":"v","projected":{"sources":[
         {"serviceAccountToken":{"path":"t","expirationSeconds":3000}}]}}]}"#;
     run(&fixture, spec).await;
     for (seconds, expected) in [(2399, (1, 1)), (1, (2, 1)), (486, (2, 2))] {

@@ -6,7 +6,7 @@ use crate::node_agent::SimulatedLife;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part, Write};
 use steersman_domain::ports::{LogQuery, VolumeContent};
-use steersman_domain::{ConfigMap, Key, Kind, Object, RuntimeClass, Str};
+use steersman_domain::{ConfigMap, ContainerStatus, Key, Kind, Object, RuntimeClass, Str};
 
 fn config_map(entries: &[(&str, &str)]) -> Object {
     let mut map = ConfigMap::default();
@@ -58,6 +58,25 @@ async fn volumes_wait_for_their_source_and_follow_it() {
     fixture.api.apply(Write::Update(config_map(&[("k", "2")]), Part::Main));
     yield_to_tasks().await;
     assert!(held("2"));
+}
+
+#[tokio::test]
+async fn a_volume_is_ignored_until_a_container_mounts_it() {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create(config_map(&[("k", "1")]));
+    let spec = r#"{"containers":[{"name":"a"}],"volumes":[{"name":"absent","secret":{"secretName":"absent"}},
+        {"name":"unsupported","nfs":{"path":"/"}},{"name":"v","configMap":{"name":"conf"}}]}"#;
+    fixture.create_pod("p", spec);
+    let ready = fixture.until("p", |p| p.is_ready()).await;
+    assert_eq!(fixture.runtime.inner.volume(&fixture.uid("p"), "v"), None);
+
+    let mut debugged = serde_json::to_value(&*ready).expect("JSON");
+    debugged["spec"]["ephemeralContainers"] =
+        serde_json::json!([{"name": "debugger", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]);
+    fixture.api.apply(Write::Update(Object::from_value(Kind::Pod, debugged).expect("a pod"), Part::Main));
+    let runs = |status: &ContainerStatus| status.state.running.is_some();
+    fixture.until("p", |p| p.status.ephemeral_container_statuses().iter().any(runs)).await;
+    assert!(fixture.runtime.inner.volume(&fixture.uid("p"), "v").is_some());
 }
 
 #[tokio::test]

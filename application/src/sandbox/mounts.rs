@@ -1,0 +1,23 @@
+//! The volumes that a pod needs. Charts often declare a volume that nothing mounts, for an object that does not exist.
+//! A kubelet ignores such a volume.
+
+use std::collections::BTreeSet;
+use steersman_domain::{Pod, Shared, Volume};
+
+/// Returns the volumes that a container of the pod mounts.
+pub fn used_volumes(pod: &Pod) -> Vec<&Shared<Volume>> {
+    let spec = &pod.spec;
+    if spec.volumes.is_empty() {
+        return Vec::new();
+    }
+    let ephemeral = spec.ephemeral_containers();
+    let mut mounted = BTreeSet::new();
+    for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {
+        // No runtime provides block devices. The volume of one must fail with that reason, and not be skipped.
+        if container.extra.get("volumeDevices").is_some() {
+            return spec.volumes.iter().collect();
+        }
+        mounted.extend(container.volume_mounts.iter().map(|mount| &mount.name));
+    }
+    spec.volumes.iter().filter(|volume| mounted.contains(&volume.name)).collect()
+}
