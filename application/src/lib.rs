@@ -34,6 +34,8 @@ pub mod disk_health;
 #[doc(hidden)]
 pub mod eviction;
 #[doc(hidden)]
+pub mod fencing;
+#[doc(hidden)]
 pub mod gateway;
 pub mod healing;
 #[doc(hidden)]

@@ -103,6 +103,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(network_policy::UnenforcedPolicies),
         Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
+        Box::new(nodes::fencing::Fencing(api.clone())),
         Box::new(Recoveries::new(settings.recovery)),
         Box::new(NodeLifecycle::new(settings.node_grace, healer).with_tracker(heartbeats)),
         Box::new(PodRanges::new(api.clone())),

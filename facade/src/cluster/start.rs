@@ -83,6 +83,7 @@ impl ClusterBuilder {
         core.custom_loops = custom_loops(&self.scheduling, &self.autoscaling, &self.healing);
         core.retention = self.retention;
         core.is_api_server_only = self.api_server.is_alone;
+        core.counts_servers = self.consensus.is_none() && !self.shares_database();
         core.exempts_host = self.api_server.exempts_host;
         core.history = self.history;
         if let Some((_, bytes)) = &self.api_server.mirror {

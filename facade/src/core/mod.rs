@@ -4,6 +4,7 @@
 mod explain;
 mod gateway;
 mod own_thread;
+mod servers;
 
 use crate::history::HistoryLimits;
 use crate::{Autoscaling, Healing, Scheduling};
@@ -93,6 +94,9 @@ pub(crate) struct Core {
     pub(crate) history: HistoryLimits,
     /// True if only the controllers of the API server run, and no scheduler.
     pub(crate) is_api_server_only: bool,
+    /// True if the members of the consensus are all servers of the cluster. A database lists only those that respond,
+    /// and the consensus of a host program may have other members.
+    pub(crate) counts_servers: bool,
     /// True if the writes of the host program skip admission and schemas.
     pub(crate) exempts_host: bool,
     /// True for the mirror of another cluster, which runs no controllers.
@@ -158,6 +162,7 @@ impl Core {
             retention: Retention::default(),
             history: HistoryLimits::default(),
             is_api_server_only: false,
+            counts_servers: true,
             exempts_host: false,
             is_mirror: false,
             meters,
@@ -277,7 +282,7 @@ impl Core {
 
     pub(crate) fn run_controllers(&self, reconcilers: Vec<Box<dyn Reconciler>>, client: Arc<dyn Client>) -> Task {
         let host = ControllerHost::new(reconcilers, self.reasons.clone()).with_meter(self.controller_meter.clone());
-        Box::pin(controllers::run(host, client, self.clock.clone()))
+        self.with_server_count(Box::pin(controllers::run(host, client, self.clock.clone())))
     }
 
     /// Starts the scheduler with an empty cache. The decisions of former schedulers can still be

@@ -426,6 +426,7 @@ impl SimulationBuilder {
         let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience: timeouts };
         let toleration = self.healing.not_ready_toleration();
         let mut core = Core::new(ports, config, self.scheduling, None, |api| api.not_ready_toleration(toleration));
+        core.counts_servers = !is_gated;
         core.exempts_host = self.exempts_host;
         core.history = self.history;
         core.settings.node_grace = grace;

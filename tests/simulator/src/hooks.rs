@@ -111,7 +111,12 @@ impl Consensus for LaggingConsensus {
     }
 
     async fn members(&self) -> Vec<ports::Member> {
-        self.member.members().await
+        // Half of the counts find one server, so that the fencing of pods is suspended and resumed during the faults.
+        let mut members = self.member.members().await;
+        if self.rng.below(2) == 0 {
+            members.truncate(1);
+        }
+        members
     }
 
     async fn append(&self, data: Value) -> Result<u64, ConsensusError> {

@@ -1,4 +1,4 @@
-//! Workloads and user actions: a Deployment with frequent rollouts, a StatefulSet, manually bound
+//! Workloads and user actions: a Deployment with frequent rollouts, StatefulSets, manually bound
 //! pods, evictions and node maintenance. In the end everything must be healthy, and then be
 //! deleted.
 
@@ -18,6 +18,9 @@ use steersman_driver::virtual_time::SeededRng;
 const REPLICAS: i32 = 4;
 const DB_REPLICAS: i32 = 2;
 
+/// The StatefulSets with one pod whose fencing is suspended: at times for its default toleration, and always for its volume.
+const UNFENCED: [&str; 2] = ["db-plain", "db-local"];
+
 /// The taint for node maintenance.
 const MAINTENANCE: &str = "example.com/maintenance";
 
@@ -32,7 +35,7 @@ fn template(app: &str, version: &str, cpu: &str) -> Value {
     json!({"metadata": {"labels": {"app": app}}, "spec": {"containers": [container], "tolerations": tolerations}})
 }
 
-fn manifests() -> [(Kind, Value); 3] {
+fn manifests() -> [(Kind, Value); 5] {
     let selector = |app: &str| json!({"matchLabels": {"app": app}});
     let named = |name: &str| json!({"name": name, "namespace": "default"});
     let rolling = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 1}});
@@ -48,9 +51,22 @@ fn manifests() -> [(Kind, Value); 3] {
             "replicas": DB_REPLICAS, "serviceName": "db", "selector": selector("db"), "template": template("db", "v0", "500m"),
         },
     });
+    let [mut plain, mut local] = UNFENCED.map(|name| {
+        let spec = json!({"serviceName": name, "selector": selector(name), "template": template(name, "v0", "1m"), "replicas": 1});
+        json!({"metadata": named(name), "spec": spec})
+    });
+    plain["spec"]["template"]["spec"]["tolerations"] = json!([]);
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    local["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
     let budget = json!({"metadata": named("web"), "spec": {"minAvailable": 2, "selector": selector("web")}});
     // The budget exists before the pods it covers.
-    [(Kind::PodDisruptionBudget, budget), (Kind::Deployment, web), (Kind::StatefulSet, db)]
+    [
+        (Kind::PodDisruptionBudget, budget),
+        (Kind::Deployment, web),
+        (Kind::StatefulSet, db),
+        (Kind::StatefulSet, plain),
+        (Kind::StatefulSet, local),
+    ]
 }
 
 fn key(kind: Kind, name: &str) -> Key {
@@ -178,8 +194,8 @@ impl User {
         self.retry(async |user: &mut User| user.roll_out().await.map(drop)).await;
         let version = format!("v{}", self.versions);
         self.wait_until("everything serves", |cluster| is_healthy(cluster, &version)).await;
-        for kind in [Kind::Deployment, Kind::StatefulSet, Kind::PodDisruptionBudget] {
-            let name = if kind == Kind::StatefulSet { "db" } else { "web" };
+        for (kind, manifest) in manifests().into_iter().rev() {
+            let name = manifest["metadata"]["name"].as_str().expect("the manifest has a name");
             self.retry(async |user: &mut User| {
                 match user.client.delete(&key(kind, name), &DeleteOptions::default()).await {
                     Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
@@ -276,7 +292,7 @@ fn is_healthy(cluster: &Cluster, version: &str) -> bool {
     let db = cluster.get::<StatefulSet>("default", "db").is_some_and(|db| db.status.ready_replicas == DB_REPLICAS);
     let counts = (pods("web-").count(), pods("db-").count());
     nodes == Machines::addresses().count()
-        && (web, db, counts) == (true, true, (REPLICAS as usize, DB_REPLICAS as usize))
+        && (web, db, counts) == (true, true, (REPLICAS as usize, DB_REPLICAS as usize + UNFENCED.len()))
         && pods("web-").all(|pod| new(pod) && ready(pod))
         && pods("db-").all(ready)
 }

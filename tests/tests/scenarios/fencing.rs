@@ -1,12 +1,18 @@
 //! Unique pods on unreachable nodes: they end there before a replacement starts.
 
 use crate::fixture::{Setup, TestEnv, check, node_name};
+use crate::history::State;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use steersman::simulation::SimulatedCluster;
-use steersman_domain::Pod;
+use steersman::simulation::{SimulatedCluster, SimulatedLife};
+use steersman_application::client::Propagation;
+use steersman_application::controllers::cluster::api_access::ApiBoard;
+use steersman_application::controllers::{Settings, all_with_api};
+use steersman_application::fencing::Servers;
+use steersman_domain::{Event, Kind, Pod};
+use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
 /// A StatefulSet with one pod, which tolerates an unreachable node for this many seconds.
 fn database(toleration_s: i64) -> Value {
@@ -76,7 +82,7 @@ fn a_unique_pod_never_runs_twice_however_its_node_falls_silent() {
                     env.kill_agent(&lost)
                 }
                 let silent = env.now();
-                let moved = |s: &crate::history::State| ready(s.get::<Pod>("db-0"), &lost);
+                let moved = |s: &State| ready(s.get::<Pod>("db-0"), &lost);
                 env.within(Duration::from_secs(90), "it serves elsewhere", moved).await;
                 let took = env.now() - silent;
                 assert!(took > Duration::from_secs(40), "not before its node must have ended it: {took:?}");
@@ -145,6 +151,131 @@ fn a_fenced_pod_restarts_if_it_was_not_replaced() {
                 uid,
                 "with every node lost none is given up"
             );
+            let is_reported = |s: &State| s.all::<Event>().any(|event| event.reason == "Fenced");
+            env.until("the node reports why it has stopped the pod", is_reported).await;
+        },
+        |_| {},
+    );
+}
+
+/// A StatefulSet with one pod that has the default tolerations.
+fn plain_database() -> Value {
+    let mut database = database(0);
+    database["spec"]["template"]["spec"]["tolerations"] = json!([]);
+    database
+}
+
+/// A StatefulSet with one pod that asks for a quick replacement, but has a local volume.
+fn database_with_volume() -> Value {
+    let mut database = database(5);
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    database["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
+    database
+}
+
+async fn serving(env: &TestEnv) -> Pod {
+    let state = env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
+    Pod::clone(state.get::<Pod>("db-0").expect("there"))
+}
+
+#[test]
+fn a_pod_outlasts_the_only_server_or_a_partition_and_is_not_replaced() {
+    for (seed, database) in [(1, plain_database()), (2, plain_database()), (3, database_with_volume())] {
+        check(
+            Setup { seed, jitter: Duration::from_millis(200), ..Setup::default() },
+            async |env| {
+                env.create(database).await;
+                let before = serving(env).await;
+                let (watch, _) = monitor_uniqueness(env);
+                // The node cannot tell this from a server that is off. The server lives on, with two other nodes.
+                env.cut(&before.spec.node_name, true);
+                env.advance(Duration::from_secs(900)).await;
+                assert_eq!(running(&env.cluster).await, 1, "it runs on");
+                env.cut(&before.spec.node_name, false);
+                let after = serving(env).await;
+                assert_eq!(after.metadata.uid, before.metadata.uid);
+                assert_eq!(after.status.container_statuses[0].restart_count.0, 0);
+                drop(watch);
+            },
+            |_| {},
+        );
+    }
+}
+
+#[test]
+fn a_pod_that_is_not_fenced_is_not_replaced_while_its_deletion_is_unconfirmed() {
+    check(
+        Setup::default(),
+        async |env| {
+            env.create(plain_database()).await;
+            let before = serving(env).await;
+            let (watch, _) = monitor_uniqueness(env);
+            env.cut(&before.spec.node_name, true);
+            env.delete(Kind::Pod, "db-0", Propagation::Background).await;
+            env.advance(Duration::from_secs(900)).await;
+            assert_eq!(env.state().await.get::<Pod>("db-0").expect("there").metadata.uid, before.metadata.uid);
+            env.cut(&before.spec.node_name, false);
+            let is_new = |pod: &Pod| pod.is_ready() && pod.metadata.uid != before.metadata.uid;
+            env.until("it is replaced", |s| s.get::<Pod>("db-0").is_some_and(|pod| is_new(pod))).await;
+            drop(watch);
+        },
+        |_| {},
+    );
+}
+
+#[test]
+fn a_pod_that_is_not_fenced_restarts_without_a_server() {
+    let crashes_once = |spec: &steersman_domain::ports::ContainerSpec| match spec.attempt {
+        0 => SimulatedLife { exit: Some((Duration::from_secs(500), 1)), ..SimulatedLife::default() },
+        _ => SimulatedLife::default(),
+    };
+    check(
+        Setup { life: crashes_once, ..Setup::default() },
+        async |env| {
+            env.create(plain_database()).await;
+            let node = serving(env).await.spec.node_name;
+            env.cut(&node, true);
+            env.advance(Duration::from_secs(600)).await;
+            assert_eq!(running(&env.cluster).await, 1, "it runs again");
+            env.cut(&node, false);
+            assert_eq!(serving(env).await.status.container_statuses[0].restart_count.0, 1);
+        },
+        |_| {},
+    );
+}
+
+#[test]
+fn further_servers_make_a_pod_replaceable_only_once_its_node_knows() {
+    let servers = |count| Servers { count, default_toleration: Duration::from_secs(300) };
+    check(
+        Setup::default(),
+        async |env| {
+            let board = Arc::<ApiBoard>::default();
+            board.set_servers(servers(1));
+            env.cluster.kill_controllers();
+            let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
+            let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
+            let controllers = env.cluster.spawn("controllers-with-a-count", run);
+            env.create(plain_database()).await;
+            let before = serving(env).await;
+            let node = before.spec.node_name.as_str();
+            let (watch, _) = monitor_uniqueness(env);
+
+            env.cut(node, true);
+            board.set_servers(servers(3));
+            env.advance(Duration::from_secs(900)).await;
+            assert_eq!(running(&env.cluster).await, 1, "it runs on");
+            env.cut(node, false);
+            let is_replaceable = |s: &State| s.get::<Pod>("db-0").is_some_and(|pod| pod.patience().is_some());
+            let state = env.until("it has its toleration back", is_replaceable).await;
+            assert_eq!(state.get::<Pod>("db-0").expect("there").metadata.uid, before.metadata.uid);
+
+            // The node never sees the restored toleration.
+            env.cut(node, true);
+            env.within(Duration::from_secs(450), "it serves elsewhere", |s| ready(s.get::<Pod>("db-0"), node)).await;
+            env.cut(node, false);
+            drop((watch, controllers));
+            env.cluster.start_controllers();
         },
         |_| {},
     );

@@ -67,12 +67,18 @@ fn a_pod_waits_for_the_node_that_has_its_volume() {
             let first = claim_locations(&state);
             let node = first["data-own-1"].1.clone();
             env.cluster.lose_node(&node).expect("a node");
+            env.advance(Duration::from_secs(900)).await;
+            let uid = |state: &State| state.get::<Pod>("own-1").map(|pod| pod.metadata.uid.clone());
+            assert_eq!(uid(&env.state().await), uid(&state), "a replacement could not start anywhere");
+            let taint = json!({"key": "node.kubernetes.io/out-of-service", "value": "off", "effect": "NoExecute"});
+            env.edit(Kind::Node, &node, |node| node["spec"]["taints"] = json!([taint])).await;
             let waits = |state: &State| {
                 let pod = state.get::<Pod>("own-1").filter(|pod| pod.spec.node_name.is_empty());
                 let reason = pod.and_then(|pod| condition(&pod.status.conditions, "PodScheduled"));
                 reason.is_some_and(|reason| reason.message.contains("volume node affinity conflict"))
             };
             env.within(Duration::from_secs(900), "it waits for its volume", waits).await;
+            env.edit(Kind::Node, &node, |node| node["spec"]["taints"] = json!([])).await;
             env.cluster.return_node(&node).expect("a node");
             let state = env.within(Duration::from_secs(120), "it is back", ready(3)).await;
             assert_eq!(claim_locations(&state), first);
@@ -109,4 +115,43 @@ fn claims_follow_the_retention_policy_despite_controller_crashes() {
         );
         check_volume_affinity(&history);
     }
+}
+
+#[test]
+fn a_foreground_deletion_removes_a_pod_with_an_ephemeral_volume() {
+    check(
+        Setup::default(),
+        async |env| {
+            let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+            let volume = json!({"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}});
+            let spec = json!({"volumes": [volume], "containers": [{"name": "main", "image": "v1"}]});
+            env.create(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": spec})).await;
+            env.until("it is ready", |state| state.get::<Pod>("job").is_some_and(|pod| pod.is_ready())).await;
+            env.delete(Kind::Pod, "job", Propagation::Foreground).await;
+            env.until("the pod is gone", |state| state.get::<Pod>("job").is_none()).await;
+            assert_eq!(env.state().await.all::<PersistentVolumeClaim>().count(), 0);
+        },
+        |_| {},
+    );
+}
+
+#[test]
+fn a_claim_gets_the_class_of_its_beta_annotation_if_that_exists() {
+    check(
+        Setup::default(),
+        async |env| {
+            let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "fast"},
+                "provisioner": "steersman.io/local"});
+            env.create(class).await;
+            for (name, expected) in [("fast", "fast"), ("unknown", "local")] {
+                let metadata = json!({"name": name, "annotations": {"volume.beta.kubernetes.io/storage-class": name}});
+                let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+                let claim =
+                    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec});
+                let created = env.create(claim).await;
+                assert_eq!(created.typed::<PersistentVolumeClaim>().expect("a claim").class(), expected);
+            }
+        },
+        |_| {},
+    );
 }

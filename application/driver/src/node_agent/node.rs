@@ -318,6 +318,7 @@ async fn renew_lease(
     if let Some(text) = usage.and_then(|usage| serde_json::to_string(&usage).ok()) {
         lease.metadata.annotations.insert(USAGE, text.into());
     }
+    shared.fence.add_receipts(&mut lease);
     let object = Object::Lease(Arc::new(lease));
     let written = match existing {
         Some(_) => shared.client.update(object, Part::Main, &options()).await?,

@@ -8,6 +8,7 @@ use crate::authority::announcement;
 use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::controllers::endpoints::SERVICE_NAME;
 use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::fencing::Servers;
 use crate::gateway::Certificates;
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
@@ -53,6 +54,7 @@ pub struct ApiBoard {
     signer: OnceLock<Arc<dyn TokenSigner>>,
     certificates: OnceLock<Arc<dyn Certificates>>,
     service_cidr: OnceLock<String>,
+    servers: Mutex<Option<Servers>>,
 }
 
 impl ApiBoard {
@@ -93,6 +95,17 @@ impl ApiBoard {
     fn authority(&self) -> Str {
         let of_signer = self.signer().map(|signer| signer.authority()).filter(|certificates| !certificates.is_empty());
         of_signer.unwrap_or_else(|| self.read().certificate.clone())
+    }
+
+    /// Replaces the number of servers.
+    #[doc(hidden)]
+    pub fn set_servers(&self, servers: Servers) {
+        *self.servers.lock().unwrap_or_else(PoisonError::into_inner) = Some(servers);
+    }
+
+    /// Returns the number of servers, if they have been counted.
+    pub(crate) fn servers(&self) -> Option<Servers> {
+        *self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the current data.

@@ -1,5 +1,6 @@
 //! Controllers for nodes: health, address ranges, eviction of pods, restarts of provisioned nodes.
 
+pub(crate) mod fencing;
 pub(crate) mod heartbeats;
 pub(crate) mod loopback;
 pub mod node_lifecycle;

@@ -42,7 +42,7 @@ pub(in crate::node_agent) async fn start(
         Some(mut ready) => ready.wait_for(|ready| *ready).await.is_ok(),
         None => false,
     };
-    context.shared.fence.wait_until_admitted(&context.pod, &*context.shared.client, &**runtime).await;
+    context.shared.fence.wait_until_admitted(&context, &**runtime, *attempt > 0).await;
     let (mut spec, options) = match prepare(&context, &start, image).await {
         Ok(prepared) => prepared,
         Err(block) => {

@@ -4,11 +4,13 @@
 
 mod resize;
 mod steps;
+mod stop_log;
 
 use super::context::Context;
 use super::effects::CredentialsReady;
 use super::events::EventRecord;
 use super::inbox::Inbox;
+use super::lease_fence::lift_deadline;
 use super::registry::PodView;
 use super::shared::Shared;
 use super::shared_status::SharedStatus;
@@ -18,11 +20,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::disk_health::withhold_readiness;
+use steersman_application::fencing::is_fenced;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{
     Observation, PodRuntimeState, Resize, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
     update_transition_times, was_overwritten,
 };
+use steersman_application::sandbox::used_volumes;
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
 
@@ -174,7 +178,15 @@ impl Worker {
         self.now();
         let messages = self.inbox.take();
         if let Some(pod) = messages.pod {
+            let was_fenced = is_fenced(&self.pod);
             self.pod_changed(pod);
+            // The server may be lost before the next renewal.
+            if was_fenced
+                && !is_fenced(&self.pod)
+                && let Some(runtime) = self.runtime()
+            {
+                Box::pin(lift_deadline(&*runtime, &self.pod)).await;
+            }
         }
         for observation in messages.observations {
             Box::pin(self.observe(observation)).await;
@@ -192,7 +204,11 @@ impl Worker {
         self.status = SharedStatus::new(&pod, merge(&pod.status, &self.status));
         let old = &self.pod.metadata;
         let new = &pod.metadata;
-        if has_downward_files(&pod) && (old.labels != new.labels || old.annotations != new.annotations) {
+        let has_new_metadata = old.labels != new.labels || old.annotations != new.annotations;
+        // An ephemeral container may mount a volume that was unused so far.
+        let has_new_mounts =
+            pod.spec.extra != self.pod.spec.extra && used_volumes(&pod).len() != used_volumes(&self.pod).len();
+        if has_new_mounts || has_new_metadata && has_downward_files(&pod) {
             self.state.observe(&pod, Observation::SourcesChanged, self.shared.clock.now());
         }
         let grace = deletion_grace(&pod);
@@ -229,6 +245,7 @@ impl Worker {
         if let Some(name) = subject
             && before.as_ref() != self.state.run(&name)
         {
+            self.log_fencing(&name);
             self.record_back_off(&name);
         }
     }

@@ -115,6 +115,7 @@ impl Worker {
         let (sender, kill_time) = watch::channel(deadline);
         self.kill_times.insert(container.clone(), sender);
         let reason = self.stop_reason(&container);
+        self.log_stop(&container);
         let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
         let task = effects::stop(self.context(), target, reason, kill_time);
         self.spawn(Effect::Stop(container), Box::pin(task));
@@ -156,13 +157,17 @@ impl Worker {
         }
     }
 
-    /// Returns why a container is stopped, for the event.
-    fn stop_reason(&self, name: &str) -> String {
-        let failed_probe = match self.state.run(name).map(|run| &run.phase) {
+    /// Returns the probe for whose failure a container is stopped.
+    pub(super) fn failed_probe(&self, name: &str) -> Option<ProbeKind> {
+        match self.state.run(name).map(|run| &run.phase) {
             Some(ContainerPhase::Running(running)) if self.state.termination.is_none() => running.unwell(),
             _ => None,
-        };
-        match failed_probe {
+        }
+    }
+
+    /// Returns why a container is stopped, for the event.
+    fn stop_reason(&self, name: &str) -> String {
+        match self.failed_probe(name) {
             Some(kind) => {
                 format!("Container {name} failed {} probe, will be restarted", kind.name().to_ascii_lowercase())
             }

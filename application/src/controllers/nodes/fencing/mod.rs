@@ -1,0 +1,149 @@
+//! The fencing controller: lets a unique pod outlast a missing server if stopping it would gain nothing. That is so if
+//! its volume ties it to its node, or if the cluster has only one server. [`crate::fencing`] describes the annotations.
+
+#[cfg(test)]
+mod tests;
+
+use super::node_lifecycle::LEASE_NAMESPACE;
+use crate::client::{Part, Write};
+use crate::controllers::cluster::api_access::ApiBoard;
+use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::fencing::{RESUMING, SUSPENDED, has_receipt, suspended_seconds};
+use crate::snapshot::Snapshot;
+use crate::storage::VolumeTopology;
+use std::sync::Arc;
+use steersman_domain::fencing::UNREACHABLE;
+use steersman_domain::ports::Change;
+use steersman_domain::{Key, Kind, Lease, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource, Taint};
+
+/// The next change of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// Removes these `tolerationSeconds`, for this reason.
+    Suspend(u32, &'static str),
+    /// Asks the node to fence the pod again.
+    AskNode,
+    /// Restores these `tolerationSeconds`, since the node has confirmed.
+    Resume(u32),
+}
+
+/// The fencing controller. Stateless.
+#[derive(Debug)]
+pub(crate) struct Fencing(pub(crate) Arc<ApiBoard>);
+
+/// Returns the position of the toleration that decides how long a pod stays on an unreachable node. One that also
+/// covers other taints does not count, because a change would affect those.
+fn deciding_toleration(pod: &Pod) -> Option<usize> {
+    let taint = Taint { key: UNREACHABLE.into(), effect: "NoExecute".into(), ..Taint::default() };
+    let tolerations = &pod.spec.tolerations;
+    let position = tolerations.iter().position(|toleration| toleration.tolerates(&taint))?;
+    (tolerations[position].key == UNREACHABLE).then_some(position)
+}
+
+/// Returns whether a replacement of a pod could only run on the same node.
+fn has_immovable_volume(snapshot: &Snapshot, pod: &Pod) -> bool {
+    // The replacement gets a new claim for an ephemeral volume.
+    let lasting = pod.claims().filter(|(volume, _)| volume.ephemeral.is_none());
+    lasting
+        .filter_map(|(_, name)| snapshot.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name))
+        .filter_map(|claim| snapshot.get::<PersistentVolume>("", &claim.spec.volume_name))
+        .any(|volume| volume.made_by().is_some() || VolumeTopology::of(volume).host().is_some())
+}
+
+impl Fencing {
+    /// Returns why a pod with these `tolerationSeconds` should not be fenced.
+    fn exemption(&self, snapshot: &Snapshot, pod: &Pod, seconds: u32) -> Option<&'static str> {
+        if has_immovable_volume(snapshot, pod) {
+            return Some("its volume cannot move");
+        }
+        // A pod with its own `tolerationSeconds` asks to be replaced after that time, which takes fencing.
+        let servers = self.0.servers()?;
+        let has_default = servers.default_toleration.as_secs() == u64::from(seconds);
+        (servers.count == 1 && has_default).then_some("the cluster has one server")
+    }
+
+    fn next_step(&self, snapshot: &Snapshot, pod: &Pod) -> Option<Step> {
+        if !pod.is_unique() || !pod.is_active() {
+            return None;
+        }
+        let node = snapshot.get::<Node>("", &pod.spec.node_name)?;
+        deciding_toleration(pod)?;
+        if let Some(patience) = pod.patience() {
+            let seconds = u32::try_from(patience.as_secs()).ok()?;
+            let reason = self.exemption(snapshot, pod, seconds)?;
+            // A lost node would not learn of the change. It would stop the pod, and nobody would replace it.
+            return node.is_ready().then_some(Step::Suspend(seconds, reason));
+        }
+        // Without the annotation, the user has chosen the toleration.
+        let seconds = suspended_seconds(pod)?;
+        let is_asked = pod.metadata.annotations.contains_key(RESUMING);
+        if let Some(reason) = self.exemption(snapshot, pod, seconds) {
+            return is_asked.then_some(Step::Suspend(seconds, reason));
+        }
+        if !is_asked {
+            // A new leader may not have counted the servers yet.
+            return self.0.servers().map(|_| Step::AskNode);
+        }
+        let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, &pod.spec.node_name)?;
+        has_receipt(lease, pod).then_some(Step::Resume(seconds))
+    }
+
+    fn due<'a>(&self, snapshot: &Snapshot, pods: impl Iterator<Item = &'a Arc<Pod>>) -> Vec<Key> {
+        pods.filter(|pod| self.next_step(snapshot, pod).is_some()).map(|pod| pod.key()).collect()
+    }
+}
+
+fn set_toleration_seconds(pod: &mut Pod, seconds: Option<i64>) {
+    if let Some(position) = deciding_toleration(pod) {
+        Arc::make_mut(&mut pod.spec.tolerations[position]).toleration_seconds = seconds;
+    }
+}
+
+impl Reconciler for Fencing {
+    fn name(&self) -> &'static str {
+        "fencing-controller"
+    }
+
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
+        let Change::Put { after, .. } = change else { return Vec::new() };
+        match after.key.kind {
+            Kind::Pod => self.due(snapshot, after.typed::<Pod>().into_iter()),
+            // Heartbeats bring the receipts. They also stand in for a change of the servers, which no object shows.
+            Kind::Lease if after.key.namespace == LEASE_NAMESPACE => {
+                self.due(snapshot, snapshot.pods_on(&after.key.name))
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
+        self.due(snapshot, snapshot.all::<Pod>())
+    }
+
+    fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, _: Moment) -> Outcome {
+        let mut outcome = Outcome::default();
+        let Some(pod) = snapshot.get::<Pod>(&key.namespace, &key.name) else { return outcome };
+        let Some(step) = self.next_step(snapshot, pod) else { return outcome };
+        let mut changed = Pod::clone(pod);
+        match step {
+            Step::Suspend(seconds, reason) => {
+                outcome.why.push(format!("it keeps running if its node reaches no server: {reason}"));
+                set_toleration_seconds(&mut changed, None);
+                changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
+                changed.metadata.annotations.remove(RESUMING);
+            }
+            Step::AskNode => {
+                outcome.why.push("its node is asked to stop it if it reaches no server".into());
+                changed.metadata.annotations.insert(RESUMING, pod.metadata.resource_version.to_string().into());
+            }
+            Step::Resume(seconds) => {
+                outcome.why.push("its node stops it if it reaches no server, so it can be replaced".into());
+                set_toleration_seconds(&mut changed, Some(seconds.into()));
+                changed.metadata.annotations.remove(SUSPENDED);
+                changed.metadata.annotations.remove(RESUMING);
+            }
+        }
+        outcome.writes.push(Write::Update(Object::Pod(Arc::new(changed)), Part::Main));
+        outcome
+    }
+}

@@ -1,0 +1,70 @@
+//! The annotations by which the fencing of a unique pod is suspended and resumed.
+//!
+//! A pod that tolerates an unreachable node without a limit is neither stopped by its node nor replaced by the cluster,
+//! in every release. The fencing controller therefore suspends fencing by removing the `tolerationSeconds`, and keeps
+//! them in [`SUSPENDED`].
+//!
+//! The way back takes three steps, because a node that is cut off would not notice it, and would run the pod beside its
+//! replacement:
+//!
+//! 1. The controller asks for it with [`RESUMING`]. The toleration stays without a limit.
+//! 2. The agent gives the pod a deadline again, and then lists a receipt in [`RECEIPTS`] of its lease.
+//! 3. The controller finds the receipt, and restores the `tolerationSeconds`.
+
+use std::time::Duration;
+use steersman_domain::{Lease, Pod};
+
+/// The annotation of a pod whose fencing is suspended. Its value is the former `tolerationSeconds`.
+pub const SUSPENDED: &str = "steersman.io/fencing-suspended";
+
+/// The annotation of a pod whose node is asked to fence it again. Its value differs for each request.
+pub const RESUMING: &str = "steersman.io/fencing-resuming";
+
+/// The annotation of a node's lease with the receipts for such requests, separated by commas.
+pub const RECEIPTS: &str = "steersman.io/fencing-resumed";
+
+/// The servers of a cluster, as far as fencing depends on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Servers {
+    /// Number of servers, whether they respond or not.
+    pub count: usize,
+    /// Time for which they let a pod tolerate an unreachable node, unless it has its own toleration.
+    pub default_toleration: Duration,
+}
+
+/// Returns the `tolerationSeconds` that a pod had before its fencing was suspended.
+pub fn suspended_seconds(pod: &Pod) -> Option<u32> {
+    pod.metadata.annotations.get(SUSPENDED)?.parse().ok()
+}
+
+/// Returns the text by which a node confirms that it fences a pod again, if it is asked to.
+pub fn receipt(pod: &Pod) -> Option<String> {
+    suspended_seconds(pod)?;
+    let request = pod.metadata.annotations.get(RESUMING)?;
+    Some(format!("{}/{request}", pod.metadata.uid))
+}
+
+/// Returns whether the lease of a node confirms that it fences a pod again.
+pub fn has_receipt(lease: &Lease, pod: &Pod) -> bool {
+    let (Some(receipts), Some(receipt)) = (lease.metadata.annotations.get(RECEIPTS), receipt(pod)) else {
+        return false;
+    };
+    receipts.split(',').any(|listed| listed == receipt)
+}
+
+/// Returns how long a node lets a pod run after it has sent a renewal of a lease with this duration. `None` means
+/// without a limit.
+pub fn lifetime(pod: &Pod, lease: Duration) -> Option<Duration> {
+    if let Some(lifetime) = pod.ends_after(lease) {
+        return Some(lifetime);
+    }
+    if !pod.is_unique() || !pod.metadata.annotations.contains_key(RESUMING) {
+        return None;
+    }
+    Some(lease + Duration::from_secs(suspended_seconds(pod)?.into()))
+}
+
+/// Returns whether a node stops a pod when it cannot renew its lease.
+pub fn is_fenced(pod: &Pod) -> bool {
+    lifetime(pod, Duration::ZERO).is_some()
+}
