@@ -128,7 +128,7 @@ pub async fn keep_renewed(
         tracing::info!(until = %validity.1, "node certificate renewed");
         if !(validity.0..renewal_time(validity.0, validity.1, 0)).contains(&clock.now()) {
             tracing::warn!(from = %validity.0, "the clocks of this node and its server differ: set both");
-            clock.sleep(CHECK_INTERVAL).await;
+            clock.sleep(CHECK_INTERVAL.min(validity.1.since(validity.0) / 10)).await;
         }
     }
 }
