@@ -14,10 +14,14 @@
 use std::time::Duration;
 use steersman_domain::{Lease, Pod};
 
+/// The annotation of the namespace `kube-system` that suspends fencing while the cluster has one server, if it is `true`.
+pub const ONE_SERVER: &str = "steersman.io/keep-pods-without-server";
+
 /// The annotation of a pod whose fencing is suspended. Its value is the former `tolerationSeconds`.
 pub const SUSPENDED: &str = "steersman.io/fencing-suspended";
 
-/// The annotation of a pod whose node is asked to fence it again. Its value differs for each request.
+/// The annotation of a pod whose node is asked to fence it again. Its value is a revision, so that a receipt
+/// counts for one request only.
 pub const RESUMING: &str = "steersman.io/fencing-resuming";
 
 /// The annotation of a node's lease with the receipts for such requests, separated by commas.
@@ -40,7 +44,8 @@ pub fn suspended_seconds(pod: &Pod) -> Option<u32> {
 /// Returns the text by which a node confirms that it fences a pod again, if it is asked to.
 pub fn receipt(pod: &Pod) -> Option<String> {
     suspended_seconds(pod)?;
-    let request = pod.metadata.annotations.get(RESUMING)?;
+    // The owner of a pod can write any text there, and a long one would keep the node from renewing its lease.
+    let request: u64 = pod.metadata.annotations.get(RESUMING)?.parse().ok()?;
     Some(format!("{}/{request}", pod.metadata.uid))
 }
 

@@ -9,6 +9,6 @@ mod sysctls;
 pub use budget::{Budget, TooLarge};
 pub(crate) use limits::memory_volume_size;
 pub use limits::pod_limits;
-pub use mounts::used_volumes;
+pub use mounts::{needed_volumes, used_volumes};
 pub use namespaces::namespaces;
 pub use sysctls::{AllowedSysctl, ForbiddenSysctl, InvalidSysctl};

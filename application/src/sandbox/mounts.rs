@@ -4,6 +4,15 @@
 use std::collections::BTreeSet;
 use steersman_domain::{Pod, Shared, Volume};
 
+/// Returns the volumes without which a pod cannot start in a runtime. A function, or a pod in the runtime of a host
+/// program, may open any volume by its name. A pod of Kubernetes itself names no runtime.
+pub fn needed_volumes<'a>(pod: &'a Pod, runtime: &str) -> Vec<&'a Shared<Volume>> {
+    match runtime {
+        "" | "container" | "process" | "simulated" => used_volumes(pod),
+        _ => pod.spec.volumes.iter().collect(),
+    }
+}
+
 /// Returns the volumes that a container of the pod mounts.
 pub fn used_volumes(pod: &Pod) -> Vec<&Shared<Volume>> {
     let spec = &pod.spec;

@@ -53,6 +53,8 @@ pub struct ClusterBuilder {
     pub(super) tunnel_port: u16,
     pub(super) network: NetworkSettings,
     pub(super) cluster_cidr: Option<crate::ClusterCidr>,
+    /// True if a new cluster lets its pods outlast its only server.
+    pub(super) keeps_pods_without_server: bool,
     pub(crate) nodes: u16,
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
@@ -113,6 +115,7 @@ impl ClusterBuilder {
             tunnel_port: 0,
             network: NetworkSettings::default(),
             cluster_cidr: None,
+            keeps_pods_without_server: false,
             nodes: 1,
             max_pods: None,
             pod_max_pids: None,

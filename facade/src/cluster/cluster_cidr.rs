@@ -1,9 +1,11 @@
-//! The range of containers: chosen by the first server of a cluster, and read by every later start.
+//! The range of containers: chosen by the first server of a cluster, and read by every later start. The namespace
+//! `kube-system` has it, with the other choices that only a new cluster makes.
 
 use super::{ClusterBuilder, StartError};
 use crate::core::Core;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, WriteOptions};
+use steersman_application::fencing::ONE_SERVER;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Namespace, Resource as _};
 use steersman_network::host_routes::{self, HostRoute};
@@ -27,13 +29,21 @@ impl ClusterBuilder {
         self.cluster_cidr = Some(range);
         self
     }
+
+    /// Creates a new cluster with the annotation `steersman.io/keep-pods-without-server`, as `steer` does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keep_pods_without_server(mut self) -> Self {
+        self.keeps_pods_without_server = true;
+        self
+    }
 }
 
 /// Returns the range of the cluster. A new cluster gets one, so this comes before its initial objects.
 pub(super) async fn load_or_choose(core: &Core, options: &ClusterBuilder) -> Result<ClusterCidr, StartError> {
     let range = match stored(core).await? {
         Some(range) => range,
-        None => create(core, choose(options)?).await?,
+        None => create(core, choose(options)?, options).await?,
     };
     match options.cluster_cidr {
         Some(wanted) if wanted != range => Err(refusal(format!(
@@ -57,11 +67,16 @@ async fn stored(core: &Core) -> Result<Option<ClusterCidr>, ApiError> {
 }
 
 /// Stores the range of a new cluster. Returns that of another server if that was faster.
-async fn create(core: &Core, range: ClusterCidr) -> Result<ClusterCidr, ApiError> {
+async fn create(core: &Core, range: ClusterCidr, options: &ClusterBuilder) -> Result<ClusterCidr, ApiError> {
+    let mut system = Namespace::default();
+    system.metadata.name = ClusterCidr::key().name;
     if range != ClusterCidr::default() {
-        let mut system = Namespace::default();
-        system.metadata.name = ClusterCidr::key().name;
         system.metadata.annotations.insert(ClusterCidr::ANNOTATION, range.to_string().into());
+    }
+    if options.keeps_pods_without_server {
+        system.metadata.annotations.insert(ONE_SERVER, "true".into());
+    }
+    if !system.metadata.annotations.is_empty() {
         match core.client().create(Namespace::into_object(Arc::new(system)), &WriteOptions::default()).await {
             Ok(_) | Err(ApiError::AlreadyExists(_)) => {}
             Err(error) => return Err(error),

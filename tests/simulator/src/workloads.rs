@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions};
+use steersman_application::fencing::ONE_SERVER;
 use steersman_application::snapshot::Snapshot as Cluster;
 use steersman_domain::ports::Clock as _;
 use steersman_domain::{Deployment, Key, Kind, Node, NodeLedger, Object, Pod, ReplicaSet, StatefulSet, Stored, Taint};
@@ -89,6 +90,9 @@ impl User {
     /// Creates the workloads and changes them until the end of the run.
     pub(crate) async fn run(mut self) {
         self.create_workloads().await;
+        while !self.sim.is_over() && self.keep_pods_without_server().await.is_err() {
+            self.sim.clock.sleep(Duration::from_millis(500)).await;
+        }
         while !self.sim.is_over() {
             self.sim.clock.sleep(self.rng.duration(Duration::from_secs(3))).await;
             let (label, result) = match self.rng.below(9) {
@@ -117,6 +121,14 @@ impl User {
                 self.sim.clock.sleep(Duration::from_millis(500)).await;
             }
         }
+    }
+
+    /// Asks the cluster to suspend fencing whenever it counts one server.
+    async fn keep_pods_without_server(&self) -> Result<Arc<Stored>, ApiError> {
+        let stored = self.client.get(&Key::cluster(Kind::Namespace, "kube-system")).await?;
+        let mut system = stored.object.clone();
+        system.meta_mut().annotations.insert(ONE_SERVER, "true".into());
+        self.client.update(system, Part::Main, &WriteOptions::default()).await
     }
 
     /// Rolls out another version.

@@ -10,7 +10,7 @@ use steersman::simulation::{SimulatedCluster, SimulatedLife};
 use steersman_application::client::Propagation;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::{Settings, all_with_api};
-use steersman_application::fencing::Servers;
+use steersman_application::fencing::{ONE_SERVER, Servers};
 use steersman_domain::{Event, Kind, Pod};
 use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
@@ -173,6 +173,12 @@ fn database_with_volume() -> Value {
     database
 }
 
+/// Asks the cluster to let its pods outlast its only server.
+async fn keep_pods(env: &TestEnv) {
+    env.edit(Kind::Namespace, "kube-system", |system| system["metadata"]["annotations"][ONE_SERVER] = "true".into())
+        .await;
+}
+
 async fn serving(env: &TestEnv) -> Pod {
     let state = env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
     Pod::clone(state.get::<Pod>("db-0").expect("there"))
@@ -184,6 +190,7 @@ fn a_pod_outlasts_the_only_server_or_a_partition_and_is_not_replaced() {
         check(
             Setup { seed, jitter: Duration::from_millis(200), ..Setup::default() },
             async |env| {
+                keep_pods(env).await;
                 env.create(database).await;
                 let before = serving(env).await;
                 let (watch, _) = monitor_uniqueness(env);
@@ -207,6 +214,7 @@ fn a_pod_that_is_not_fenced_is_not_replaced_while_its_deletion_is_unconfirmed() 
     check(
         Setup::default(),
         async |env| {
+            keep_pods(env).await;
             env.create(plain_database()).await;
             let before = serving(env).await;
             let (watch, _) = monitor_uniqueness(env);
@@ -232,6 +240,7 @@ fn a_pod_that_is_not_fenced_restarts_without_a_server() {
     check(
         Setup { life: crashes_once, ..Setup::default() },
         async |env| {
+            keep_pods(env).await;
             env.create(plain_database()).await;
             let node = serving(env).await.spec.node_name;
             env.cut(&node, true);
@@ -256,6 +265,7 @@ fn further_servers_make_a_pod_replaceable_only_once_its_node_knows() {
             let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
             let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
             let controllers = env.cluster.spawn("controllers-with-a-count", run);
+            keep_pods(env).await;
             env.create(plain_database()).await;
             let before = serving(env).await;
             let node = before.spec.node_name.as_str();
@@ -279,4 +289,31 @@ fn further_servers_make_a_pod_replaceable_only_once_its_node_knows() {
         },
         |_| {},
     );
+}
+
+#[test]
+fn an_administrator_frees_a_pod_that_is_not_fenced_by_a_taint_or_by_deleting_its_node() {
+    for deletes_node in [false, true] {
+        check(
+            Setup::default(),
+            async |env| {
+                keep_pods(env).await;
+                env.create(plain_database()).await;
+                let node = serving(env).await.spec.node_name;
+                env.cluster.lose_node(&node).expect("a node");
+                env.advance(Duration::from_secs(600)).await;
+                assert_eq!(running(&env.cluster).await, 0);
+                if deletes_node {
+                    env.delete(Kind::Node, &node, Propagation::Background).await;
+                } else {
+                    let taint =
+                        json!({"key": "node.kubernetes.io/out-of-service", "value": "off", "effect": "NoExecute"});
+                    env.edit(Kind::Node, &node, |node| node["spec"]["taints"] = json!([taint])).await;
+                }
+                env.within(Duration::from_secs(90), "it serves elsewhere", |s| ready(s.get::<Pod>("db-0"), &node))
+                    .await;
+            },
+            |_| {},
+        );
+    }
 }

@@ -265,11 +265,7 @@ fn a_pod_of_a_lost_node_keeps_its_name_until_the_node_must_have_ended_it() {
     check(
         nodes(3),
         async |env| {
-            // With one server, only a pod with its own toleration is replaced.
-            let mut set = set("StatefulSet", "v1", json!({"replicas": 2}));
-            set["spec"]["template"]["spec"]["tolerations"] = json!([{"key": "node.kubernetes.io/unreachable",
-                "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 299}]);
-            env.create(set).await;
+            env.create(set("StatefulSet", "v1", json!({"replicas": 2}))).await;
             let state = env.until("both are ready", |s| ready_names(s, "v1").len() == 2).await;
             let lost = state.get::<Pod>("own-1").expect("there").spec.node_name.to_string();
             let uid = state.get::<Pod>("own-1").expect("there").metadata.uid.clone();

@@ -4,7 +4,7 @@ use super::pods::container_statuses;
 use crate::finding::{Finding, named};
 use crate::near;
 use crate::view::{GRACE, View};
-use steersman_application::sandbox::used_volumes;
+use steersman_application::sandbox::needed_volumes;
 use steersman_domain::{Container, Key, KeyToPath, Kind, Object, Pod, PodPhase, Str, Volume};
 
 /// A reference from a pod to a ConfigMap or a Secret.
@@ -24,10 +24,7 @@ fn required_references(pod: &Pod) -> Vec<Reference<'_>> {
     for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
         references.extend(references_of_container(container));
     }
-    // A function opens a volume by its name, so it also needs those that it does not mount.
-    let is_function = pod.spec.runtime_class_name == "task";
-    let volumes = if is_function { pod.spec.volumes.iter().collect() } else { used_volumes(pod) };
-    for volume in volumes {
+    for volume in needed_volumes(pod, &pod.spec.runtime_class_name) {
         references.extend(references_of_volume(volume));
     }
     references.retain(|reference| reference.optional != Some(true));

@@ -4,6 +4,7 @@ use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use std::net::IpAddr;
 use steersman_application::disk_health::DISK_FAILURE;
+use steersman_application::fencing::suspended_seconds;
 use steersman_application::network::link::LINK_DOWN;
 use steersman_application::network::policy::missing_router;
 use steersman_domain::container_network::ROUTE_CONFLICT;
@@ -160,6 +161,29 @@ impl View<'_> {
         }
         let mut findings = self.check_key(&key);
         findings.retain(|finding| finding.reason == NOT_READY);
+        if !findings.is_empty() {
+            findings.extend(self.not_replaced(pod));
+        }
         findings
+    }
+
+    /// Explains a pod that stays on its unreachable node, because the cluster has suspended its fencing.
+    fn not_replaced(&self, pod: &Pod) -> Vec<Finding> {
+        let name = &pod.spec.node_name;
+        let ready = self.get::<Node>("", name).and_then(|node| condition(&node.status.conditions, "Ready"));
+        if suspended_seconds(pod).is_none() || ready.is_none_or(|ready| ready.status != "Unknown") {
+            return Vec::new();
+        }
+        // A replacement would not start without its data.
+        let of_claims = self.claims_of(pod);
+        if !of_claims.is_empty() {
+            return of_claims;
+        }
+        let cause = format!("a pod is not replaced, because it may still run on node {name}");
+        let remedy = format!(
+            "If that machine is off: `kubectl taint node {name} node.kubernetes.io/out-of-service=off:NoExecute`, or \
+             delete the node."
+        );
+        vec![self.of_pod(pod, "NotReplaced", cause, &["tolerations"]).remedy(remedy)]
     }
 }

@@ -87,7 +87,7 @@ impl View<'_> {
     }
 
     /// Checks the claims of a pod, without whose volumes it gets no node.
-    fn claims_of(&self, pod: &Pod) -> Vec<Finding> {
+    pub(super) fn claims_of(&self, pod: &Pod) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (volume, claim) in pod.claims() {
             let key = Key::new(Kind::PersistentVolumeClaim, &pod.metadata.namespace, &claim);

@@ -115,7 +115,7 @@ impl LeaseFence {
                     if let Some(current) = stored.typed::<Pod>()
                         && current.metadata.uid == pod.metadata.uid
                         && !current.metadata.is_deleting()
-                        && self.sets_deadline(current, runtime).await
+                        && self.set_deadline(current, runtime).await
                     {
                         return;
                     }
@@ -133,7 +133,7 @@ impl LeaseFence {
 
     /// Gives a pod its deadline if it is fenced, and returns whether it may run. This never lifts a deadline, which a
     /// renewal may have set for a newer version of the pod.
-    async fn sets_deadline(&self, pod: &Pod, runtime: &dyn Runtime) -> bool {
+    async fn set_deadline(&self, pod: &Pod, runtime: &dyn Runtime) -> bool {
         match self.remaining(pod) {
             Some(remaining) => !remaining.is_zero() && extend_deadline(runtime, pod, remaining).await.is_ok(),
             None => true,

@@ -277,13 +277,14 @@ pub(super) fn unreachable_since(node: &Node) -> Option<Time> {
 /// Explains a claim whose directory is on a lost node.
 fn stranded(snapshot: &Snapshot, claim: &Claim) -> Option<String> {
     let name = snapshot.get::<PersistentVolume>("", &claim.spec.volume_name)?.made_by()?;
-    let state = match snapshot.get::<Node>("", name) {
-        Some(node) => format!("has been unreachable since {}", unreachable_since(node)?),
-        None => "was deleted".to_owned(),
+    // A pod on an unreachable node keeps the claim for as long as that node exists.
+    let (state, to_delete) = match snapshot.get::<Node>("", name) {
+        Some(node) => (format!("has been unreachable since {}", unreachable_since(node)?), "the node and the claim"),
+        None => ("was deleted".to_owned(), "the claim"),
     };
     let claim = &claim.metadata.name;
     Some(format!(
-        "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete the claim to begin empty"
+        "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete {to_delete} to begin empty"
     ))
 }
 

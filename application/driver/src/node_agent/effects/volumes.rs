@@ -12,21 +12,17 @@ use steersman_application::pod::config::{
     NodeContext, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options, volume_content,
 };
 use steersman_application::pod::{Block, Observation};
-use steersman_application::sandbox::{Budget, used_volumes};
+use steersman_application::sandbox::{Budget, needed_volumes};
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
 use steersman_domain::{Key, Shared, Volume};
-
-/// The runtimes whose pods reach a volume only through a mount. A function, or a pod of a host program's
-/// runtime, may open any volume by its name.
-const MOUNTING_RUNTIMES: [&str; 3] = ["container", "process", "simulated"];
 
 /// Prepares or updates the volumes that the pod uses, and watches the objects from which they are built. If they
 /// hold tokens, the task stays until the first is due for renewal.
 pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Arc<dyn Runtime>) {
     let mut pod = context.pod.clone();
-    let used = used_volumes(&context.pod);
-    if MOUNTING_RUNTIMES.contains(&runtime.handler()) && used.len() < pod.spec.volumes.len() {
-        Arc::make_mut(&mut pod).spec.volumes = used.into_iter().cloned().collect();
+    let needed = needed_volumes(&context.pod, runtime.handler());
+    if needed.len() < pod.spec.volumes.len() {
+        Arc::make_mut(&mut pod).spec.volumes = needed.into_iter().cloned().collect();
     }
     let is_token = |volume: &Shared<Volume>| volume.name == TOKEN_VOLUME;
     if pod.spec.volumes.iter().any(is_token) && provides_credentials(&context.shared, &pod, &*runtime) {

@@ -204,11 +204,12 @@ impl Worker {
         self.status = SharedStatus::new(&pod, merge(&pod.status, &self.status));
         let old = &self.pod.metadata;
         let new = &pod.metadata;
-        let has_new_metadata = old.labels != new.labels || old.annotations != new.annotations;
+        let has_new_files =
+            has_downward_files(&pod) && (old.labels != new.labels || old.annotations != new.annotations);
         // An ephemeral container may mount a volume that was unused so far.
         let has_new_mounts =
             pod.spec.extra != self.pod.spec.extra && used_volumes(&pod).len() != used_volumes(&self.pod).len();
-        if has_new_mounts || has_new_metadata && has_downward_files(&pod) {
+        if has_new_files || has_new_mounts {
             self.state.observe(&pod, Observation::SourcesChanged, self.shared.clock.now());
         }
         let grace = deletion_grace(&pod);

@@ -1,5 +1,6 @@
 //! The fencing controller: lets a unique pod outlast a missing server if stopping it would gain nothing. That is so if
-//! its volume ties it to its node, or if the cluster has only one server. [`crate::fencing`] describes the annotations.
+//! its volume ties it to its node, or if the cluster has only one server and asks for it.
+//! [`crate::fencing`] describes the annotations.
 
 #[cfg(test)]
 mod tests;
@@ -8,13 +9,17 @@ use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::client::{Part, Write};
 use crate::controllers::cluster::api_access::ApiBoard;
 use crate::controllers::{Moment, Outcome, Reconciler};
-use crate::fencing::{RESUMING, SUSPENDED, has_receipt, suspended_seconds};
+use crate::fencing::{ONE_SERVER, RESUMING, SUSPENDED, has_receipt, suspended_seconds};
 use crate::snapshot::Snapshot;
 use crate::storage::VolumeTopology;
+use serde::Deserialize;
+use serde_json::Value;
 use std::sync::Arc;
 use steersman_domain::fencing::UNREACHABLE;
 use steersman_domain::ports::Change;
-use steersman_domain::{Key, Kind, Lease, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource, Taint};
+use steersman_domain::{
+    Key, Kind, Lease, Namespace, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource, Taint,
+};
 
 /// The next change of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +55,28 @@ fn has_immovable_volume(snapshot: &Snapshot, pod: &Pod) -> bool {
         .any(|volume| volume.made_by().is_some() || VolumeTopology::of(volume).host().is_some())
 }
 
+/// Returns whether the cluster wants its pods to outlast its only server.
+fn is_wanted_with_one_server(snapshot: &Snapshot) -> bool {
+    let system = snapshot.get::<Namespace>("", "kube-system");
+    system.and_then(|system| system.metadata.annotations.get(ONE_SERVER)).is_some_and(|value| value == "true")
+}
+
+/// An entry of `metadata.managedFields`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Manager {
+    operation: String,
+    #[serde(rename = "fieldsV1")]
+    fields: Value,
+}
+
+/// Returns whether a server-side apply has set the tolerations of a pod. After a change, its next apply would conflict.
+fn has_applied_tolerations(pod: &Pod) -> bool {
+    let Some(text) = pod.metadata.extra.get("managedFields") else { return false };
+    let managers: Vec<Manager> = serde_json::from_str(text).unwrap_or_default();
+    managers.iter().any(|it| it.operation == "Apply" && it.fields.pointer("/f:spec/f:tolerations").is_some())
+}
+
 impl Fencing {
     /// Returns why a pod with these `tolerationSeconds` should not be fenced.
     fn exemption(&self, snapshot: &Snapshot, pod: &Pod, seconds: u32) -> Option<&'static str> {
@@ -59,7 +86,8 @@ impl Fencing {
         // A pod with its own `tolerationSeconds` asks to be replaced after that time, which takes fencing.
         let servers = self.0.servers()?;
         let has_default = servers.default_toleration.as_secs() == u64::from(seconds);
-        (servers.count == 1 && has_default).then_some("the cluster has one server")
+        let is_exempt = servers.count == 1 && has_default && is_wanted_with_one_server(snapshot);
+        is_exempt.then_some("the cluster has one server")
     }
 
     fn next_step(&self, snapshot: &Snapshot, pod: &Pod) -> Option<Step> {
@@ -71,8 +99,10 @@ impl Fencing {
         if let Some(patience) = pod.patience() {
             let seconds = u32::try_from(patience.as_secs()).ok()?;
             let reason = self.exemption(snapshot, pod, seconds)?;
-            // A lost node would not learn of the change. It would stop the pod, and nobody would replace it.
-            return node.is_ready().then_some(Step::Suspend(seconds, reason));
+            // A lost node would not learn of the change. It would stop the pod, and nobody would replace it. The same
+            // node does not learn either that a user has applied the old toleration again.
+            let is_known_to_node = node.is_ready() || suspended_seconds(pod).is_some();
+            return (is_known_to_node && !has_applied_tolerations(pod)).then_some(Step::Suspend(seconds, reason));
         }
         // Without the annotation, the user has chosen the toleration.
         let seconds = suspended_seconds(pod)?;
@@ -82,7 +112,8 @@ impl Fencing {
         }
         if !is_asked {
             // A new leader may not have counted the servers yet.
-            return self.0.servers().map(|_| Step::AskNode);
+            let is_certain = self.0.servers().is_some() || !is_wanted_with_one_server(snapshot);
+            return is_certain.then_some(Step::AskNode);
         }
         let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, &pod.spec.node_name)?;
         has_receipt(lease, pod).then_some(Step::Resume(seconds))
@@ -108,7 +139,8 @@ impl Reconciler for Fencing {
         let Change::Put { after, .. } = change else { return Vec::new() };
         match after.key.kind {
             Kind::Pod => self.due(snapshot, after.typed::<Pod>().into_iter()),
-            // Heartbeats bring the receipts. They also stand in for a change of the servers, which no object shows.
+            // Heartbeats bring the receipts. They also stand in for a change of the servers, which no object shows,
+            // and for one of `kube-system`.
             Kind::Lease if after.key.namespace == LEASE_NAMESPACE => {
                 self.due(snapshot, snapshot.pods_on(&after.key.name))
             }

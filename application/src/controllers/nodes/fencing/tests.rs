@@ -16,6 +16,8 @@ fn decoded<T: serde::de::DeserializeOwned>(value: Value) -> T {
 /// Returns a cluster with the node `n1`, and on it the unique pod `db` with this toleration.
 fn cluster_with(toleration: Value) -> Cluster {
     let mut cluster = Cluster::new();
+    cluster
+        .put(decoded::<Namespace>(json!({"metadata": {"name": "kube-system", "annotations": {ONE_SERVER: "true"}}})));
     let ready = json!([{"type": "Ready", "status": "True"}]);
     cluster.put(decoded::<Node>(json!({"metadata": {"name": "n1"}, "status": {"conditions": ready}})));
     cluster.put(decoded::<Lease>(json!({"metadata": {"name": "n1", "namespace": LEASE_NAMESPACE}})));
@@ -80,6 +82,31 @@ fn a_volume_of_one_node_suspends_fencing_with_any_number_of_servers() {
         cluster.edit("d", "db", |pod: &mut Pod| pod.spec.volumes = vec![Arc::new(decoded(source.clone()))]);
         assert_eq!(converge(&mut cluster, Some(3)).patience().is_none(), is_suspended, "{source} {key}");
     }
+}
+
+#[test]
+fn a_cluster_that_does_not_ask_for_it_keeps_fencing_with_one_server() {
+    let mut cluster = cluster_with(toleration(Some(300)));
+    cluster.edit("", "kube-system", |system: &mut Namespace| drop(system.metadata.annotations.remove(ONE_SERVER)));
+    assert!(converge(&mut cluster, Some(1)).is_over_after(LEASE).is_some());
+}
+
+#[test]
+fn tolerations_of_a_server_side_apply_are_left_alone() {
+    for (field, is_suspended) in [("f:tolerations", false), ("f:containers", true)] {
+        let mut cluster = cluster_with(toleration(Some(300)));
+        let mut pod = serde_json::to_value(&*cluster.get::<Pod>("d", "db")).expect("JSON");
+        pod["metadata"]["managedFields"] = json!([{"operation": "Apply", "fieldsV1": {"f:spec": {field: {}}}}]);
+        cluster.put(decoded::<Pod>(pod));
+        assert_eq!(converge(&mut cluster, Some(1)).patience().is_none(), is_suspended, "{field}");
+    }
+}
+
+#[test]
+fn a_request_that_a_user_has_written_gets_no_long_receipt() {
+    let mut pod = Pod::clone(&converge(&mut cluster_with(toleration(Some(300))), Some(1)));
+    pod.metadata.annotations.insert(RESUMING, "9".repeat(1000).into());
+    assert_eq!(receipt(&pod), None);
 }
 
 #[test]

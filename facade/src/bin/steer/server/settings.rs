@@ -294,6 +294,7 @@ impl ServeOptions {
             .program_name(PROGRAM)
             .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
             .healing(self.healing())
+            .keep_pods_without_server()
             .retention(self.retention)
             .event_ttl(self.event_ttl)
             .functions(functions)
