@@ -35,6 +35,7 @@ use steersman_domain::Str;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_driver::api::Api;
+use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use tokio::sync::watch;
 
@@ -177,6 +178,15 @@ impl ApiService {
     /// Returns the reasons why the server is not live.
     pub(crate) fn problems(&self) -> Vec<Arc<str>> {
         self.0.supervisor.as_ref().map(Supervisor::problems).unwrap_or_default()
+    }
+
+    /// Spawns a loop, which starts again after a panic if the service has a supervisor.
+    pub(crate) fn spawn_loop(&self, name: &'static str, start: impl Fn() -> Task + Send + Sync + 'static) {
+        let task = match &self.0.supervisor {
+            Some(supervisor) => supervisor.restarting(name, start),
+            None => start(),
+        };
+        tokio::spawn(task);
     }
 
     /// Ends all watches and followed logs and fails `/readyz`, so that connections can be closed.

@@ -32,7 +32,8 @@ impl ApiService {
         }
         let apis = self.aggregator().apis.get(self.api()).await?;
         if !apis.is_empty() && !self.aggregator().is_checking.swap(true, Ordering::AcqRel) {
-            tokio::spawn(self.clone().check_until_stopped());
+            let service = self.clone();
+            self.spawn_loop("api-services", move || Box::pin(service.clone().check_until_stopped()));
         }
         Ok(apis)
     }
