@@ -147,7 +147,7 @@ def report(series: Series) -> bool:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="the duration. Default: 120")
-    parser.add_argument("--round-seconds", type=float, default=15, help="the least time of a round. Default: 15")
+    parser.add_argument("--round-seconds", type=float, default=10, help="the least time of a round. Default: 10")
     # Set by xtask: the directory with `sysroot`, that for results, and the programs.
     for name in ("--tools", "--output", "--steer", "--kubectl"):
         parser.add_argument(name, type=Path, required=True, help=argparse.SUPPRESS)
