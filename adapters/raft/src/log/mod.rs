@@ -35,8 +35,9 @@ use tokio::sync::oneshot;
 /// Maximum segment size: small enough to be read quickly and removed soon.
 const MAX_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// Minimum segment size. Between the two limits, a segment is as large as the entries in memory.
-const MIN_SEGMENT_BYTES: u64 = 256 << 10;
+/// Minimum segment size, since each takes a descriptor. Between the two limits, a segment is as large as the entries
+/// in memory.
+const MIN_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Maximum bytes of entries that wait for disk space.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;

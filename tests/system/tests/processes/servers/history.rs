@@ -33,7 +33,7 @@ fn check_smallest_size_holds(backend: &Backend) {
     for kubectl in [&on_small, &on_large] {
         eventually(TIMEOUT, "the first revision is compacted", || {
             // A consistent read makes a server of a database learn of the compaction.
-            kubectl.run(&["get", "--raw", "/api/v1/namespaces"]);
+            kubectl.ok(&["get", "--raw", "/api/v1/namespaces"]);
             let output = kubectl.run(&["get", "--raw", &list_at(&revisions[0])]);
             if output.stderr.contains("Expired") { Ok(()) } else { Err(output.to_string()) }
         });
