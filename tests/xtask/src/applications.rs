@@ -1,4 +1,4 @@
-//! `applications`: runs Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed
+//! `applications`: runs Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts with the routed
 //! network. This module provides the programs, and `tests/conformance/applications.py` does the rest.
 
 use crate::binaries::build_steer;
@@ -22,6 +22,18 @@ const PACKAGES: [&str; 8] = [
     "util-linux",
 ];
 
+/// JupyterHub's packages in PyPI. conda-forge lacks its spawner.
+const JUPYTER: [&str; 4] =
+    ["configurable-http-proxy==0.4.0", "jupyter-server==2.21.3", "jupyterhub==6.1.1", "jupyterhub-kubespawner==7.1.0"];
+
+/// Installs JupyterHub in a Python of its own, which becomes an image.
+fn install_jupyter() -> Result<()> {
+    let programs = conda::programs("applications/jupyter", &["python=3.12", "pip"])?;
+    let mut pip = Command::new(programs.join("python"));
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--root-user-action=ignore"]);
+    run(pip.arg("--only-binary=:all:").args(JUPYTER).stdin(Stdio::null()))
+}
+
 /// Checks the applications that the options of `applications.py` select.
 ///
 /// # Errors
@@ -30,8 +42,11 @@ pub(crate) fn applications(options: &[&str]) -> Result<()> {
     let script = root()?.join("tests/conformance/applications.py");
     let tools = tools_dir()?.join("applications");
     let servers = conda::programs("applications/conda", &["traefik=3", "prometheus=2"])?;
+    let seaweedfs = conda::programs("applications/seaweedfs", &["seaweedfs=4"])?;
+    install_jupyter()?;
     let installed = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([servers, kubernetes()?].into_iter().chain(std::env::split_paths(&installed)))?;
+    let path =
+        std::env::join_paths([servers, seaweedfs, kubernetes()?].into_iter().chain(std::env::split_paths(&installed)))?;
     unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
     let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");

@@ -76,7 +76,7 @@ usage: cargo xtask TASK
   conformance [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]... [--processes N]
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
-                    as root, run Traefik, Prometheus, Alertmanager and etcd on two hosts with the routed network
+                    as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts
   soak [--minutes N] [--round-seconds N]
                     as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
                     files still grow in the second half
