@@ -43,7 +43,7 @@ pub enum Stage {
 pub struct StageRequest {
     /// The stage to enter.
     pub stage: Stage,
-    /// Whether to leave dependents behind. Servers are never left behind.
+    /// Whether to leave dependents behind. Servers and nodes are never left behind.
     #[serde(default)]
     pub force: bool,
 }

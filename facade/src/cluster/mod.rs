@@ -169,7 +169,7 @@ impl Cluster {
     /// Returns the kubeconfig of an administrator as YAML, if the API listens.
     ///
     /// It holds a private key: treat it as a secret. Its certificate is valid for one year from the
-    /// start of the cluster. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
+    /// start of the cluster, or until the authority is replaced. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
     pub fn kubeconfig(&self) -> Option<&str> {
         self.endpoint.as_ref()?.kubeconfig.as_deref()
     }

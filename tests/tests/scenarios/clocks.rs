@@ -22,6 +22,13 @@ fn simulate(test: impl AsyncFnOnce(&SimulatedServers) + Send) {
     simulation.run(test).expect("it ends");
 }
 
+async fn create_daily_cron_job(server: &Handle) {
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "report"}]});
+    let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "daily"},
+        "spec": {"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}}});
+    server.apply(&cron.to_string()).await.expect("applied");
+}
+
 /// Returns the times for which Jobs were created.
 async fn runs(server: &Handle) -> Vec<String> {
     let jobs = server.list::<Job>(&Query::all()).await.expect("listed");
@@ -34,10 +41,7 @@ async fn runs(server: &Handle) -> Vec<String> {
 fn a_cron_job_follows_the_clock_in_both_directions() {
     simulate(async |servers| {
         let server = servers.server(servers.wait_for_leader().await);
-        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "report"}]});
-        let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "daily"},
-            "spec": {"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}}});
-        server.apply(&cron.to_string()).await.expect("applied");
+        create_daily_cron_job(&server).await;
         servers.sleep(MINUTE / 10).await;
 
         // The clock is set to a minute before 03:00, on a day before the CronJob was created.
@@ -99,6 +103,20 @@ fn a_jump_evicts_no_pod_and_ends_no_term() {
             servers.sleep(MINUTE).await;
             assert_eq!(healthy_pods(&server).await, pods, "{numbers:?} at {days} days");
             assert_eq!(servers.consensus(leader).leadership(), leadership, "{numbers:?} at {days} days");
+        }
+    });
+}
+
+#[test]
+fn a_cron_job_makes_up_for_no_time_after_a_wrong_clock_is_corrected() {
+    simulate(async |servers| {
+        let server = servers.server(servers.wait_for_leader().await);
+        set_clocks(servers, 0.5 * DAY);
+        create_daily_cron_job(&server).await;
+        for day in [0.5, -9.5, 0.6] {
+            set_clocks(servers, day * DAY);
+            servers.sleep(MINUTE / 2).await;
+            assert_eq!(runs(&server).await, [""; 0], "day {day}");
         }
     });
 }

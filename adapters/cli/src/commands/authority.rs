@@ -5,9 +5,10 @@ use crate::out;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use steersman_application::authority::{AuthorityStatus, Stage, StageRequest};
+use steersman_application::authority::{AuthorityStatus, Stage, StageRequest, TrustedAuthority};
 
 const PATH: &str = "/apis/steersman.io/v1/authority";
+const OTHER_VERSION: &str = "the response is not valid: does the server run another version?";
 
 /// Subcommands of `authority`.
 #[derive(Debug, Subcommand)]
@@ -27,7 +28,7 @@ pub enum Authority {
 pub struct Step {
     #[command(flatten)]
     client: ClientFlags,
-    /// Continue although nodes, pods or clients are not ready; they may lose their access to the API
+    /// Continue although pods, tokens or clients are not ready; they may lose their access to the API
     #[arg(long)]
     force: bool,
 }
@@ -40,14 +41,16 @@ pub async fn run(command: Authority) -> anyhow::Result<()> {
     let (client, request) = match command {
         Authority::Status(client) => {
             let status = Api::new(&client)?.json(ApiRequest::get(PATH)).await?;
-            let status = serde_json::from_value(status).context("does the server run another version?")?;
+            let status = serde_json::from_value(status).context(OTHER_VERSION)?;
             return out::print_escaped(&summary(&status, out::now()));
         }
         Authority::Add(client) => (client, StageRequest { stage: Stage::Trusting, force: false }),
         Authority::Switch(Step { client, force }) => (client, StageRequest { stage: Stage::Issuing, force }),
         Authority::Retire(Step { client, force }) => (client, StageRequest { stage: Stage::Single, force }),
     };
-    Api::new(&client)?.json(ApiRequest::post(PATH, &json!(request))).await?;
+    let trusted = Api::new(&client)?.json(ApiRequest::post(PATH, &json!(request))).await?;
+    let trusted: Vec<TrustedAuthority> = serde_json::from_value(trusted).context(OTHER_VERSION)?;
+    out::print_escaped(&format!("{}\n", table(request.stage, &trusted, out::now())))?;
     out::println(match request.stage {
         Stage::Trusting => {
             "the servers trust both authorities: replace all copies of kubeconfigs, restart the pods that call the \
@@ -56,19 +59,18 @@ pub async fn run(command: Authority) -> anyhow::Result<()> {
         Stage::Issuing => {
             "the new authority issues: replace all copies of kubeconfigs again, and see `steer authority status`"
         }
-        Stage::Single => "the servers trust one authority: keep a backup of their ca.crt and ca.key",
+        Stage::Single => "the servers trust one authority: if it is new, back up their ca.crt and ca.key",
     })
 }
 
-/// Describes the authorities, and the next step.
-fn summary(status: &AuthorityStatus, now: i64) -> String {
-    let (roles, next): (&[&str], _) = match status.stage {
-        Stage::Single => (&["issues"], None),
-        Stage::Trusting => (&["old, issues", "new, trusted"], Some("steer authority switch")),
-        Stage::Issuing => (&["new, issues", "old, trusted"], Some("steer authority retire")),
+fn table(stage: Stage, authorities: &[TrustedAuthority], now: i64) -> String {
+    let roles: &[&str] = match stage {
+        Stage::Single => &["issues"],
+        Stage::Trusting => &["old, issues", "new, trusted"],
+        Stage::Issuing => &["new, issues", "old, trusted"],
     };
     let mut rows = vec![["AUTHORITY", "ROLE", "EXPIRES"].map(str::to_owned).to_vec()];
-    for (authority, role) in status.authorities.iter().zip(roles) {
+    for (authority, role) in authorities.iter().zip(roles) {
         let expires = authority.expires;
         let left = match expires.secs() - now {
             ..=0 => "expired".to_owned(),
@@ -76,7 +78,17 @@ fn summary(status: &AuthorityStatus, now: i64) -> String {
         };
         rows.push(vec![authority.fingerprint.clone(), (*role).to_owned(), format!("{expires} ({left})")]);
     }
-    let mut text = out::columns(&rows, false);
+    out::columns(&rows, false)
+}
+
+/// Describes the authorities, and the next step.
+fn summary(status: &AuthorityStatus, now: i64) -> String {
+    let next = match status.stage {
+        Stage::Single => None,
+        Stage::Trusting => Some("steer authority switch"),
+        Stage::Issuing => Some("steer authority retire"),
+    };
+    let mut text = table(status.stage, &status.authorities, now);
     if !status.dependents.is_empty() {
         text += &format!("\nNot ready for `{}`:\n", next.unwrap_or("steer authority add"));
         text.extend(status.dependents.iter().map(|dependent| format!("  {dependent}\n")));

@@ -19,7 +19,7 @@ use rcgen::{
 };
 use rotation::{Generation, REPLACES};
 #[doc(hidden)]
-pub use rotation::{cluster_id, lineage};
+pub use rotation::{cluster_id, lineage, names_issuer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;

@@ -46,6 +46,11 @@ async fn read<T: DeserializeOwned>(body: Body) -> Result<T, Failure> {
     serde_json::from_slice(&bytes).map_err(|error| Failure::bad_request(format!("invalid stage: {error}")))
 }
 
+/// Returns whether a dependent holds up even a forced step. A server or node that is left behind cannot return by itself.
+fn is_indispensable(dependent: &Dependent) -> bool {
+    matches!(dependent.kind, DependentKind::Server | DependentKind::Node)
+}
+
 /// Refuses a stage that would break these dependents.
 fn check(dependents: &[Dependent]) -> Result<(), Failure> {
     if dependents.is_empty() {
@@ -56,24 +61,28 @@ fn check(dependents: &[Dependent]) -> Result<(), Failure> {
     if dependents.len() > MAX_NAMED {
         lines.push(format!("  and {} more, which `steer authority status` lists", dependents.len() - MAX_NAMED));
     }
-    if dependents.iter().all(|dependent| dependent.kind != DependentKind::Server) {
+    if !dependents.iter().any(is_indispensable) {
         lines.push("--force continues without them".to_owned());
     }
     Err(refusal(lines.join("\n")))
 }
 
 impl Call<'_> {
-    /// `GET` returns the [`AuthorityStatus`]. `POST` of a [`StageRequest`] has all servers enter that stage.
+    /// `GET` returns the [`AuthorityStatus`]. `POST` of a [`StageRequest`] has all servers enter that stage, and returns
+    /// the trusted authorities.
     pub(crate) async fn authority(self, body: Body) -> Result<Response<Body>, Failure> {
         let authority = self.own_authority()?;
-        if *self.method == Method::POST {
+        let is_step = *self.method == Method::POST;
+        if is_step {
             self.advance(authority, read(body).await?).await?;
-            return Ok(self.json(StatusCode::CREATED, &json!({})));
         }
         let mut authorities = Vec::new();
         for certificate in authority.trusted() {
             let (_, expires) = validity(certificate).unwrap_or_default();
             authorities.push(TrustedAuthority { fingerprint: fingerprint(certificate), expires });
+        }
+        if is_step {
+            return Ok(self.json(StatusCode::CREATED, &json!(authorities)));
         }
         let dependents = self.dependents(authority).await?;
         Ok(self.json(StatusCode::OK, &json!(AuthorityStatus { stage: authority.stage(), authorities, dependents })))
@@ -114,7 +123,7 @@ impl Call<'_> {
         if request.stage != authority.stage() {
             let mut dependents = self.dependents(authority).await?;
             if request.force {
-                dependents.retain(|dependent| dependent.kind == DependentKind::Server);
+                dependents.retain(is_indispensable);
             }
             check(&dependents)?;
             // A server starts only if it trusts the recorded authority, which must not lag by two stages.

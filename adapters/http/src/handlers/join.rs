@@ -12,7 +12,6 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
-use steersman_application::authority::Stage;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions};
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Key, Kind, Node, names};
@@ -75,12 +74,7 @@ impl Call<'_> {
                 (authority.sign_registered_node(&csr, &node, Some(registration.since)), Some(registration))
             }
             Joins::Server => {
-                // The server would get the keys of one authority only.
-                if authority.stage() != Stage::Single {
-                    let message = "the authority of the cluster is being replaced: finish that first, as `steer \
-                        authority status` shows, and then create a new token";
-                    return Err(Failure::new(StatusCode::CONFLICT, "Conflict", message));
-                }
+                self.service.check_single_authority()?;
                 self.service.check_server_name(&server).await?;
                 (authority.sign_server(&csr, &server), None)
             }

@@ -9,6 +9,7 @@ use http::{Method, Response, StatusCode};
 use serde_json::json;
 use std::sync::Arc;
 use steersman_apiserver::status::Failure;
+use steersman_application::authority::Stage;
 use steersman_domain::names;
 use steersman_domain::ports::{Membership, MembershipError};
 
@@ -20,6 +21,17 @@ impl ApiService {
                 "no server can join this one: its store is not replicated (--store raft), or it has no listener",
             )
         })
+    }
+
+    /// Rejects a joining server during a replacement of the authority. It would get the keys of one authority only, and
+    /// the holder of a leaked old key could fetch the new one in its place.
+    pub(crate) fn check_single_authority(&self) -> Result<(), Failure> {
+        if self.config().authority.as_ref().is_none_or(|authority| authority.stage() == Stage::Single) {
+            return Ok(());
+        }
+        let message = "the authority of the cluster is being replaced: finish that first, as `steer authority status` \
+            shows, and then create a new token";
+        Err(Failure::new(StatusCode::CONFLICT, "Conflict", message))
     }
 
     /// Rejects invalid server names and names that are taken.
@@ -43,6 +55,8 @@ impl Call<'_> {
     /// Returns the configuration for a server that has presented a join token.
     pub(crate) async fn join_bundle(self) -> Result<Response<Body>, Failure> {
         let bundle = self.service.membership()?.inheritance().await.map_err(failure)?;
+        // The check follows the read of the files, since a replacement may begin meanwhile.
+        self.service.check_single_authority()?;
         Ok(self.json(StatusCode::OK, &json!(bundle)))
     }
 

@@ -27,22 +27,23 @@ pub struct TokenSecrets(pub Arc<ApiBoard>);
 
 impl TokenSecrets {
     /// Returns the name of the service account whose token a Secret lacks.
-    fn wanted_account<'a>(&self, secret: &'a Secret, snapshot: &Snapshot) -> Option<&'a Str> {
+    fn wanted_account<'a>(&self, secret: &'a Secret) -> Option<&'a Str> {
         if secret.kind != TOKEN_SECRET || secret.immutable == Some(true) || secret.metadata.is_deleting() {
             return None;
         }
         let lacks_token = secret.data.get(TOKEN_KEY).is_none_or(|token| token.is_empty());
-        if lacks_token || self.is_of_former_stage(secret, snapshot) {
+        if lacks_token || self.is_of_former_stage(secret) {
             secret.metadata.annotations.get(ACCOUNT_NAME)
         } else {
             None
         }
     }
 
-    /// Returns whether a Secret was filled before the last change of the authority.
-    fn is_of_former_stage(&self, secret: &Secret, snapshot: &Snapshot) -> bool {
+    /// Returns whether a Secret was filled before the last change of the authority, or is restored from that time.
+    fn is_of_former_stage(&self, secret: &Secret) -> bool {
         let Some((signer, stored)) = self.0.signer().zip(secret.data.get(CERTIFICATES)) else { return false };
-        snapshot.object(&announcement()).is_some() && stored.as_str() != STANDARD.encode(signer.authority().as_bytes())
+        let was_filled_here = secret.metadata.annotations.contains_key(ACCOUNT_UID);
+        was_filled_here && stored.as_str() != STANDARD.encode(signer.authority().as_bytes())
     }
 }
 
@@ -58,22 +59,22 @@ impl Reconciler for TokenSecrets {
         }
         if after.key.kind == Kind::ServiceAccount {
             let secrets = snapshot.in_namespace::<Secret>(&after.key.namespace);
-            let waiting = secrets.filter(|secret| self.wanted_account(secret, snapshot) == Some(&after.key.name));
+            let waiting = secrets.filter(|secret| self.wanted_account(secret) == Some(&after.key.name));
             return waiting.map(|secret| secret.key()).collect();
         }
-        let is_waiting = after.typed::<Secret>().is_some_and(|secret| self.wanted_account(secret, snapshot).is_some());
+        let is_waiting = after.typed::<Secret>().is_some_and(|secret| self.wanted_account(secret).is_some());
         if is_waiting { vec![after.key.clone()] } else { Vec::new() }
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        let waiting = snapshot.all::<Secret>().filter(|secret| self.wanted_account(secret, snapshot).is_some());
+        let waiting = snapshot.all::<Secret>().filter(|secret| self.wanted_account(secret).is_some());
         waiting.map(|secret| secret.key()).collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
         let Some(secret) = snapshot.get::<Secret>(&key.namespace, &key.name) else { return outcome };
-        let (Some(name), Some(signer)) = (self.wanted_account(secret, snapshot), self.0.signer()) else {
+        let (Some(name), Some(signer)) = (self.wanted_account(secret), self.0.signer()) else {
             return outcome;
         };
         let Some(account) = snapshot.get::<ServiceAccount>(&key.namespace, name) else {

@@ -35,8 +35,25 @@ struct CronJobState {
     taken: Option<Time>,
     /// Takes the place of the creation time, if the clock was set back to before the creation.
     began: Option<Time>,
+    /// The last schedule time from before the clock was set back. It counts again when the clock is corrected.
+    displaced: Option<Time>,
     /// The last reported message, to avoid duplicates.
     last_event: String,
+}
+
+impl CronJobState {
+    /// Sets aside the recorded times that are in the future. Returns the start of the schedule.
+    fn follow_clock(&mut self, cron: &CronJob, now: Time) -> Time {
+        self.taken.take_if(|taken| is_ahead(*taken, now));
+        self.displaced = self.displaced.max(cron.status.last_schedule_time.filter(|last| is_ahead(*last, now)));
+        let created = cron.metadata.creation_timestamp.unwrap_or(now);
+        if !is_ahead(created, now) {
+            self.began = None;
+            return created;
+        }
+        self.began.take_if(|began| is_ahead(*began, now));
+        *self.began.get_or_insert(now)
+    }
 }
 
 /// The CronJob controller.
@@ -77,9 +94,7 @@ impl Reconciler for CronJobs {
         if states.uid != cron.metadata.uid {
             *states = CronJobState { uid: cron.metadata.uid.clone(), ..CronJobState::default() };
         }
-        states.taken.take_if(|taken| is_ahead(*taken, now.time));
-        let began = states.began.or(cron.metadata.creation_timestamp).unwrap_or(now.time);
-        let began = if is_ahead(began, now.time) { *states.began.insert(now.time) } else { began };
+        let began = states.follow_clock(cron, now.time);
         let mut jobs: Vec<&Arc<Job>> = snapshot.controlled::<Job>(&cron.metadata.uid).collect();
         // Jobs with a creation time in the future are older than those created since the clock was set back.
         jobs.sort_by_key(|job| {
@@ -140,7 +155,8 @@ impl CronJobPass<'_> {
         let ended = |job: &&Arc<Job>| job.finished().filter(|c| c.kind == "Complete").and(job.status.completion_time);
         let now = self.now.time;
         let has_passed = |time: &Time| !is_ahead(*time, now);
-        let scheduled = self.jobs.iter().filter_map(due).filter(has_passed).chain(state.taken).max();
+        let scheduled =
+            self.jobs.iter().filter_map(due).chain(state.displaced).filter(has_passed).chain(state.taken).max();
         let succeeded = self.jobs.iter().filter_map(ended).chain(old.last_successful_time).filter(has_passed).max();
         // After the clock was set back, the schedule continues from the present, and catches up on nothing.
         let last = old.last_schedule_time.map(|last| if is_ahead(last, now) { now.truncated() } else { last });

@@ -15,7 +15,7 @@ use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Key, Kind, Time};
-use steersman_http::auth::pki::{Identity, PkiError, lineage, validity, write_private};
+use steersman_http::auth::pki::{Identity, PkiError, lineage, names_issuer, validity, write_private};
 use steersman_http::tunnel::TunnelKeys;
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_as_node, keep_renewed};
 
@@ -174,6 +174,9 @@ impl Renewal {
     /// Installs other authorities with a new certificate, and returns that certificate.
     async fn adopt(&self, client: &RemoteClient, authority: &str) -> Result<String, String> {
         let identity = client.renew().await.map_err(|e| e.to_string())?;
+        if !names_issuer(&identity.certificate, authority) {
+            return Err("the certificate is from a server in another stage".into());
+        }
         self.install(client, authority, &identity)?;
         Ok(identity.certificate)
     }

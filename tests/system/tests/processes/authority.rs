@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use steersman_http::pki::Authority;
+use steersman_application::client::Client as _;
+use steersman_domain::{Key, Kind};
+use steersman_http::pki::{Authority, JOINING};
+use steersman_http::{RemoteClient, RemoteConfig};
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::load::{Load, LoadConfig, fetch};
@@ -150,10 +153,18 @@ fn no_request_fails_while_three_servers_and_an_agent_replace_their_authority() {
     eventually(TIMEOUT, "the service answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
 }
 
-/// Writes a kubeconfig with a certificate of the authority that issues now.
-fn kubectl_of_ann(up: &SteerUp, kubeconfig: &Path) -> Kubectl {
+/// Returns a client that keeps its connection, with a certificate of the authority that issues now.
+fn client_of_ann(up: &SteerUp) -> RemoteClient {
     let authority = Authority::open(up.data().path()).expect("the keys are there");
-    let identity = authority.client("ann", "system:masters").expect("issued");
+    let identity = Some(authority.client("ann", "system:masters").expect("issued"));
+    let authority = authority.certificate().to_owned();
+    RemoteClient::new(&RemoteConfig { server: up.url().to_owned(), authority, identity, token: None }).expect("valid")
+}
+
+/// Writes a kubeconfig with a certificate of the authority that issues now.
+fn kubectl_of_ann(up: &SteerUp, group: &str, kubeconfig: &Path) -> Kubectl {
+    let authority = Authority::open(up.data().path()).expect("the keys are there");
+    let identity = authority.client("ann", group).expect("issued");
     std::fs::write(kubeconfig, authority.kubeconfig(up.url(), &[], &identity)).expect("written");
     Kubectl::new(&binaries()[0], kubeconfig)
 }
@@ -177,22 +188,29 @@ fn a_step_is_refused_while_something_depends_on_the_old_authority() {
     steer.ok(&["authority", "add"]);
     steer.fails(&["authority", "retire", "--force"], &["run `steer authority switch` first"]);
     steer.fails(&["authority", "switch"], &["node far: has not confirmed", "join token kube-system/"]);
+    steer.fails(&["authority", "switch", "--force"], &["node far: has not confirmed"]);
     let join = ["server", "--listen", "127.0.0.1:0", "--join", up.url(), "--token", &server_token(&up), "--data-dir"];
     let data = tempfile::tempdir().expect("a directory");
     steer.fails(&[&join[..], &[data.path().to_str().expect("UTF-8")]].concat(), &["is being replaced"]);
     k.ok(&["delete", "secrets", "-n", "kube-system", "--field-selector=type=steersman.io/join-token"]);
     let _agent = start_agent(&up);
-    let ann = kubectl_of_ann(&up, &data.path().join("old"));
+    let joining = kubectl_of_ann(&up, JOINING, &data.path().join("joining"));
+    joining.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &["is being replaced"]);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let ann = client_of_ann(&up);
+    let read_as_ann = || runtime.block_on(ann.get(&Key::cluster(Kind::Namespace, "default")));
     wait_until_ready(&steer, &[""]);
 
     steer.ok(&["authority", "switch"]);
-    ann.ok(&["get", "--raw", "/api"]);
+    read_as_ann().expect("the old certificate still works");
     wait_until_ready(&steer, &["node", "secret"]);
     steer.fails(&["authority", "retire"], &["client ann at 127.0.0.1: has used credentials"]);
-    kubectl_of_ann(&up, &data.path().join("new")).ok(&["get", "--raw", "/api"]);
+    kubectl_of_ann(&up, "system:masters", &data.path().join("new")).ok(&["get", "--raw", "/api"]);
 
     steer.ok(&["authority", "retire"]);
-    ann.fails(&["get", "--raw", "/api"], &[]);
+    let refused = read_as_ann().expect_err("its connection is open, and its authority retired");
+    assert!(refused.to_string().contains("was retired"), "{refused}");
+    joining.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &[]);
     let new = trusted(&up);
     k.wait_for(TIMEOUT, "secret/robot", r"{.data.ca\.crt}", &STANDARD.encode(&new));
     for namespace in ["default", "kube-system"] {

@@ -88,6 +88,14 @@ pub fn cluster_id(certificates: &str) -> String {
     lineage(certificates).into_iter().next().unwrap_or_default()
 }
 
+/// Returns whether a certificate names the first of these authorities as its issuer. Both texts are PEM.
+#[doc(hidden)]
+pub fn names_issuer(certificate: &str, authorities: &str) -> bool {
+    let issue = each_certificate(certificate).next().and_then(|der| Issue::of(&der));
+    let issuer = each_certificate(authorities).next().and_then(|der| subject(&der));
+    issue.is_some_and(|issue| Some(issue.issuer) == issuer)
+}
+
 /// The keys of a stage, as one server sends them to the others.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StageKeys {
@@ -193,8 +201,7 @@ impl Authority {
     /// Returns whether a certificate (PEM) names the authority that issues now. The signature is not checked.
     #[doc(hidden)]
     pub fn has_issued(&self, certificate: &str) -> bool {
-        let issue = each_certificate(certificate).next().and_then(|der| Issue::of(&der));
-        issue.is_some_and(|issue| self.current().subjects.first() == Some(&issue.issuer))
+        names_issuer(certificate, self.certificate())
     }
 
     /// Returns the standing of the verified certificate of a client.

@@ -29,6 +29,11 @@ fn dependent(kind: DependentKind, name: impl Into<String>, reason: impl Into<Str
     Dependent { kind, name: name.into(), reason: reason.into() }
 }
 
+/// Returns whether a node has a certificate, as every node with a port has. Simulated nodes have neither.
+fn has_certificate(node: &Node) -> bool {
+    node.status.daemon_endpoints.kubelet_endpoint.port != 0
+}
+
 /// Returns why a server is not ready for the stage after that of `own`. It may be in that stage already.
 fn server_problem(own: &ServerReport, other: &ServerReport) -> Option<&'static str> {
     let is_level = other.stage == own.stage && other.trusted == own.trusted;
@@ -62,8 +67,9 @@ impl Call<'_> {
                 && annotations.get(NODE_AUTHORITIES).is_some_and(|theirs| theirs.as_str() == trusted)
             {
                 confirmed.insert(node.metadata.name.clone(), since);
-            } else if !node.status.node_info.kubelet_version.is_empty() {
-                let reason = "has not confirmed the last step: wait, start or update its agent, or delete the node";
+            } else if has_certificate(&node) {
+                let reason = "has not confirmed the last step: wait and repeat that command, start or update its agent, \
+                    or delete the node";
                 dependents.push(dependent(DependentKind::Node, node.metadata.name.as_str(), reason));
             }
         }
