@@ -87,7 +87,16 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
             out::eprintln(format!("note: you may not list all pods, so this is the namespace {} only", api.namespace));
             namespace = Some(api.namespace.clone());
         }
-        Err(error) if !has_status(&error, 403) => return Err(error),
+        Err(error) if !has_status(&error, 403) => {
+            // A server that returns no objects may still tell why.
+            let mut diagnosis = Diagnosis::default();
+            diagnosis.findings = servers::findings(&api).await;
+            if diagnosis.findings.is_empty() {
+                return Err(error);
+            }
+            out::eprintln(format!("note: no object was examined: {error:#}"));
+            return args.report(&diagnosis, "");
+        }
         _ => {}
     }
     if let Some(name) = &namespace {
