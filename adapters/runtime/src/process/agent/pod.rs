@@ -82,6 +82,14 @@ impl Pod {
         self.shim().is_some_and(|shim| shim.is_alive())
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.connection.try_lock().is_ok_and(|slot| slot.is_some())
+    }
+
+    pub(super) fn has_running_containers(&self) -> bool {
+        self.containers.lock().iter().any(|container| container.exit.is_none())
+    }
+
     pub(super) fn uid(&self) -> &Uid {
         &self.sandbox.spec.uid
     }
@@ -229,7 +237,7 @@ impl Pod {
 
     /// Handles a connection that the shim has closed, either after its shutdown or because it was
     /// killed.
-    async fn connection_closed(self: &Arc<Self>, inner: &Arc<Inner>) {
+    pub(super) async fn connection_closed(self: &Arc<Self>, inner: &Arc<Inner>) {
         // A successor must not start meanwhile: it has the same cgroups.
         let _guard = self.starting.lock().await;
         if self.removing.load(Ordering::Acquire) || self.connection(inner).await.is_ok() {

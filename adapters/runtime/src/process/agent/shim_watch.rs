@@ -45,8 +45,16 @@ fn check(inner: &Arc<Inner>, pod: Arc<Pod>) {
 
 /// Waits until the shim responds or ends. The shims of all releases know this request.
 async fn ask(inner: Arc<Inner>, pod: Arc<Pod>) {
-    let _handled_when_the_connection_closes = pod.request(&inner, Request::Hello { version: VERSION }).await;
-    pod.open_checks.store(0, Ordering::Relaxed);
+    let was_connected = pod.is_connected();
+    let has_responded = pod.request(&inner, Request::Hello { version: VERSION }).await.is_ok();
+    let was_slow = pod.open_checks.swap(0, Ordering::Relaxed) > 1;
+    if has_responded && was_slow {
+        // The renewals of that time were not sent, and the next one might come too late.
+        let _repeated_by_the_heartbeat = pod.renew_lease(&inner).await;
+    } else if !has_responded && !was_connected && !pod.has_shim() && pod.has_running_containers() {
+        // A shim that was too slow for its adoption has no connection whose end would be noticed.
+        pod.connection_closed(&inner).await;
+    }
 }
 
 impl Inner {
