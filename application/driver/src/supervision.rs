@@ -80,7 +80,8 @@ pub(crate) async fn within<T>(
 pub struct Supervisor {
     clock: Arc<dyn Clock>,
     problems: Arc<Mutex<Vec<Weak<str>>>>,
-    reports: watch::Sender<()>,
+    /// The first fault that nothing in this process can mend. Its receivers also see each change of the hangs.
+    failure: watch::Sender<Option<Arc<str>>>,
     activities: Arc<Mutex<Activities>>,
 }
 
@@ -100,7 +101,7 @@ pub struct Problem {
 impl Supervisor {
     /// Creates a supervisor without loops.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Supervisor { clock, problems: Arc::default(), reports: watch::Sender::new(()), activities: Arc::default() }
+        Supervisor { clock, problems: Arc::default(), failure: watch::Sender::new(None), activities: Arc::default() }
     }
 
     /// Returns the clock.
@@ -135,8 +136,7 @@ impl Supervisor {
         Box::pin(async move {
             let Err(panic) = catch_async(this.watch_polls(name, task)).await else { return };
             tracing::error!(name, %panic, "a loop panicked, and cannot start again in this process");
-            let _problem = this.report(&format!("the loop {name} has ended with a panic"));
-            pending().await
+            this.give_up(&format!("the loop {name} has ended with a panic")).await;
         })
     }
 
@@ -146,8 +146,6 @@ impl Supervisor {
         let mut problems = self.lock();
         problems.retain(|problem| problem.strong_count() > 0);
         problems.push(Arc::downgrade(&text));
-        drop(problems);
-        self.reports.send_replace(());
         Problem { _text: text }
     }
 
@@ -155,12 +153,18 @@ impl Supervisor {
     pub async fn give_up(&self, text: &str) {
         tracing::error!("{text}");
         let _problem = self.report(text);
+        self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| text.into()));
         pending().await
     }
 
-    /// Returns a receiver that sees a change for each new problem.
-    pub fn subscribe(&self) -> watch::Receiver<()> {
-        self.reports.subscribe()
+    /// Returns the first fault on which a task has given up, even if that task was dropped since.
+    pub fn failure(&self) -> Option<Arc<str>> {
+        self.failure.borrow().clone()
+    }
+
+    /// Returns a receiver of the [failure](Self::failure), which is also woken when a hang begins or ends.
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<str>>> {
+        self.failure.subscribe()
     }
 
     /// Returns a condition [`Node::PART_DOWN`] for each problem.
@@ -225,6 +229,8 @@ mod tests {
         let mut task = supervisor.once("faulty", Box::pin(async { panic!("a secret") }));
         assert!(poll(&mut task).is_pending());
         assert_eq!(supervisor.problems(), [Arc::from("the loop faulty has ended with a panic")]);
+        drop(task);
+        assert_eq!(supervisor.failure().as_deref(), Some("the loop faulty has ended with a panic"));
     }
 
     #[test]

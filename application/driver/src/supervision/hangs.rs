@@ -107,6 +107,9 @@ impl Supervisor {
 
     fn update_hangs(&self, reported: &mut BTreeMap<Work, Problem>) {
         let hanging = self.activities().check();
+        if hanging.iter().eq(reported.keys()) {
+            return;
+        }
         for work in reported.keys().filter(|work| !hanging.contains(work)) {
             tracing::warn!("no longer true: {}", work.problem());
         }
@@ -117,6 +120,7 @@ impl Supervisor {
                 self.report(&work.problem())
             });
         }
+        self.failure.send_modify(|_| {});
     }
 
     fn begin(&self, work: Work) -> InProgress<'_> {
@@ -179,11 +183,15 @@ mod tests {
         calls.iter_mut().for_each(|call| poll(call.as_mut()));
         assert!(checked.after(MAX_CHECKS - 1, CHECK_INTERVAL).is_empty());
         assert_eq!(checked.after(1, CHECK_INTERVAL), [Arc::from("the store does not respond")]);
+        assert_eq!(supervisor.failure(), None, "a hang may pass");
+        let changes = supervisor.subscribe();
         let [first, second] = calls;
         drop(first);
         assert_eq!(checked.after(1, CHECK_INTERVAL).len(), 1);
+        assert!(!changes.has_changed().unwrap());
         drop(second);
         assert!(checked.after(1, CHECK_INTERVAL).is_empty());
+        assert!(changes.has_changed().unwrap());
     }
 
     #[test]

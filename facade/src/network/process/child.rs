@@ -74,7 +74,11 @@ pub async fn serve_network(detach: impl FnOnce()) -> io::Result<()> {
     let listener = UnixListener::bind(&socket)?;
     let (phase, mut phases) = watch::channel(Phase::Serving);
     let working = async {
-        let Err(_ended) = follow_parent(&mut parent, &path, &keys).await;
+        let mut phases = phase.subscribe();
+        tokio::select! {
+            _ended = follow_parent(&mut parent, &path, &keys) => {}
+            _ = async { phases.wait_for(|phase| matches!(phase, Phase::Retired)).await.is_ok() } => {}
+        }
         detach();
         outlive_parent(&path, &config, &phase).await;
     };
@@ -96,8 +100,8 @@ async fn outlive_parent(path: &DataPath, config: &PathConfig, phase: &watch::Sen
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     drop(path.retire().await);
-    // Connections through a part that is down would never end, and their clients would wait for ever.
-    while !path.proxy.is_idle() && path.pods.supervisor.problems().is_empty() {
+    // Connections through a part that has ended would never close, and their clients would wait for ever.
+    while !path.proxy.is_idle() && path.pods.supervisor.failure().is_none() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -113,15 +117,18 @@ fn identity(keys: &Keys) -> Identity {
     Identity { certificate: keys.certificate.clone(), key: keys.key.clone() }
 }
 
-/// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends,
-/// or turns to a successor.
+/// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends.
 async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
     let mut changes = path.pods.lacks_policies.subscribe();
     let mut conflicts = path.pods.route_conflicts.condition.subscribe();
     let mut links = path.pods.links.subscribe();
     let mut problems = path.pods.supervisor.subscribe();
     loop {
-        parent.send(&Status::Running { nodes: path.nodes.clone(), conditions: path.pods.conditions() }).await?;
+        let status = match path.pods.supervisor.failure() {
+            Some(failure) => Status::Failed(failure.to_string()),
+            None => Status::Running { nodes: path.nodes.clone(), conditions: path.pods.conditions() },
+        };
+        parent.send(&status).await?;
         tokio::select! {
             _ = changes.changed() => {}
             _ = conflicts.changed() => {}
@@ -152,8 +159,10 @@ async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>
         Call::Ping => wire.respond(path.threads.respond()).await,
         Call::Metrics => wire.send(&MetricsSnapshot::of([&*path.meter()])).await,
         Call::Retire => {
+            let listeners = path.retire().await;
+            // The process may exit as soon as it is in this phase. No other task runs before the listeners are sent.
             phase.send_replace(Phase::Retired);
-            path.retire().await.send(&wire.stream.into_inner().into_std()?)
+            listeners.send(&wire.stream.into_inner().into_std()?)
         }
         Call::Stop => {
             phase.send_replace(Phase::Stopped(Arc::new(wire)));

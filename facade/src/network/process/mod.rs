@@ -3,7 +3,7 @@
 //! Every start of `steer` starts such a process. The new process lists all objects, and then takes the listening
 //! sockets and the router from its predecessor (`handover`). So a restart is the same as an update.
 //!
-//! `steer` also starts a successor when the process has ended, or reports that one of its parts is down. A process that
+//! `steer` also starts a successor when the process has ended, or reports that one of its parts has. A process that
 //! hangs is killed (`pings`).
 //!
 //! The predecessor keeps its open connections until they end. Until then it drains pods when the new `steer` tells it
@@ -55,6 +55,6 @@ enum Status {
     Running { nodes: Vec<(Str, u16)>, conditions: Vec<Condition> },
     /// An address is unavailable. `code` is the error number of the operating system.
     CannotListen { address: SocketAddr, code: i32 },
-    /// The data path did not start for another reason.
+    /// The data path did not start for another reason, or has lost a part and needs a successor.
     Failed(String),
 }

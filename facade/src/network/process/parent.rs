@@ -1,4 +1,4 @@
-//! The network process as `steer` sees it. It is replaced when it ends, or when one of its parts is down.
+//! The network process as `steer` sees it. It is replaced when it ends, or when one of its parts does.
 
 use super::protocol::{Attach, Call, Drain};
 use super::wire::{self, Wire};
@@ -23,9 +23,9 @@ use steersman_domain::meta::condition;
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::network_policy::POD_NETWORK;
 use steersman_domain::ports::{Entropy, Meter, Page};
-use steersman_domain::{Backoff, Condition, Node, Pod, Str, Uid};
+use steersman_domain::{Backoff, Condition, Pod, Str, Uid};
 use steersman_driver::node_agent::TrafficDrain;
-use steersman_driver::supervision::Supervisor;
+use steersman_driver::supervision::{Problem, Supervisor};
 use steersman_http::auth::pki::Identity;
 use steersman_http::tunnel::TunnelKeys;
 use tokio::net::{UnixListener, UnixStream};
@@ -38,6 +38,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds of the delay before a process that has ended is started again.
 const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
+/// Time for which a successor must run before the fault of its predecessor is withdrawn. Two heartbeats of the node fall into
+/// it, so a fault that returns with each process stays in the node's condition.
+const PROBATION: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(in crate::network) struct NetworkProcess {
@@ -144,49 +147,50 @@ impl NetworkProcess {
         entropy: &dyn Entropy,
     ) {
         let mut delay = RESTART.first;
+        let mut problem = None;
+        let mut predecessor = None;
         loop {
             let started = tokio::time::Instant::now();
-            let fault = self.follow(child, &mut identity).await;
+            let fault = self.follow(&mut child, &mut identity, &mut problem).await;
             tracing::warn!("{fault}: starting another network process");
-            let _problem = self.supervisor.report(&fault);
+            problem = Some(self.supervisor.report(&format!("{fault}, so the network is starting again")));
             if started.elapsed() > RESTART.max {
                 delay = RESTART.first;
             }
-            child = loop {
+            let successor = loop {
                 tokio::time::sleep(delay).await;
                 delay = RESTART.after(delay);
-                match self.launch(&mut config, keys(&self.keys, &mut identity), entropy).await {
-                    Ok(child) => break child,
+                match self.launch(&mut config, keys(&mut identity), entropy).await {
+                    Ok(successor) => break successor,
                     Err(error) => tracing::error!("{error}"),
                 }
             };
+            // While its connection is open, a process that has lost a part serves what it can. Its successor retires it
+            // after listing all objects, which takes as long as the API is unreachable.
+            predecessor.replace(std::mem::replace(&mut child, successor));
         }
     }
 
-    /// Passes renewed certificates to the process, and records its conditions. Returns its first fault.
-    ///
-    /// A process with a fault is not ended. It serves what it can until its successor has listed all objects, which takes
-    /// as long as the API is unreachable.
-    async fn follow(&self, mut child: Wire, identity: &mut watch::Receiver<Identity>) -> Str {
+    /// Passes renewed certificates to the process and records its conditions, until it needs a successor. Returns the
+    /// reason. Withdraws the problem of its predecessor after the [`PROBATION`].
+    async fn follow(
+        &self,
+        child: &mut Wire,
+        identity: &mut watch::Receiver<Identity>,
+        problem: &mut Option<Problem>,
+    ) -> String {
+        let proven_at = tokio::time::Instant::now() + PROBATION;
         loop {
-            if let Some(fault) = self.take_fault() {
-                return fault;
-            }
             tokio::select! {
-                Ok(()) = identity.changed() => drop(child.send(&keys(&self.keys, identity)).await),
+                Ok(()) = identity.changed() => drop(child.send(&keys(identity)).await),
+                () = tokio::time::sleep_until(proven_at), if problem.is_some() => *problem = None,
                 status = child.receive() => match status {
                     Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
-                    _ => return "the process steer-network has ended".into(),
+                    Ok(Status::Failed(fault)) => return fault,
+                    _ => return "the process steer-network has ended".to_owned(),
                 },
             }
         }
-    }
-
-    /// Removes the faults from the conditions of the process, and returns the first.
-    fn take_fault(&self) -> Option<Str> {
-        let mut conditions = self.conditions.lock();
-        let faults: Vec<Condition> = conditions.extract_if(.., |condition| condition.kind == Node::PART_DOWN).collect();
-        Some(faults.first()?.message.clone())
     }
 
     fn socket(&self) -> PathBuf {

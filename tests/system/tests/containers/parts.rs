@@ -2,11 +2,12 @@
 
 use crate::gateway::{ingress, why};
 use crate::network::{server, service};
-use crate::restarts::named;
+use crate::restarts::{echo_pod, named};
 use crate::routed::load;
 use crate::{TIMEOUT, catalog, pod, shell, shell_until, start};
 use serde_json::json;
-use std::net::Ipv4Addr;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_tests::load::{Load, LoadConfig};
@@ -63,14 +64,31 @@ fn logs(up: &SteerUp, text: &str) {
     until(TIMEOUT, text, || up.output().contains(text), || up.output());
 }
 
+/// Waits until `steer why` does or does not name a part of the node that is down.
+#[track_caller]
+fn why_until(up: &SteerUp, is_down: bool) {
+    eventually(TIMEOUT, "the diagnosis of the node", || match why(up.kubeconfig(), "node/a") {
+        (true, text) if text.contains("it has the condition PartDown: the process steer-") == is_down => Ok(()),
+        (_, text) => Err(text),
+    });
+}
+
 #[test]
 #[ignore = "needs root"]
 fn each_process_is_replaced_or_continued_under_load() {
     Hosts::new("parts-each").on(0, || {
         let up = serving_cluster();
         let k = up.kubectl();
+        let shim = only(&up, "steer-shim");
+        start(&k, &echo_pod(json!({})));
+        shell_until(&k, "echo", "echo hello | nc proxied 7", "hello");
         let clients = start_clients();
         are_served(&clients, &up);
+
+        // The connections that the proxy has relayed through a lost router are closed, so that their clients notice.
+        let mut relayed = TcpStream::connect(k.service_address("proxied", 7)).unwrap();
+        relayed.set_read_timeout(Some(TIMEOUT)).unwrap();
+        relayed.write_all(b"!").and_then(|()| relayed.read_exact(&mut [0])).unwrap();
 
         for (name, fault, line) in [
             ("steer-router", Signal::KILL, "the process steer-router has ended"),
@@ -87,7 +105,12 @@ fn each_process_is_replaced_or_continued_under_load() {
             are_served(&clients, &up);
         }
 
-        let shim = only(&up, "steer-shim");
+        assert!(matches!(
+            relayed.read(&mut [0]).map_err(|error| error.kind()),
+            Ok(0) | Err(ErrorKind::ConnectionReset)
+        ));
+        why_until(&up, true);
+
         assert!(signal(shim, Signal::STOP));
         logs(&up, "pod default/web: a signal has stopped its shim");
         shell(&k, "web", "true");
@@ -109,17 +132,11 @@ fn each_process_is_replaced_or_continued_under_load() {
             shell_until(&k, client, "timeout 3 wget -qO- web", "web");
         }
 
-        // The other processes do not depend on a frozen `steer`, and it does not blame them afterwards.
-        let parts = || ["steer-router", "steer-network"].map(|name| only(&up, name));
-        let before = parts();
+        // No request depends on `steer` itself.
         assert!(signal(up.pid(), Signal::STOP));
         are_served(&clients, &up);
         assert!(signal(up.pid(), Signal::CONT));
-        eventually(TIMEOUT, "no problem of the node", || match why(up.kubeconfig(), "node/a") {
-            (true, text) if !text.contains("PartDown") => Ok(()),
-            (_, text) => Err(text),
-        });
-        assert_eq!(parts(), before);
+        why_until(&up, false);
     });
 }
 

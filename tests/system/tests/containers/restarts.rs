@@ -36,7 +36,7 @@ fn echo(stream: &mut BufReader<TcpStream>) {
 }
 
 /// Returns a pod that echoes on port 7, with a Service that needs the proxy. Its node port is 30007.
-fn echo_pod(spec: Value) -> [Value; 3] {
+pub(crate) fn echo_pod(spec: Value) -> [Value; 3] {
     let proxied = json!({"type": "NodePort", "selector": {"app": "echo"}, "sessionAffinity": "ClientIP"});
     let proxied = with_spec(service("proxied", json!([{"port": 7, "nodePort": 30007}])), proxied);
     let server = pod("echo", spec, json!({"command": ["nc", "-ll", "-p", "7", "-e", "cat"]}));
