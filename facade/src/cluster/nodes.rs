@@ -46,9 +46,9 @@ fn node_address(cluster: &Cluster, options: &ClusterBuilder) -> HostAddress {
         Some(listener) => host_address(listener.for_pods.unwrap_or(listener.address)),
         None => IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
-    match (options.address, &cluster.data_dir) {
-        (Some(given), Some(data_dir)) => HostAddress::of(given, default, data_dir.dir.path()),
-        (given, _) => HostAddress::direct(given.unwrap_or(default)),
+    match &cluster.data_dir {
+        Some(data_dir) => HostAddress::choose(options.address, default, data_dir.dir.path()),
+        None => HostAddress::direct(options.address.unwrap_or(default)),
     }
 }
 

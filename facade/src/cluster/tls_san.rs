@@ -50,7 +50,9 @@ impl FromStr for TlsSan {
         // A name that ends in a number is a mistyped address, and no client would match it.
         let ends_in_number = domain.rsplit('.').next().is_some_and(|label| label.bytes().all(|c| c.is_ascii_digit()));
         let has_valid_labels = domain.split('.').all(|label| names::label(label).is_ok());
-        if ends_in_number || !has_valid_labels || names::subdomain(domain).is_err() {
+        // Clients match no wildcard for a whole top-level domain.
+        let is_too_wide = name.starts_with("*.") && !domain.contains('.');
+        if ends_in_number || is_too_wide || !has_valid_labels || names::subdomain(domain).is_err() {
             return Err(InvalidTlsSan::Form);
         }
         Ok(TlsSan(Subject::Name(name)))
@@ -86,9 +88,18 @@ mod tests {
     #[test]
     fn a_text_that_no_client_could_match_is_refused() {
         let long = format!("{}.test", "a".repeat(64));
-        for text in
-            ["", "*", "a.*.test", "https://a.test", "a.test:6443", "192.0.2.300", "192.0.2.0/24", "ä.test", &long]
-        {
+        for text in [
+            "",
+            "*",
+            "*.test",
+            "a.*.test",
+            "https://a.test",
+            "a.test:6443",
+            "192.0.2.300",
+            "192.0.2.0/24",
+            "ä.test",
+            &long,
+        ] {
             assert_eq!(text.parse::<TlsSan>(), Err(InvalidTlsSan::Form), "{text}");
         }
         assert!(matches!("0.0.0.0".parse::<TlsSan>(), Err(InvalidTlsSan::Unspecified(_))));

@@ -47,6 +47,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions, only};
 use steersman_application::controllers::nodes::pod_ranges::assigned_range;
 use steersman_application::limits::TooLarge;
+use steersman_application::network::node_addresses::external_address;
 use steersman_application::network::policy::is_routed;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::set_condition;
@@ -221,8 +222,9 @@ impl Network {
 
     /// Updates the known addresses of other nodes. Returns whether the routes to them have changed.
     fn update_nodes(&self, tables: &Tables) -> bool {
+        let external = self.local.0.iter().find_map(|name| external_address(tables.nodes.get(name)?));
         for node in tables.nodes.values().filter(|node| !self.local.contains(&node.metadata.name)) {
-            self.peers.put(node);
+            self.peers.put(node, external);
         }
         self.peers.retain(|name| tables.nodes.contains_key(name));
         let Some(router) = &self.local.1 else { return false };

@@ -1,9 +1,10 @@
 //! The other nodes: the tunnel endpoints of their agents, and the connections in both directions.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
 use steersman_application::network::link::address_of;
+use steersman_application::network::node_addresses::internal_address;
 use steersman_application::network::policy::is_routed;
 use steersman_domain::Node;
 use steersman_http::tunnel::{Call, OpenFailure, TunnelClient, TunnelKeys, TunnelTarget};
@@ -27,15 +28,25 @@ pub(super) struct Peer {
     pub(super) is_routed: bool,
 }
 
+/// Returns the address at which this host reaches a node. NAT may not lead a host to its own `external` address, which
+/// the nodes of its other processes have too.
+fn way_to(node: &Node, external: Option<IpAddr>) -> Option<SocketAddr> {
+    let mut address = address_of(node)?;
+    if external == Some(address.ip()) {
+        address.set_ip(internal_address(node)?);
+    }
+    Some(address)
+}
+
 impl Peers {
     pub(crate) fn new(keys: Arc<TunnelKeys>, mesh: Option<Arc<Mesh>>) -> Self {
         Peers { client: TunnelClient::new(keys), mesh, addresses: RwLock::default(), changed: Default::default() }
     }
 
-    /// Adds or updates a node.
-    pub(super) fn put(&self, node: &Node) {
+    /// Adds or updates a node. `external` is the address that NAT translates for this host.
+    pub(super) fn put(&self, node: &Node, external: Option<IpAddr>) {
         let mut addresses = self.addresses.write().unwrap_or_else(PoisonError::into_inner);
-        match address_of(node) {
+        match way_to(node, external) {
             Some(address) => {
                 let peer = Peer { address, is_ready: node.is_ready(), is_routed: is_routed(node) };
                 addresses.insert(node.metadata.name.to_string(), peer)
@@ -96,6 +107,17 @@ pub(super) async fn accept_tunnel(proxy: Arc<Proxy>, call: Call) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_node_behind_nat_is_reached_at_its_external_address_except_from_its_own_host() {
+        let addresses =
+            json!([{"type": "InternalIP", "address": "10.0.0.5"}, {"type": "ExternalIP", "address": "203.0.113.5"}]);
+        let status = json!({"addresses": addresses, "daemonEndpoints": {"kubeletEndpoint": {"Port": 7000}}});
+        let node: Node = serde_json::from_value(json!({"status": status})).expect("a node");
+        let way_from = |external: [u8; 4]| way_to(&node, Some(external.into())).expect("a way").to_string();
+        assert_eq!(way_from([203, 0, 113, 6]), "203.0.113.5:7000");
+        assert_eq!(way_from([203, 0, 113, 5]), "10.0.0.5:7000");
+    }
 
     #[test]
     fn nodes_without_a_port_or_an_address_take_no_traffic() {

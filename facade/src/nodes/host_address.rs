@@ -7,10 +7,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 
-/// The file with the last given address that this host had itself.
-///
-/// Such an address is missing while its device is down, as that of a VPN is early in a boot. If it counted as translated
-/// then, the nodes would listen in another network, which may be the internet, and never on that address.
+/// The file with the address on which the nodes listened at the last start.
 const OWN_ADDRESS_FILE: &str = "own-address";
 
 /// The address of a host, from the inside and from the outside.
@@ -27,37 +24,60 @@ pub(crate) fn is_foreign(address: IpAddr) -> bool {
     address.is_ipv4() && UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
+/// Returns whether a foreign address may be that of a device which is down, as that of a VPN is early in a boot. If it
+/// counted as translated, the nodes would listen in another network, which may be the internet.
+///
+/// Earlier releases have not recorded the `last` address. After them, every address that VPNs use is in doubt.
+fn may_be_down(address: IpAddr, last: Option<&str>, data_dir: &Path) -> bool {
+    match (last, address) {
+        (Some(last), _) => last == address.to_string(),
+        (None, IpAddr::V4(ip)) => {
+            let is_shared_range = matches!(ip.octets(), [100, 64..=127, ..]);
+            (ip.is_private() || is_shared_range) && data_dir.join("nodes").exists()
+        }
+        (None, IpAddr::V6(_)) => false,
+    }
+}
+
 impl HostAddress {
     /// Returns an address that is not translated.
     pub(crate) fn direct(address: IpAddr) -> Self {
         HostAddress { local: address, published: address }
     }
 
-    /// Decides where the nodes listen if the settings give their address. `default` is their address without that setting.
-    ///
-    /// If the host has nothing to put in place of a foreign address, that address is returned, and listening on it fails.
-    pub(crate) fn of(given: IpAddr, default: IpAddr, data_dir: &Path) -> Self {
+    /// Decides where the nodes of a data directory listen, and records it. `given` is their address in the settings, and
+    /// `default` their address without that setting. Call it before the agents create their directories.
+    pub(crate) fn choose(given: Option<IpAddr>, default: IpAddr, data_dir: &Path) -> Self {
         let file = data_dir.join(OWN_ADDRESS_FILE);
-        let was_own = fs::read_to_string(&file).is_ok_and(|last| last == given.to_string());
-        if !is_foreign(given) {
-            if !was_own && let Err(error) = fs::write(&file, given.to_string()) {
-                tracing::warn!(%error, "cannot record that this host has the address {given}");
+        let last = fs::read_to_string(&file).ok();
+        let chosen = match given {
+            Some(given) if is_foreign(given) && may_be_down(given, last.as_deref(), data_dir) => {
+                tracing::warn!(
+                    "this host may have had the address {given} at its last start: bring that device up. If NAT \
+                     translates the address, run `truncate -s 0 {}`",
+                    file.display()
+                );
+                return Self::direct(given);
             }
-            return Self::direct(given);
+            Some(given) if is_foreign(given) => {
+                let is_usable = default.is_ipv4() && !default.is_loopback();
+                let local = if is_usable { Some(default) } else { machine::main_address() };
+                // Listening on the foreign address fails, with an error that names the setting.
+                let Some(local) = local else { return Self::direct(given) };
+                // It is a warning because a mistyped address looks the same.
+                tracing::warn!("this host does not have the address {given}, so NAT must forward its ports to {local}");
+                HostAddress { local, published: given }
+            }
+            Some(own) => Self::direct(own),
+            None => Self::direct(default),
+        };
+        let local = chosen.local.to_string();
+        if last.as_ref() != Some(&local)
+            && let Err(error) = fs::write(&file, local)
+        {
+            tracing::warn!(%error, "cannot record the address of this host");
         }
-        if was_own {
-            tracing::warn!(
-                "this host had the address {given} at an earlier start: bring its device up, or remove {} if NAT \
-                 translates the address now",
-                file.display()
-            );
-            return Self::direct(given);
-        }
-        let is_usable = default.is_ipv4() && !default.is_loopback();
-        let local = if is_usable { Some(default) } else { machine::main_address() };
-        let Some(local) = local else { return Self::direct(given) };
-        tracing::info!("this host does not have the address {given}, so NAT must forward its ports to {local}");
-        HostAddress { local, published: given }
+        chosen
     }
 
     /// Returns the published address if NAT translates it.
@@ -77,19 +97,30 @@ mod tests {
     #[test]
     fn a_foreign_address_is_published_and_the_default_one_is_bound() {
         let dir = tempfile::tempdir().expect("a directory");
-        let address = HostAddress::of(PUBLIC, PRIVATE, dir.path());
-        assert_eq!((address.local, address.translated()), (PRIVATE, Some(PUBLIC)));
-        assert_eq!(HostAddress::of(PUBLIC, PRIVATE, dir.path()), address, "the next start decides the same");
+        for _start in 0..2 {
+            let address = HostAddress::choose(Some(PUBLIC), PRIVATE, dir.path());
+            assert_eq!((address.local, address.translated()), (PRIVATE, Some(PUBLIC)));
+        }
     }
 
     #[test]
-    fn an_address_that_the_host_once_had_is_not_taken_for_a_translated_one() {
+    fn the_address_of_the_last_start_counts_as_translated_only_once_its_record_is_emptied() {
         let dir = tempfile::tempdir().expect("a directory");
-        let file = dir.path().join(OWN_ADDRESS_FILE);
-        let own = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        assert_eq!(HostAddress::of(own, PRIVATE, dir.path()), HostAddress::direct(own));
-        assert_eq!(fs::read_to_string(&file).expect("a record"), "127.0.0.1");
-        fs::write(&file, PUBLIC.to_string()).expect("written");
-        assert_eq!(HostAddress::of(PUBLIC, PRIVATE, dir.path()), HostAddress::direct(PUBLIC));
+        assert_eq!(HostAddress::choose(None, PUBLIC, dir.path()), HostAddress::direct(PUBLIC));
+        for _start in 0..2 {
+            assert_eq!(HostAddress::choose(Some(PUBLIC), PRIVATE, dir.path()), HostAddress::direct(PUBLIC));
+        }
+        fs::write(dir.path().join(OWN_ADDRESS_FILE), "").expect("emptied");
+        assert_eq!(HostAddress::choose(Some(PUBLIC), PRIVATE, dir.path()).local, PRIVATE);
+    }
+
+    #[test]
+    fn after_an_earlier_release_only_a_public_address_counts_as_translated() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let vpn = IpAddr::from([100, 64, 0, 5]);
+        assert!(!may_be_down(vpn, None, dir.path()), "a new directory has had no address");
+        fs::create_dir(dir.path().join("nodes")).expect("created");
+        assert!(may_be_down(vpn, None, dir.path()) && may_be_down(PRIVATE, None, dir.path()));
+        assert!(!may_be_down(PUBLIC, None, dir.path()));
     }
 }

@@ -366,10 +366,7 @@ async fn node_address(options: &NodeOptions, network: &NetworkSettings, data_dir
     // A node also starts while the name of its server cannot be resolved.
     let found = address_towards(&options.server).await.or_else(machine::main_address);
     let default = found.filter(|ip| *ip != Ipv4Addr::LOCALHOST).unwrap_or(loopback.into());
-    match options.address {
-        Some(given) => HostAddress::of(given, default, data_dir.path()),
-        None => HostAddress::direct(default),
-    }
+    HostAddress::choose(options.address, default, data_dir.path())
 }
 
 /// Returns the local address of the route to the server. It prefers IPv4, which pods and load balancers need.

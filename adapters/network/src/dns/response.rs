@@ -61,6 +61,9 @@ pub(super) fn respond_with(query: &[u8], zone: &Zone, transport: Transport, foll
         return Reply::Forward;
     }
     let kind = question.qtype();
+    if !matches!(kind, Rtype::A | Rtype::AAAA) && zone.has_only_addresses(name) {
+        return Reply::Forward;
+    }
     let chain = zone.follow(name);
     let aliases = || chain.iter().map(|target| RecordData::Alias((*target).to_owned()));
     let found = match (chain.last(), followed) {

@@ -228,3 +228,15 @@ fn an_alias_is_answered_with_the_addresses_of_its_target() {
     check(ask("outer", Rtype::A, Some(&upstream)), 2, &web);
     check(ask("outer", Rtype::A, Some(&[])), 1, &[]);
 }
+
+#[test]
+fn the_name_of_the_server_has_its_addresses_here_and_its_other_records_upstream() {
+    let mut zone = zone();
+    let address = Ipv4Addr::new(203, 0, 113, 7);
+    zone.put_server("Example.test.", vec![address.into()]);
+    let ask = |name: &str, kind| respond_with(&query(name, kind, None), &zone, Transport::Datagram, None);
+    let Reply::Response(response) = ask("example.test", Rtype::A) else { panic!("the query is not answered") };
+    assert_eq!(addresses(&response), (Rcode::NOERROR, false, vec![address]));
+    assert_eq!(ask("example.test", Rtype::MX), Reply::Forward);
+    assert_eq!(ask("www.example.test", Rtype::A), Reply::Forward);
+}

@@ -319,6 +319,11 @@ impl Zone {
             || self.outside_addresses(name).is_some()
     }
 
+    /// Returns whether this zone has only the addresses of a name, whose other records are at the resolvers of the host.
+    pub(super) fn has_only_addresses(&self, name: &str) -> bool {
+        self.servers.contains_key(name) && self.custom.addresses(name).is_none()
+    }
+
     fn is_in_domain(&self, name: &str) -> bool {
         name.strip_suffix(self.domain.as_str()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     }

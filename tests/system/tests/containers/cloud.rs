@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 const OTHER_PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
+const THIRD_PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
 const MOVED: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const NAME: &str = "k8s.team.test";
 const SECOND_NAME: &str = "api.team.test";
@@ -29,13 +30,13 @@ impl Names {
     fn new() -> Self {
         let names = Names(tempfile::tempdir().unwrap());
         std::fs::write(names.0.path().join("resolv.conf"), "nameserver 127.0.0.1\n").unwrap();
-        names.point_to(PUBLIC);
+        names.point_to(&[PUBLIC]);
         names
     }
 
-    fn point_to(&self, address: Ipv4Addr) {
-        let hosts = format!("127.0.0.1 localhost\n{address} {NAME} {SECOND_NAME}\n");
-        std::fs::write(self.0.path().join("hosts"), hosts).unwrap();
+    fn point_to(&self, addresses: &[Ipv4Addr]) {
+        let lines: Vec<String> = addresses.iter().map(|address| format!("{address} {NAME} {SECOND_NAME}\n")).collect();
+        std::fs::write(self.0.path().join("hosts"), format!("127.0.0.1 localhost\n{}", lines.concat())).unwrap();
     }
 
     /// Returns a script that runs a program with these names.
@@ -99,12 +100,13 @@ fn a_server_behind_nat_serves_a_masqueraded_agent_also_at_a_new_address() {
         check_pods(&k);
         check_published(&internet, &k, PUBLIC);
         check_ways_without_routes(&internet, &k);
+        has(&up.output(), &format!("NAT must forward its ports to {}", internet.private_address(0)));
 
         // A cloud machine gets another address when it is stopped and started.
         let far = k.json(&["get", "pod", "far"]);
         up.stop(Signal::TERM);
         internet.translate(0, MOVED);
-        names.point_to(MOVED);
+        names.point_to(&[MOVED]);
         let moved = options("a", MOVED, &["--tls-san", &format!("{NAME},{SECOND_NAME}")]);
         let up = SteerUp::start_binary(&steer, Options { data: Some(up.data()), ..moved });
         let k = up.kubectl();
@@ -186,8 +188,8 @@ fn check_ways_without_routes(internet: &Internet, k: &Kubectl) {
 #[test]
 #[ignore = "needs root"]
 fn servers_behind_nat_replicate_and_each_has_the_common_name() {
-    let internet = Internet::new("cloud-servers", 2);
-    for (host, public) in [PUBLIC, OTHER_PUBLIC].into_iter().enumerate() {
+    let internet = Internet::new("cloud-servers", 3);
+    for (host, public) in [PUBLIC, OTHER_PUBLIC, THIRD_PUBLIC].into_iter().enumerate() {
         internet.translate(host, public);
         internet.on(host, || enable_ufw(&PORTS));
     }
@@ -197,6 +199,8 @@ fn servers_behind_nat_replicate_and_each_has_the_common_name() {
         let first = SteerUp::start_binary(&steer, options("a", PUBLIC, &["--tls-san", NAME]));
         let on_first = first.kubectl().with_program(binary());
         let token = on_first.ok(&["cluster", "add", "--token-only"]);
+        // The first address of the name is silent, like that of a server which is switched off.
+        names.point_to(&[internet.private_address(0), PUBLIC]);
         let joining = options("b", OTHER_PUBLIC, &["--tls-san", NAME, "--join", &url(NAME), "--token", token.trim()]);
         let mut second = internet.on(1, || SteerUp::start_binary(&steer, joining));
         on_first.wait_for_output(TIMEOUT, &["cluster", "members"], &[&url(PUBLIC), &url(OTHER_PUBLIC)]);
@@ -212,8 +216,19 @@ fn servers_behind_nat_replicate_and_each_has_the_common_name() {
         k.wait_for(TIMEOUT, "node/b", r#"{.status.addresses[?(@.type=="ExternalIP")].address}"#, &MOVED.to_string());
 
         k.ok(&["create", "configmap", "written-on-a"]);
-        names.point_to(MOVED);
+        names.point_to(&[MOVED]);
         let on_second = names.kubectl(&first, NAME);
         on_second.wait_for_output(TIMEOUT, &["get", "configmaps"], &["written-on-a"]);
+
+        // Both nodes have only a private address, so their link needs a published one.
+        let agent = internet.on(2, || Agent::join_at(&first, "c", THIRD_PUBLIC.into()));
+        let addresses = format!("{} {THIRD_PUBLIC} c", internet.private_address(2));
+        k.wait_for(TIMEOUT, "node/c", "{.status.addresses[*].address}", &addresses);
+        let image = catalog::busybox().docker_archive(&["busybox:1"]);
+        load(binary(), &image, first.data().path());
+        load(binary(), &image, agent.data());
+        let far = with_spec(server("far", 0), json!({"nodeName": "c"}));
+        start(&k, &[far, pod("near", json!({"nodeName": "a"}), json!({}))]);
+        shell_until(&k, "near", &format!("timeout 3 wget -qO- {}", pod_ip(&k, "far")), "far");
     });
 }
