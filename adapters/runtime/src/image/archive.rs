@@ -1,7 +1,7 @@
 //! Images as tar archives: the OCI image layout, and the format of `docker save`. All operations
 //! block.
 
-use super::collection::{make_room, sweep};
+use super::collection::{make_room, sweep, with_obstacle};
 use super::compression::{BUFFER_BYTES, decompress, media_suffix};
 use super::digest::{Hashed, digest_of};
 use super::disk::{BLOBS, Disk, Record, file_name};
@@ -50,8 +50,10 @@ struct Room<'a> {
     disk: &'a Disk,
     collection_threshold: u8,
     protected: Option<FileLock>,
-    /// The digests of the content so far.
-    wanted: Vec<String>,
+    /// The digests of the files of the archive so far.
+    blobs: Vec<String>,
+    /// The digests of their unpacked layers.
+    layers: Vec<String>,
 }
 
 impl Room<'_> {
@@ -62,9 +64,13 @@ impl Room<'_> {
             other => return other,
         };
         drop(self.protected.take());
-        make_room(self.disk, self.collection_threshold, &self.wanted, &shortage)?;
+        let obstacle = make_room(self.disk, self.collection_threshold, &[&self.blobs[..], &self.layers].concat())?;
         self.protected = Some(self.disk.protect()?);
-        step()
+        if !self.blobs.iter().all(|digest| self.disk.path(BLOBS, digest).exists()) {
+            let message = format!("{shortage}; another process has removed the loaded part meanwhile: load it again");
+            return Err(ImageError::NoSpace(message));
+        }
+        step().map_err(|error| with_obstacle(error, obstacle))
     }
 }
 
@@ -75,7 +81,8 @@ pub(super) fn load(
     archive: impl Read,
     name: Option<&ImageReference>,
 ) -> Result<Vec<Image>, ImageError> {
-    let mut room = Room { disk, collection_threshold, protected: Some(disk.protect()?), wanted: Vec::new() };
+    let mut room =
+        Room { disk, collection_threshold, protected: Some(disk.protect()?), blobs: Vec::new(), layers: Vec::new() };
     let loaded = add_images(&mut room, archive, name);
     drop(room);
     sweep(disk, Duration::ZERO)?;
@@ -126,7 +133,7 @@ fn add_images(
         if !is_chosen {
             config.check_platform(&names.join(", "))?;
         }
-        room.wanted.extend(config.diff_ids().iter().cloned());
+        room.layers.extend(config.diff_ids().iter().cloned());
         room.retry(|| disk.unpack_all(&manifest))?;
         for name in names {
             let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
@@ -167,7 +174,7 @@ fn add_blobs(room: &mut Room<'_>, archive: impl Read) -> io::Result<BTreeMap<Pat
             let mut blob = Hashed::new(File::create(&scratch)?);
             entry.copy_to(&mut blob, |blob, bytes| io::copy(&mut io::repeat(0).take(bytes), blob).map(drop))?;
             fs::rename(scratch, disk.path(BLOBS, &blob.digest()))?;
-            room.wanted.push(blob.digest());
+            room.blobs.push(blob.digest());
             files.insert(path, Descriptor { digest: blob.digest(), size: entry.size, ..Descriptor::default() });
         }
         Ok(())

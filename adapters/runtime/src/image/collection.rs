@@ -47,27 +47,29 @@ fn unused(disk: &Disk) -> Result<Vec<Record>, ImageError> {
 
 /// Removes all unused images and the remains of interrupted pulls, for a pull or a load that lacks space. How much it
 /// lacks is unknown until its layers are unpacked. The caller must not protect the store. The content with the digests
-/// in `wanted` stays.
-///
-/// # Errors
-/// When nothing could be removed, with the message `shortage` and the reason.
-pub(super) fn make_room(disk: &Disk, threshold: u8, wanted: &[String], shortage: &str) -> Result<(), ImageError> {
-    let no_space = |reason: &str| Err(ImageError::NoSpace(format!("{shortage}; {reason}")));
+/// in `wanted` stays. Returns why there is no more room, for the error of an attempt that lacks space again.
+pub(super) fn make_room(disk: &Disk, threshold: u8, wanted: &[String]) -> Result<&'static str, ImageError> {
     let Some(lock) = wait_for_lock(disk)? else {
-        return no_space("unused images cannot be removed while another pull runs");
+        return Ok("unused images cannot be removed while another pull runs");
     };
-    let is_enabled = threshold < 100;
-    let images = if is_enabled { unused(disk)? } else { Vec::new() };
+    let (images, obstacle) = if threshold < 100 {
+        (unused(disk)?, "each remaining image was loaded, is in use, or was used in the last two minutes")
+    } else {
+        (Vec::new(), "unused images stay, since --image-gc-high-threshold is 100")
+    };
     for Record { image, .. } in &images {
         remove_name(disk, &image.name)?;
         tracing::info!(image = %image.name, "removed an unused image to make room for another");
     }
-    if remove_garbage(disk, &lock, Duration::ZERO, wanted)? > 0 {
-        Ok(())
-    } else if is_enabled {
-        no_space("no image can be removed: each was loaded, is in use, or was used in the last two minutes")
-    } else {
-        no_space("unused images stay, since --image-gc-high-threshold is 100")
+    remove_garbage(disk, &lock, Duration::ZERO, wanted)?;
+    Ok(obstacle)
+}
+
+/// Adds the result of [`make_room`] to an error for lack of space.
+pub(super) fn with_obstacle(error: ImageError, obstacle: &str) -> ImageError {
+    match error {
+        ImageError::NoSpace(shortage) => ImageError::NoSpace(format!("{shortage}; {obstacle}")),
+        other => other,
     }
 }
 
@@ -116,16 +118,11 @@ fn is_running(disk: &Disk, record: &Record) -> bool {
 /// while content is being added.
 pub(super) fn sweep(disk: &Disk, min_age: Duration) -> Result<bool, ImageError> {
     let Some(lock) = try_lock(disk)? else { return Ok(false) };
-    remove_garbage(disk, &lock, min_age, &[]).map(|_| true)
+    remove_garbage(disk, &lock, min_age, &[]).map(|()| true)
 }
 
-/// Removes the content without a name that is at least this old and not `wanted`. Returns the number of removed entries.
-fn remove_garbage(
-    disk: &Disk,
-    _exclusive: &FileLock,
-    min_age: Duration,
-    wanted: &[String],
-) -> Result<usize, ImageError> {
+/// Removes the content without a name that is at least this old and not `wanted`.
+fn remove_garbage(disk: &Disk, _exclusive: &FileLock, min_age: Duration, wanted: &[String]) -> Result<(), ImageError> {
     let mut kept: BTreeSet<String> = wanted.iter().map(|digest| file_name(digest).to_owned()).collect();
     for (_, Record { manifest, .. }) in disk.records()? {
         let config = disk.config(&manifest.config.digest).ok();
@@ -138,21 +135,20 @@ fn remove_garbage(
         let age = entry.metadata().and_then(|meta| meta.modified()).map(|time| time.elapsed().unwrap_or_default());
         !kept.contains(&*entry.file_name().to_string_lossy()) && age.is_ok_and(|age| age >= min_age)
     };
-    let mut removed = 0;
     for part in [BLOBS, LAYERS, PARTIAL] {
         let entries = fs::read_dir(disk.root.join(part)).map_err(|error| disk.failed(error))?;
         for entry in entries.flatten().filter(is_garbage) {
-            removed += usize::from(remove_entry(disk, part, &entry.path()).map_err(|error| disk.failed(error))?);
+            remove_entry(disk, part, &entry.path()).map_err(|error| disk.failed(error))?;
         }
     }
-    Ok(removed)
+    Ok(())
 }
 
-/// Removes an entry from a part of the store, unless it is a layer in use. Returns whether it is gone.
-fn remove_entry(disk: &Disk, part: &str, path: &Path) -> io::Result<bool> {
+/// Removes an entry from a part of the store, unless it is a layer in use.
+fn remove_entry(disk: &Disk, part: &str, path: &Path) -> io::Result<()> {
     match (part, path.is_dir()) {
-        (LAYERS, _) => disk.remove_layer(path),
-        (_, true) => disk.helper.remove_tree(path).map(|()| true),
-        (_, false) => fs::remove_file(path).map(|()| true),
+        (LAYERS, _) => disk.remove_layer(path).map(drop),
+        (_, true) => disk.helper.remove_tree(path),
+        (_, false) => fs::remove_file(path),
     }
 }

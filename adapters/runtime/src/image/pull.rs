@@ -1,7 +1,7 @@
 //! One pull: tries the servers and accounts in order, and fetches what the store lacks.
 
 use super::auth::host_credentials;
-use super::collection::{make_room, sweep};
+use super::collection::{make_room, sweep, with_obstacle};
 use super::confinement::TrustedServers;
 use super::disk::{BLOBS, Disk, Record};
 use super::download::{blocking, fetch_layer};
@@ -49,8 +49,8 @@ impl Pull {
     /// Pulls the image. If the disk lacks space, removes the unused images and tries again.
     pub(super) async fn run(&self) -> Result<Image, ImageError> {
         let mut result = self.try_servers().await;
-        if let Err(ImageError::NoSpace(shortage)) = result {
-            result = self.try_with_more_room(shortage).await;
+        if let Err(ImageError::NoSpace(_)) = &result {
+            result = self.try_with_more_room().await;
         }
         if let Err(ImageError::NoSpace(_)) = &result {
             // The fetched part would keep the disk full, and so have pods evicted.
@@ -60,12 +60,12 @@ impl Pull {
         result
     }
 
-    async fn try_with_more_room(&self, shortage: String) -> Result<Image, ImageError> {
+    async fn try_with_more_room(&self) -> Result<Image, ImageError> {
         let disk = self.disk.clone();
         let threshold = self.settings.collection_threshold;
         let wanted = self.wanted.lock().clone();
-        blocking(move || make_room(&disk, threshold, &wanted, &shortage)).await?;
-        self.try_servers().await
+        let obstacle = blocking(move || make_room(&disk, threshold, &wanted)).await?;
+        self.try_servers().await.map_err(|error| with_obstacle(error, obstacle))
     }
 
     async fn try_servers(&self) -> Result<Image, ImageError> {

@@ -1,18 +1,38 @@
 //! Collects the unused images of a node.
 
 use super::shared::Shared;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::pod::image_reference;
 use steersman_domain::ports::ImageStore;
 
-/// Interval between collections, as in the kubelet.
-const COLLECTION_INTERVAL: Duration = Duration::from_secs(300);
+/// Interval at which the images of the pods are marked as used. A store keeps an image for two minutes after a use.
+const USE_INTERVAL: Duration = Duration::from_secs(60);
+/// Those intervals between two collections: five minutes, as in the kubelet.
+const USES_PER_COLLECTION: u32 = 5;
 
 /// Runs until it is dropped.
 pub(super) async fn run(shared: Arc<Shared>, store: Arc<dyn ImageStore>) {
     loop {
-        shared.clock.sleep(COLLECTION_INTERVAL).await;
+        for _ in 0..USES_PER_COLLECTION {
+            shared.clock.sleep(USE_INTERVAL).await;
+            mark_as_used(&shared, &*store).await;
+        }
         collect(&*store).await;
+    }
+}
+
+/// Keeps the images that the pods may need again, although no container runs in them: those of init containers, and
+/// of containers that wait for a restart.
+async fn mark_as_used(shared: &Shared, store: &dyn ImageStore) {
+    let mut images = BTreeSet::new();
+    for (_, pod) in shared.registry.all().into_iter().filter(|(_, pod)| !pod.is_terminal()) {
+        let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
+        images.extend(containers.filter_map(|container| image_reference(container).ok()));
+    }
+    for image in &images {
+        let _reported_by_the_next_start = store.find(image).await;
     }
 }
 

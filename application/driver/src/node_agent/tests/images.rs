@@ -3,12 +3,12 @@
 use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
 use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
 use serde_json::json;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
-use steersman_domain::ports::RegistryCredential;
+use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential};
 use steersman_domain::testing::ManualClock;
-use steersman_domain::{Kind, Object, Pod};
+use steersman_domain::{ImageReference, Kind, Object, Pod};
 
 const POD: &str = r#"{"containers":[{"name":"a","image":"app:1"}]}"#;
 
@@ -129,4 +129,48 @@ async fn the_secrets_of_a_pod_open_the_registry() {
         r#"{"imagePullSecrets":[{"name":"gone"},{"name":"s"}],"containers":[{"name":"a","image":"app:1"}]}"#,
     );
     fixture.until("p", |p| p.is_ready()).await;
+}
+
+/// A store that records its lookups.
+struct Watched {
+    images: Arc<SimulatedImages>,
+    lookups: Mutex<Vec<String>>,
+}
+
+#[async_trait::async_trait]
+impl ImageStore for Watched {
+    async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError> {
+        self.lookups.lock().unwrap().push(reference.to_string());
+        self.images.find(reference).await
+    }
+
+    async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError> {
+        self.images.pull(request, progress).await
+    }
+
+    async fn list(&self) -> Result<Vec<Image>, ImageError> {
+        self.images.list().await
+    }
+
+    async fn remove(&self, reference: &ImageReference) -> Result<bool, ImageError> {
+        self.images.remove(reference).await
+    }
+
+    async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError> {
+        self.images.collect_garbage().await
+    }
+}
+
+#[tokio::test]
+async fn the_image_of_a_pod_is_used_every_minute() {
+    let (fixture, images) = fixture();
+    images.publish("app:1".parse().unwrap(), PublishedImage::default());
+    let watched = Arc::new(Watched { images, lookups: Mutex::default() });
+    *fixture.runtime.images.lock().unwrap() = Some(watched.clone());
+    fixture.create_pod("web", POD);
+    advance(&fixture, 30).await;
+    fixture.until("web", Pod::is_ready).await;
+    watched.lookups.lock().unwrap().clear();
+    advance(&fixture, 120).await;
+    assert_eq!(*watched.lookups.lock().unwrap(), ["docker.io/library/app:1"; 2]);
 }

@@ -60,17 +60,20 @@ fn a_pull_that_finds_no_room_says_so_and_leaves_nothing() {
     let registry = Registry::start();
     let mirror = Registry::start();
     mirror.push("new:1", &image(2));
+    registry.push("other:1", &image(4));
     let script = r#"
         image pull $REGISTRY/old:1
         image pull $REGISTRY/new:1 --registry-mirror $REGISTRY=http://MIRROR || true
         age
         image pull $REGISTRY/new:1 --image-gc-high-threshold 100 || true
+        # A container holds such a lock on each layer of its image.
+        flock --shared data/images/layers/*/fs "$steer" image pull $REGISTRY/other:1 --data-dir data || true
         echo "kept: $(image list -o name), $(ls data/images/blobs | wc -l) blobs, $(ls data/images/partial | wc -l) parts"
     "#;
     let output = run(&registry, &script.replace("MIRROR", &mirror.host()));
-    has(&output, "MiB are free; no image can be removed: each was loaded, is in use, or was used in the last two");
+    assert_eq!(output.matches("MiB are free; each remaining image was loaded, is in use").count(), 2, "{output}");
     has(&output, "MiB are free; unused images stay, since --image-gc-high-threshold is 100");
     has(&output, &format!("kept: {}/old:1, 2 blobs, 0 parts", registry.host()));
     let manifests = registry.take_requests().iter().filter(|request| request.path.contains("/new/manifests/")).count();
-    assert_eq!(manifests, 1, "only the pull without a mirror asks the registry");
+    assert_eq!(manifests, 2, "only the two attempts without a mirror ask the registry");
 }
