@@ -10,22 +10,25 @@ use std::path::Path;
 /// appending. A line that is written between the end of the copy and the truncation is lost.
 ///
 /// # Errors
-/// When the log cannot be opened, copied or truncated. If only the copy fails, as on a full disk, the log is still
-/// truncated.
+/// When the log cannot be opened, copied or truncated. A log that cannot be copied, as on a full disk, keeps its content
+/// until it has twice the size.
 pub fn rotate_in_place(path: &Path, max_bytes: u64) -> io::Result<()> {
-    if path.metadata()?.len() < max_bytes {
+    let bytes = path.metadata()?.len();
+    if bytes < max_bytes {
         return Ok(());
     }
     let mut log = File::options().read(true).write(true).open(path)?;
-    let backup =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(path.with_added_extension("1"));
-    let mut backup = match backup {
-        Ok(backup) => backup,
-        Err(error) => return log.set_len(0).and(Err(error)),
+    let backup = path.with_added_extension("1");
+    let mut backup = File::options().write(true).create(true).truncate(true).mode(0o600).open(backup);
+    let copied = match &mut backup {
+        Ok(backup) => io::copy(&mut log, backup).map(drop),
+        Err(error) => Err(error.kind().into()),
     };
-    let copied = io::copy(&mut log, &mut backup);
-    log.set_len(0)?;
-    copied.map(drop)
+    // The backup is still open, since closing it may take long enough for further lines.
+    if copied.is_ok() || bytes / 2 >= max_bytes {
+        log.set_len(0)?;
+    }
+    copied
 }
 
 #[cfg(test)]
@@ -48,12 +51,14 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_cannot_be_copied_is_still_limited() {
+    fn a_log_that_cannot_be_copied_is_emptied_at_twice_the_size() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.log");
         fs::write(&path, "a long line").unwrap();
         fs::create_dir(directory.path().join("a.log.1")).unwrap();
         rotate_in_place(&path, 10).unwrap_err();
+        assert_eq!(fs::read(&path).unwrap(), b"a long line");
+        rotate_in_place(&path, 5).unwrap_err();
         assert_eq!(fs::read(path).unwrap(), b"");
     }
 }
