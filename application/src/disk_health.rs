@@ -7,9 +7,8 @@ use steersman_domain::{Condition, PodStatus, Str, Time};
 
 /// The reason of the condition `Ready` of a node whose disk has failed.
 pub const DISK_FAILURE: &str = "DiskFailure";
-/// Time after which a check hangs. A busy disk stores one block within seconds, and Linux repeats a command to a
-/// disk after 30 seconds.
-pub const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a check hangs. Linux reports a task as hung after the same time.
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Interval between checks of a disk that works.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -19,15 +18,13 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(2);
 const ERRORS_TO_FAIL: u32 = 3;
 /// Consecutive checks that a failed disk must pass.
 const PASSES_TO_RECOVER: u32 = 5;
-/// Time within which a failed disk must pass each of them. A disk near [`CHECK_TIMEOUT`] would soon fail again.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CheckResult {
-    /// The disk has stored the data within this time.
-    Passed(Duration),
+    /// The disk has stored the data within [`CHECK_TIMEOUT`].
+    Passed,
     /// The disk has given an error, which the text describes.
     Failed(Str),
     /// The check has not ended within [`CHECK_TIMEOUT`], as the text describes.
@@ -46,9 +43,9 @@ impl DiskHealth {
     /// Records the result of a check.
     pub fn observe(&mut self, result: CheckResult) {
         match result {
-            CheckResult::Passed(took) => {
+            CheckResult::Passed => {
                 self.errors = 0;
-                self.passes = if took <= RECOVERY_TIMEOUT { self.passes.saturating_add(1) } else { 0 };
+                self.passes = self.passes.saturating_add(1);
                 if self.passes >= PASSES_TO_RECOVER {
                     self.failure = None;
                 }
@@ -107,15 +104,14 @@ pub fn withhold_readiness(status: &mut PodStatus, previous: &PodStatus, now: Tim
 mod tests {
     use super::*;
 
-    /// Returns the state after each check, with `x` for a failure. The checks are `.` for a quick pass, `s` for a slow
-    /// one, `e` for an error and `h` for a hang.
+    /// Returns the state after each check, with `x` for a failure. The checks are `.` for a pass, `e` for an error
+    /// and `h` for a hang.
     fn states(checks: &str) -> String {
         let mut health = DiskHealth::default();
         let mut states = String::new();
         for check in checks.chars() {
             health.observe(match check {
-                '.' => CheckResult::Passed(Duration::from_millis(5)),
-                's' => CheckResult::Passed(Duration::from_secs(59)),
+                '.' => CheckResult::Passed,
                 'e' => CheckResult::Failed("error".into()),
                 _ => CheckResult::Hangs("hangs".into()),
             });
@@ -125,13 +121,13 @@ mod tests {
     }
 
     #[test]
-    fn single_errors_and_slow_checks_are_no_failure() {
-        assert_eq!(states("e.ee.ssssss"), "...........");
+    fn single_errors_are_no_failure() {
+        assert_eq!(states("e.ee.e"), "......");
     }
 
     #[test]
-    fn a_failure_ends_after_five_quick_passes_in_a_row() {
+    fn a_failure_ends_after_five_passes_in_a_row() {
         assert_eq!(states("eee....."), "..xxxxx.");
-        assert_eq!(states("h....e....s....."), "xxxxxxxxxxxxxxx.");
+        assert_eq!(states("h....e....h....."), "xxxxxxxxxxxxxxx.");
     }
 }

@@ -2,12 +2,14 @@
 //! `steersman_application::disk_health` decides.
 
 use super::shared::Shared;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::disk_health::{CHECK_TIMEOUT, CheckResult, DiskHealth};
 use steersman_domain::ports::{DiskCheck, Runtime};
 use steersman_domain::{Str, Uid};
 use tokio::sync::watch;
+
+/// Number of sleeps that make up the timeout of a check.
+const TIMEOUT_STEPS: u32 = 30;
 
 /// The sandbox of a pod that is gone.
 type Leftover = (Arc<dyn Runtime>, Uid);
@@ -57,26 +59,38 @@ pub(super) async fn run(shared: Arc<Shared>, disks: Vec<Arc<dyn DiskCheck>>) {
 /// Checks the disks in turn. A check that hangs is reported at once, and then awaited: it occupies a thread, and so
 /// would each further one.
 async fn check_all(shared: &Shared, disks: &[Arc<dyn DiskCheck>], health: &mut DiskHealth) -> CheckResult {
-    let started = shared.clock.monotonic();
     for disk in disks {
         let directory = disk.directory().display().to_string();
-        let mut check = pin!(disk.check());
-        let checked = tokio::select! {
+        let mut check = disk.check();
+        let in_time = tokio::select! {
             biased;
-            checked = &mut check => checked,
-            () = shared.clock.sleep(CHECK_TIMEOUT) => {
+            checked = &mut check => Some(checked),
+            () = wait_for_timeout(shared) => None,
+        };
+        match in_time {
+            Some(Ok(())) => {}
+            Some(Err(error)) => {
+                return CheckResult::Failed(format!("its disk fails: cannot write to {directory}: {error}").into());
+            }
+            None => {
                 let seconds = CHECK_TIMEOUT.as_secs();
                 let message = format!("its disk hangs: a write to {directory} has not ended within {seconds}s");
-                health.observe(CheckResult::Hangs(message.into()));
+                let hangs = CheckResult::Hangs(message.into());
+                health.observe(hangs.clone());
                 publish(shared, health);
-                check.await
+                let _too_late = check.await;
+                return hangs;
             }
-        };
-        if let Err(error) = checked {
-            return CheckResult::Failed(format!("its disk fails: cannot write to {directory}: {error}").into());
         }
     }
-    CheckResult::Passed(shared.clock.monotonic().saturating_sub(started))
+    CheckResult::Passed
+}
+
+/// Waits for [`CHECK_TIMEOUT`] in steps. A pause of the whole process or machine then counts as one step only.
+async fn wait_for_timeout(shared: &Shared) {
+    for _ in 0..TIMEOUT_STEPS {
+        shared.clock.sleep(CHECK_TIMEOUT / TIMEOUT_STEPS).await;
+    }
 }
 
 /// Tells the other tasks of a change.

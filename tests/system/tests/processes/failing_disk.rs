@@ -74,6 +74,5 @@ fn a_node_is_not_ready_while_its_disk_fails() {
     wait_for_failure("Input/output error");
     k.ok(&["delete", "pods", "--selector=app=web", "--timeout=90s"]);
     until(TIMEOUT, "the process of the deleted pod has ended", || serving(&version).is_empty(), || why(&up));
-    let placed = k.ok(&["get", "pods", "--output=jsonpath={.items[*].spec.nodeName}"]);
-    assert_eq!(placed.trim(), "", "the replacement gets no node");
+    k.wait_for_output(TIMEOUT, &["get", "pods", "--output=jsonpath={.items[*].status.conditions}"], &["Unschedulable"]);
 }

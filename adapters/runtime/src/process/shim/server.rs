@@ -193,7 +193,8 @@ impl Shim {
             let mut reader = inotify::Reader::new(watch.as_fd(), &mut space);
             while reader.next().is_ok() {}
         }
-        if !self.dir.join(layout::SHIM).exists() {
+        // An error of the disk is no reason to end the pod.
+        if self.dir.join(layout::SHIM).try_exists().is_ok_and(|exists| !exists) {
             self.shut_down(None);
         }
     }

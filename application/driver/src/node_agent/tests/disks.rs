@@ -118,12 +118,12 @@ async fn a_deleted_pod_goes_although_its_files_stay_until_the_disk_works() {
 #[tokio::test]
 async fn a_disk_that_hangs_fails_and_gets_no_further_check_meanwhile() {
     let (fixture, disk) = start().await;
-    disk.set(Behavior::Takes(150));
-    advance(&fixture, 75).await;
+    disk.set(Behavior::Takes(200));
+    advance(&fixture, 135).await;
     let message = node_readiness(&fixture).message;
-    assert_eq!(message.as_str(), "its disk hangs: a write to /data has not ended within 60s");
+    assert_eq!(message.as_str(), "its disk hangs: a write to /data has not ended within 120s");
     disk.set(Behavior::Works);
-    advance(&fixture, 75).await;
+    advance(&fixture, 65).await;
     assert_eq!(disk.checks.load(Ordering::Relaxed), 1);
     assert!(!node_readiness(&fixture).is_true());
     advance(&fixture, 25).await;
@@ -133,10 +133,21 @@ async fn a_disk_that_hangs_fails_and_gets_no_further_check_meanwhile() {
 #[tokio::test]
 async fn a_slow_disk_changes_nothing() {
     let (fixture, disk) = start().await;
-    disk.set(Behavior::Takes(55));
-    for _ in 0..200 {
+    disk.set(Behavior::Takes(110));
+    for _ in 0..260 {
         advance(&fixture, 1).await;
         assert!(node_readiness(&fixture).is_true());
     }
     assert_eq!(disk.checks.load(Ordering::Relaxed), 3);
+}
+
+#[tokio::test]
+async fn a_pause_of_the_process_is_no_hang() {
+    let (fixture, disk) = start().await;
+    disk.set(Behavior::Takes(602));
+    advance(&fixture, 11).await;
+    disk.set(Behavior::Works);
+    fixture.advance(Duration::from_secs(600)).await;
+    assert_eq!(disk.checks.load(Ordering::Relaxed), 1, "the check is in flight");
+    assert!(node_readiness(&fixture).is_true());
 }
