@@ -224,7 +224,7 @@ fn a_pod_that_is_not_fenced_is_not_replaced_while_its_deletion_is_unconfirmed() 
             assert_eq!(env.state().await.get::<Pod>("db-0").expect("there").metadata.uid, before.metadata.uid);
             env.cut(&before.spec.node_name, false);
             let is_new = |pod: &Pod| pod.is_ready() && pod.metadata.uid != before.metadata.uid;
-            env.until("it is replaced", |s| s.get::<Pod>("db-0").is_some_and(|pod| is_new(pod))).await;
+            env.until("it is replaced", |s| s.get::<Pod>("db-0").is_some_and(is_new)).await;
             drop(watch);
         },
         |_| {},
