@@ -45,8 +45,9 @@ fn events_are_limited_by_the_size_of_the_history_and_by_their_ttl() {
             create_event(cluster, &format!("event-{number}")).await;
         }
         cluster.sleep(100 * SECOND).await;
-        assert_eq!(cluster.snapshot().all::<Event>().count(), 1024);
-        assert!(!has_event(cluster, "event-75") && has_event(cluster, "event-76"));
+        let count = cluster.snapshot().all::<Event>().count();
+        assert!((896..=1024).contains(&count), "{count}");
+        assert!(!has_event(cluster, "event-75") && has_event(cluster, "event-204"));
         cluster.sleep(30 * SECOND).await;
         assert_eq!(cluster.snapshot().all::<Event>().count(), 0);
     };

@@ -114,7 +114,8 @@ impl Reconciler for Housekeeping {
         if fresh.len() > max_others {
             next = Duration::ZERO;
             outcome.why.push(format!("there are more than {} events", self.max_events));
-            outcome.writes.extend(surplus(fresh, max_others).map(|event| delete(event)));
+            // With room, so that the next event does not cause another pass over all of them.
+            outcome.writes.extend(surplus(fresh, max_others - max_others / 8).map(|event| delete(event)));
         }
         outcome.requeue_after(next.max(MIN_PASS_INTERVAL));
         outcome
@@ -254,20 +255,20 @@ mod tests {
 
     #[test]
     fn the_oldest_events_above_the_limit_are_deleted_before_they_expire() {
-        let snapshot = snapshot_with([40, 30, 20, 10, 0]);
-        let newest = snapshot.objects(Kind::Event).last().expect("there are five");
-        let after = Arc::new(Stored::new(newest.key(), Revision(5), newest.clone()));
+        let snapshot = snapshot_with((0..10).rev());
+        let newest = snapshot.objects(Kind::Event).last().expect("there are ten");
+        let after = Arc::new(Stored::new(newest.key(), Revision(10), newest.clone()));
         let created = Change::Put { before: None, after };
-        assert_eq!(Housekeeping::default().max_events(5).triggers(&created, &snapshot), []);
+        assert_eq!(Housekeeping::default().max_events(10).triggers(&created, &snapshot), []);
 
-        let mut housekeeping = Housekeeping::default().max_events(3);
+        let mut housekeeping = Housekeeping::default().max_events(8);
         assert_eq!(housekeeping.triggers(&created, &snapshot), [Housekeeping::events_key()]);
         let outcome = housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW);
         let gone = outcome.writes.iter().map(|w| match w {
             Write::Delete(key, _) => key.name.to_string(),
             other => panic!("only deletions: {other:?}"),
         });
-        assert_eq!(gone.collect::<Vec<_>>(), ["e0", "e1"]);
+        assert_eq!(gone.collect::<Vec<_>>(), ["e0", "e1", "e2"]);
     }
 
     #[test]
