@@ -27,6 +27,8 @@ class Process:
     # Without the pages of files, which the kernel can drop at any time.
     kib: int
     command: str
+    # In ticks since the boot.
+    started: int
 
 
 def tolerance(series: str) -> Tolerance:
@@ -38,7 +40,8 @@ def read_process(directory: Path) -> Process:
     kib = sum(int(status.get(name, "0").split()[0]) for name in ("RssAnon", "RssShmem", "VmSwap"))
     command = (directory / "cmdline").read_bytes().decode(errors="replace")
     name = status["Name"].strip()
-    return Process(int(directory.name), int(status["PPid"]), name, int(status["Threads"]), kib, command)
+    started = int((directory / "stat").read_text().rpartition(")")[2].split()[19])
+    return Process(int(directory.name), int(status["PPid"]), name, int(status["Threads"]), kib, command, started)
 
 
 def processes(host: Host) -> list[Process]:
@@ -109,11 +112,12 @@ def measure(host: Host, sysroot: Path) -> dict[str, int]:
     running = processes(host)
     sample: Counter[str] = Counter(processes=len(running), threads=sum(process.threads for process in running))
     for name in DAEMONS:
-        # A new child of `steer` has its name for a moment.
+        # A new child has the name of its parent for a moment.
         copies = [process for process in running if process.name == name]
         if not copies:
             raise RuntimeError(f"{host.directory.name} has no process {name}: see {host.directory}")
-        daemon = max(copies, key=lambda process: process.kib)
+        daemon = min(copies, key=lambda process: process.started)
+        sample[f"{name} pid"] = daemon.pid
         sample[f"{name} KiB"] = daemon.kib
         sample[f"{name} descriptors"] = len(list((PROC / f"{daemon.pid}/fd").iterdir()))
         if name in ("steer", "steer-router"):

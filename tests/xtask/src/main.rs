@@ -77,7 +77,7 @@ usage: cargo xtask TASK
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
                     as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts
-  soak [--minutes N] [--round-seconds N]
+  soak [--minutes N] [--round-seconds N] [--memory MIB]
                     as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
                     files still grow in the second half
   gateway [--test NAME]
