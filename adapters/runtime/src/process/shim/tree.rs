@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     fn process(parent: u32, session: u32) -> ProcessStat {
-        ProcessStat { state: b'S', parent, session, start_time: 0 }
+        ProcessStat { state: b'S', parent, session, cpu_time: 0, start_time: 0 }
     }
 
     #[test]
