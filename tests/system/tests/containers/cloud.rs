@@ -142,7 +142,7 @@ fn check_pods(k: &Kubectl) {
         shell_until(k, from, &request, &format!("{}]", pod_ip(k, from)));
         // A routed `connect` succeeds only if the server has accepted it.
         for api in ["$KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT", "kubernetes 443"] {
-            shell_until(k, from, &format!("timeout 3 nc {api} -e echo reached"), "reached");
+            shell_until(k, from, &format!("timeout 3 nc {api} -e true && echo reached"), "reached");
         }
     }
     assert_eq!(shell(k, "far", "echo $KUBERNETES_SERVICE_HOST"), NAME);
