@@ -160,7 +160,7 @@ impl NetworkProcess {
             let successor = loop {
                 tokio::time::sleep(delay).await;
                 delay = RESTART.after(delay);
-                match self.launch(&mut config, keys(&mut identity), entropy).await {
+                match self.launch(&mut config, keys(&self.keys, &mut identity), entropy).await {
                     Ok(successor) => break successor,
                     Err(error) => tracing::error!("{error}"),
                 }
@@ -182,7 +182,7 @@ impl NetworkProcess {
         let proven_at = tokio::time::Instant::now() + PROBATION;
         loop {
             tokio::select! {
-                Ok(()) = identity.changed() => drop(child.send(&keys(identity)).await),
+                Ok(()) = identity.changed() => drop(child.send(&keys(&self.keys, identity)).await),
                 () = tokio::time::sleep_until(proven_at), if problem.is_some() => *problem = None,
                 status = child.receive() => match status {
                     Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
