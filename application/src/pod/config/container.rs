@@ -4,7 +4,7 @@
 use super::env::Environment;
 use super::error::ConfigError;
 use super::expand::expand_within;
-use super::files::confined_path;
+use super::files::{confined_path, without_current_dir};
 use super::oom_score::oom_score;
 use crate::pod::roles::{Role, find_container, init_role, starts_once};
 use crate::sandbox::Budget;
@@ -131,7 +131,7 @@ pub(in crate::pod) fn limits(container: &Container, pids_limit: i64) -> Limits {
 fn sub_path(mount: &VolumeMount, variables: &Variables<'_>) -> Result<PathBuf, ConfigError> {
     let expression = mount.sub_path_expr();
     if expression.is_empty() {
-        return Ok(PathBuf::from(mount.sub_path.as_str()));
+        return Ok(without_current_dir(&mount.sub_path));
     }
     // Otherwise pods whose paths differ only by that variable would share a directory.
     let missing = Cell::new(None);
@@ -178,8 +178,18 @@ mod tests {
             sub_path(&mount, &Variables::new(&Pod::default(), &environment)).map_err(|error| error.0)
         };
         assert_eq!(with("web"), Ok("web/logs".into()));
+        assert_eq!(with("./web"), Ok("web/logs".into()));
         assert!(with("").unwrap_err().contains("missing value for POD"));
         assert!(["..", "/etc"].iter().all(|value| with(value).unwrap_err().contains("outside of its volume")));
+    }
+
+    #[test]
+    fn a_sub_path_may_begin_with_a_dot() {
+        let environment = Environment { variables: Vec::new(), skipped: Vec::new() };
+        for (written, expected) in [("./data/", "data"), (".", ""), (".config", ".config")] {
+            let mount = VolumeMount { sub_path: written.into(), ..VolumeMount::default() };
+            assert_eq!(sub_path(&mount, &Variables::new(&Pod::default(), &environment)), Ok(expected.into()));
+        }
     }
 
     #[test]

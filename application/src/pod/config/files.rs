@@ -108,10 +108,16 @@ pub(super) fn mode_bits(mode: Option<i32>) -> u32 {
 
 /// Returns a relative path that stays inside the volume.
 pub(super) fn confined_path(path: &Str) -> Result<PathBuf, ConfigError> {
-    let inside = !path.is_empty() && Path::new(path.as_str()).components().all(|c| matches!(c, Component::Normal(_)));
+    let plain = without_current_dir(path);
+    let inside = !plain.as_os_str().is_empty() && plain.components().all(|c| matches!(c, Component::Normal(_)));
     if inside {
-        Ok(PathBuf::from(path.as_str()))
+        Ok(plain)
     } else {
         Err(ConfigError(format!("{path:?} is outside of its volume: use a relative path without '..'")))
     }
+}
+
+/// Returns a path without its components `.`, which charts often begin a path with.
+pub(super) fn without_current_dir(path: &str) -> PathBuf {
+    Path::new(path).components().filter(|part| *part != Component::CurDir).collect()
 }

@@ -5,7 +5,8 @@ use super::error::ConfigError;
 use super::files::{FileProjection, config_map_files, downward_api_files, secret_files};
 use super::sources::Sources;
 use crate::sandbox::{Budget, memory_volume_size};
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::VolumeContent;
@@ -190,7 +191,16 @@ fn projected(
             )));
         }
     }
-    Ok(VolumeContent::Files { files, secret: has_secret })
+    Ok(VolumeContent::Files { files: last_of_each_path(files), secret: has_secret })
+}
+
+/// Lets the file of a later source replace that of an earlier one, which is how charts override their defaults.
+fn last_of_each_path(mut files: Vec<(PathBuf, Vec<u8>, u32)>) -> Vec<(PathBuf, Vec<u8>, u32)> {
+    let mut seen = BTreeSet::new();
+    files.reverse();
+    files.retain(|(path, ..)| seen.insert(path.clone()));
+    files.reverse();
+    files
 }
 
 /// The type determines whether a missing directory is created. A missing file is created with the
@@ -291,6 +301,7 @@ mod tests {
             volume_content(&pod, &serde_json::from_value(volume).expect("a volume"), &sources(), &context)
         };
         let all = json!([
+            {"configMap": {"name": "m", "items": [{"key": "b", "path": "./conf/a"}]}},
             {"configMap": {"name": "m", "items": [{"key": "a", "path": "conf/a"}]}},
             {"secret": {"name": "none", "optional": true}},
             {},
