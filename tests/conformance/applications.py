@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import secrets
 import subprocess
 import sys
 import time
@@ -14,7 +15,7 @@ from typing import Any
 
 import images
 from cluster import ADDRESSES, TIMEOUT, Cluster, Word, prepare, stop, wait
-from oci import Registry, layer
+from oci import Entry, Registry, layer
 
 MANIFESTS = Path(__file__).resolve().parent / "manifests"
 NODES = {"first", "second"}
@@ -22,6 +23,12 @@ NODES = {"first", "second"}
 RATES = (50, 4)
 # Each pod responds with its name.
 NGINX_SETTINGS = "user www-data;\nevents {}\nhttp { access_log off; server { listen 80; return 200 $hostname; } }\n"
+# The images whose command is not their name.
+COMMANDS = {
+    "nginx": ["nginx", "-g", "daemon off; pid /tmp/nginx.pid;"],
+    "seaweedfs": ["weed", "-logtostderr"],
+    "jupyterhub": ["python3"],
+}
 
 
 @dataclass(frozen=True)
@@ -31,27 +38,49 @@ class Pod:
     address: str
 
 
-def write_images(tools: Path, directory: Path) -> None:
-    """Writes the images. `tools` has Debian's packages in `sysroot`, and `PATH` has the programs of conda-forge."""
+def python_files(root: Path, prefix: Path) -> dict[str, Entry]:
+    """Returns an installation of Python at /opt/python, with the parts of Debian's C library that its modules need."""
+    libraries = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1")
+    entries = images.programs(root, *(f"{images.LIBRARIES[0]}/{name}" for name in libraries))
+    entries["usr/local/bin/python3"] = Entry(link="/opt/python/bin/python3")
+    for path in (*(prefix / "bin").iterdir(), *(prefix / "lib").rglob("*"), *(prefix / "share").glob("jupyter*/**/*")):
+        target = f"opt/python/{path.relative_to(prefix)}"
+        if path.is_symlink():
+            entries[target] = Entry(link=str(path.readlink()))
+        elif path.is_file() and path.suffix != ".a":
+            entries[target] = images.file(path)
+    return entries
+
+
+def write_images(tools: Path, directory: Path, applications: list[str]) -> None:
+    """Writes the images that the manifests of some applications name.
+
+    `tools` has Debian's packages in `sysroot` and JupyterHub in `jupyter`. `PATH` has the programs of conda-forge.
+    """
     root = tools / "sysroot"
     templates = (root / "usr/share/prometheus/alertmanager").glob("*.tmpl")
-    contents = {
-        "nginx": {**images.nginx_files(root), "etc/nginx/nginx.conf": images.text(NGINX_SETTINGS)},
-        "node-exporter": images.programs(root, "bin/node-exporter=usr/bin/prometheus-node-exporter"),
-        "alertmanager": {
+    contents: dict[str, Callable[[], dict[str, Entry]]] = {
+        "nginx": lambda: {**images.nginx_files(root), "etc/nginx/nginx.conf": images.text(NGINX_SETTINGS)},
+        "node-exporter": lambda: images.programs(root, "bin/node-exporter=usr/bin/prometheus-node-exporter"),
+        "alertmanager": lambda: {
             **images.programs(root, "bin/alertmanager=usr/bin/prometheus-alertmanager", "usr/bin/amtool"),
             **{str(path.relative_to(root)): images.file(path) for path in templates},
         },
-        "traefik": images.static_programs("traefik"),
+        "traefik": lambda: images.static_programs("traefik"),
         # Debian's build has no service discovery for Kubernetes.
-        "prometheus": images.static_programs("prometheus"),
-        "etcd": images.static_programs("etcd", "etcdctl"),
+        "prometheus": lambda: images.static_programs("prometheus"),
+        "etcd": lambda: images.static_programs("etcd", "etcdctl"),
+        "seaweedfs": lambda: images.static_programs("weed"),
+        "kube-scheduler": lambda: images.static_programs("kube-scheduler"),
+        "jupyterhub": lambda: python_files(root, tools / "jupyter"),
     }
+    manifests = "".join((MANIFESTS / f"{name}.yaml").read_text() for name in applications)
     base = images.base_layer(root)
     for name, files in contents.items():
-        command = [name, "-g", "daemon off; pid /tmp/nginx.pid;"] if name == "nginx" else [name]
-        # A debug build needs over a minute to decompress Traefik.
-        Registry(directory).add(f"{name}:test", [base, layer(files, compressed=False)], Entrypoint=command)
+        if f"/{name}:test" in manifests:
+            # A debug build needs over a minute to decompress Traefik.
+            layers = [base, layer(files(), compressed=False)]
+            Registry(directory).add(f"{name}:test", layers, Entrypoint=COMMANDS.get(name, [name]))
 
 
 def expect(subject: str, actual: object, expected: object) -> None:
@@ -229,8 +258,67 @@ def etcd(cluster: Cluster) -> str:
     return "each member has the writes of all three"
 
 
+def call(cluster: Cluster, service: str, path: str, *options: str) -> str:
+    """Sends a request from the second host to the first port of a Service. Returns the body, also that of an error."""
+    address = kubectl(cluster, "get", "service", service, "--output=jsonpath={.spec.clusterIP}:{.spec.ports[0].port}")
+    retries = ("--retry", "20", "--retry-delay", "1", "--retry-connrefused")
+    return cluster.second.run("curl", "--silent", "--max-time", "60", *retries, *options, f"http://{address}{path}")
+
+
+def seaweedfs(cluster: Cluster) -> str:
+    ready_pods(cluster, "weed-master", 1)
+    spread_pods(cluster, "weed-volume", 2)
+    ready_pods(cluster, "weed-filer", 1)
+    content = secrets.token_hex(20_000)
+
+    def upload() -> object:
+        response = json.loads(call(cluster, "weed-filer", "/files/first", "--form", f"file={content};filename=first"))
+        return response.get("error") or response["size"]
+
+    # The master assigns no volume before both servers have registered.
+    eventually("size of the upload", upload, len(content))
+    kubectl(cluster, "delete", "pods", "--selector=app in (weed-filer, weed-volume)")
+    spread_pods(cluster, "weed-volume", 2)
+    ready_pods(cluster, "weed-filer", 1)
+    eventually("the file is intact", lambda: call(cluster, "weed-filer", "/files/first") == content, True)
+    return "a file outlasts the pods of its filer and of both volume servers"
+
+
+def jupyterhub(cluster: Cluster) -> str:
+    ready_pods(cluster, "user-scheduler", 1)
+    ready_pods(cluster, "hub", 1)
+    users = ("ann", "bob")
+
+    def hub(method: str, path: str, body: object = None) -> Any:
+        options = ("--request", method, "--header", "Authorization: token token-of-the-test")
+        response = call(cluster, "hub", path, *options, *(("--data", json.dumps(body)) if body else ()))
+        return json.loads(response or "null")
+
+    def servers() -> list[list[bool]]:
+        return [[one["ready"] for one in hub("GET", f"/hub/api/users/{user}")["servers"].values()] for user in users]
+
+    def start_notebooks() -> dict[str, str]:
+        for user in users:
+            hub("POST", f"/hub/api/users/{user}/server")
+        eventually("readiness of the users' servers", servers, [[True]] * len(users))
+        return {pod.name: pod.node for pod in spread_pods(cluster, "notebook", len(users))}
+
+    nodes = start_notebooks()
+    for user in users:
+        claim = json.loads(kubectl(cluster, "get", "pvc", f"claim-{user}", "--output=json"))
+        selected = claim["metadata"]["annotations"].get("volume.kubernetes.io/selected-node")
+        expect(f"node that kube-scheduler has selected for {user}", selected, nodes[f"jupyter-{user}"])
+        hub("PUT", f"/user/{user}/api/contents/name.txt", {"type": "file", "format": "text", "content": user})
+        hub("DELETE", f"/hub/api/users/{user}/server")
+    eventually("servers after their stop", servers, [[]] * len(users))
+    expect("nodes at the second start", start_notebooks(), nodes)
+    files = tuple(hub("GET", f"/user/{user}/api/contents/name.txt").get("content") for user in users)
+    expect("files of the users", files, users)
+    return "kube-scheduler places a user with a new claim on each host, and both find their files again"
+
+
 # Each has its manifest of the same name, and returns a summary.
-APPLICATIONS = {check.__name__: check for check in (ingress, prometheus, alertmanager, etcd)}
+APPLICATIONS = {check.__name__: check for check in (ingress, prometheus, alertmanager, etcd, seaweedfs, jupyterhub)}
 
 
 def passes(cluster: Cluster, name: str) -> bool:
@@ -262,11 +350,12 @@ def main() -> None:
     options = arguments()
     prepare(options.output)
     registry = options.output / "registry"
-    write_images(options.tools, registry)
+    applications = list(dict.fromkeys(options.only or APPLICATIONS))
+    write_images(options.tools, registry, applications)
     print(f"-- running the applications; logs are in {options.output}", flush=True)
     with ExitStack() as stack:
         cluster = Cluster(stack, options.output, options, registry)
-        results = [passes(cluster, name) for name in dict.fromkeys(options.only or APPLICATIONS)]
+        results = [passes(cluster, name) for name in applications]
     sys.exit(0 if all(results) else 1)
 
 
