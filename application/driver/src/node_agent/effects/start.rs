@@ -31,6 +31,8 @@ pub(in crate::node_agent) async fn start(
 ) {
     let ContainerTarget { runtime, container, attempt, .. } = &start;
     let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
+    let is_restart = *attempt > 0;
+    let was_fenced = is_restart && context.shared.fence.fatal_silence(&context.pod).is_some();
     let image = match runtime.images() {
         Some(store) => match image::provide(&context, &*store, container).await {
             Ok(image) => Some(image),
@@ -42,7 +44,12 @@ pub(in crate::node_agent) async fn start(
         Some(mut ready) => ready.wait_for(|ready| *ready).await.is_ok(),
         None => false,
     };
-    context.shared.fence.wait_until_admitted(&context, &**runtime, *attempt > 0).await;
+    context.shared.fence.wait_until_admitted(&context, &**runtime, is_restart).await;
+    // At the time of the stop, no server would have received the event.
+    if was_fenced {
+        let message = format!("Container {} was stopped, because its node reached no server", container.name);
+        context.record_event(EventRecord::warning("Fenced", &container.name, message));
+    }
     let (mut spec, options) = match prepare(&context, &start, image).await {
         Ok(prepared) => prepared,
         Err(block) => {

@@ -67,7 +67,8 @@ async fn a_pod_starts_without_a_refused_token_and_gets_it_later() {
 #[tokio::test]
 async fn tokens_are_renewed_once_after_a_jump_of_the_clock() {
     let fixture = agent(None);
-    let spec = r#"{"containers":[{"name":"c"}],"volumes":[{"name":"v","projected":{"sources":[
+    let spec = r#"{"containers":[{"name":"c","volumeMounts":[{"name":"v","mountPath":"/v"}]}],
+        "volumes":[{"name":"v","projected":{"sources":[
         {"serviceAccountToken":{"path":"t"}}]}}]}"#;
     run(&fixture, spec).await;
     for (jump, expected) in [(10, 1), (-10, 1), (3600, 2), (0, 2), (-300, 3), (0, 3), (-400 * 86_400, 4)] {

@@ -2,7 +2,6 @@
 //! server. A stop that nobody has asked for is a warning, which the log shows by default.
 
 use super::Worker;
-use crate::node_agent::events::EventRecord;
 use steersman_application::pod::TerminationCause;
 use steersman_domain::Str;
 use steersman_domain::meta::condition;
@@ -53,18 +52,16 @@ impl Worker {
         }
     }
 
-    /// Reports the end of a container if fencing has caused it. The runtime does that by itself.
+    /// Logs the end of a container if fencing has caused it. The runtime does that by itself.
     pub(super) fn log_fencing(&self, container: &Str) {
         let Some(silence) = self.shared.fence.fatal_silence(&self.pod) else { return };
-        let message = format!(
-            "no server has responded for {} s, and the cluster may start this pod on another node. To keep it running, \
-             let it tolerate node.kubernetes.io/unreachable without tolerationSeconds",
+        tracing::warn!(
+            namespace = %self.pod.metadata.namespace,
+            pod = %self.pod.metadata.name,
+            %container,
+            "stopped a container: no server has responded for {} s, and the cluster may start this pod on another node. To \
+             keep it running, let it tolerate node.kubernetes.io/unreachable without tolerationSeconds",
             silence.as_secs()
         );
-        let namespace = &self.pod.metadata.namespace;
-        let pod = &self.pod.metadata.name;
-        tracing::warn!(%namespace, %pod, %container, "stopped a container: {message}");
-        let event = EventRecord::warning("Fenced", container, format!("Stopped container {container}: {message}"));
-        self.shared.record_event(&self.pod, event);
     }
 }
