@@ -211,6 +211,8 @@ mod tests {
         let blocking = async move {
             let problems = during_the_poll.lock().unwrap().after(MAX_CHECKS, CHECK_INTERVAL);
             assert_eq!(problems, [Arc::from("the loop slow is blocked")]);
+            // A problem lasts as long as any copy of its text.
+            drop(problems);
             pending::<()>().await;
         };
         let mut task = supervisor.once("slow", Box::pin(blocking));
