@@ -100,13 +100,13 @@ fn each_process_is_replaced_or_continued_under_load() {
             let pid = only(&up, name);
             assert!(signal(pid, fault));
             logs(&up, line);
+            why_until(&up, true);
             ends(&up, pid);
             ends(&up, network);
             are_served(&clients, &up);
         }
 
         drop(relayed);
-        why_until(&up, true);
 
         assert!(signal(shim, Signal::STOP));
         logs(&up, "pod default/web: a signal has stopped its shim");
