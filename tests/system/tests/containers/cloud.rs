@@ -125,8 +125,9 @@ fn start_applications(k: &Kubectl) {
     let ingress =
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "far"}, "spec": spec});
     apply(k, &[service("near", ports), balancer, ingress]);
-    let near = with_spec(server("near", 0), json!({"nodeName": "a"}));
-    let far = with_spec(server("far", 0), json!({"nodeName": "b"}));
+    // Without links, `KUBERNETES_SERVICE_HOST` is the server of the node, as in every namespace but `default`.
+    let near = with_spec(server("near", 0), json!({"nodeName": "a", "enableServiceLinks": false}));
+    let far = with_spec(server("far", 0), json!({"nodeName": "b", "enableServiceLinks": false}));
     let speaker = pod("speaker", json!({"nodeName": "b"}), json!({"command": ["sh", "-c", "echo hello; sleep 600"]}));
     start(k, &[near, far, speaker]);
 }
