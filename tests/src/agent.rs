@@ -27,6 +27,7 @@ pub struct Agent {
     data: Arc<tempfile::TempDir>,
     name: String,
     token: String,
+    log: tempfile::NamedTempFile,
 }
 
 impl Agent {
@@ -110,8 +111,16 @@ impl Agent {
         }
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", data.path());
         command.env("HTTPS_PROXY", crate::steer::NO_INTERNET);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Agent { child: child.expect("steer starts"), data, name: name.to_owned(), token: token.to_owned() }
+        let log = tempfile::NamedTempFile::new().expect("a temporary file");
+        let stderr = log.reopen().expect("the file exists");
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn();
+        Agent { child: child.expect("steer starts"), data, name: name.to_owned(), token: token.to_owned(), log }
+    }
+
+    /// Returns what the agent has logged so far.
+    #[must_use]
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.log.path()).unwrap_or_default()
     }
 
     /// Returns the data directory.

@@ -15,6 +15,7 @@ mod host_check;
 mod hosts;
 mod identity;
 mod leave_pods;
+mod missing_server;
 mod node_pages;
 mod postgres;
 mod power;
