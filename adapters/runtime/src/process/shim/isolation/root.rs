@@ -114,7 +114,14 @@ fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Resul
         options.push_str(",userxattr");
     }
     let mount = directory.join("mount");
-    rustix::mount::mount("overlay", &mount, "overlay", flags, CString::new(options)?.as_c_str())?;
+    let options = CString::new(options)?;
+    let mut mounted = rustix::mount::mount("overlay", &mount, "overlay", flags, options.as_c_str());
+    // After any failed write to the disk, Linux refuses `volatile` until a sync has reported that error.
+    if mounted == Err(rustix::io::Errno::IO) {
+        let _earlier_error = rustix::fs::syncfs(fs::File::open(directory)?);
+        mounted = rustix::mount::mount("overlay", &mount, "overlay", flags, options.as_c_str());
+    }
+    mounted?;
     let root = Tree(open(&mount)?);
     implied::restore(&root, layers, &lower)?;
     Ok(root)
