@@ -154,6 +154,10 @@ async fn sqlite_acknowledges_no_write_that_the_disk_fails_to_store() {
     check_failed_sync(Backend::Sqlite).await;
 }
 
+/// The errors of a restart on a damaged file system. In a slow run, ext4 also fails to write its own tables, and then
+/// turns read-only.
+const IO_ERRORS: [&str; 3] = ["Input/output error", "disk I/O error", "Read-only file system"];
+
 /// The kernel may evict the pages that it failed to store at any time. ext4 then cannot read the
 /// file, and a server rightly refuses to start. Such a run says nothing about the restart.
 async fn check_failed_sync(backend: Backend) {
@@ -184,7 +188,7 @@ async fn try_failed_sync(backend: Backend) -> Option<()> {
     assert_eq!(names(&admin).await, made);
     // The next server finds data in the page cache that is not on disk. Data that it returns must
     // still become durable.
-    let is_io_error = |text: &String| text.contains("Input/output error") || text.contains("disk I/O error");
+    let is_io_error = |text: &String| IO_ERRORS.iter().any(|error| text.contains(error));
     let up = match catch_unwind(AssertUnwindSafe(|| backend.restart(up, || {}))) {
         Ok(up) => up,
         Err(panic) if panic.downcast_ref().is_some_and(is_io_error) => return None,

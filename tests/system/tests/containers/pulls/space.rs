@@ -74,6 +74,7 @@ fn a_pull_that_finds_no_room_says_so_and_leaves_nothing() {
     assert_eq!(output.matches("MiB are free; each remaining image was loaded, is in use").count(), 2, "{output}");
     has(&output, "MiB are free; unused images stay, since --image-gc-high-threshold is 100");
     has(&output, &format!("kept: {}/old:1, 2 blobs, 0 parts", registry.host()));
-    let manifests = registry.take_requests().iter().filter(|request| request.path.contains("/new/manifests/")).count();
+    let manifests =
+        registry.take_requests().iter().filter(|request| request.path.ends_with("/new/manifests/1")).count();
     assert_eq!(manifests, 2, "only the two attempts without a mirror ask the registry");
 }
