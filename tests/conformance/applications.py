@@ -39,14 +39,18 @@ class Pod:
 
 
 def python_files(root: Path, prefix: Path) -> dict[str, Entry]:
-    """Returns an installation of Python at /opt/python, with the parts of Debian's C library that its modules need."""
-    libraries = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1")
-    entries = images.programs(root, *(f"{images.LIBRARIES[0]}/{name}" for name in libraries))
+    """Returns an installation of Python at /opt/python, with the libraries of Debian that its modules need."""
+    libraries = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libstdc++.so.6", "libutil.so.1")
+    entries = images.libraries(root, *libraries)
     entries["usr/local/bin/python3"] = Entry(link="/opt/python/bin/python3")
     for path in (*(prefix / "bin").iterdir(), *(prefix / "lib").rglob("*"), *(prefix / "share").glob("jupyter*/**/*")):
         target = f"opt/python/{path.relative_to(prefix)}"
         if path.is_symlink():
             entries[target] = Entry(link=str(path.readlink()))
+        elif path.suffix == ".pyc":
+            # Layers have no times, so the compiled modules would be outdated. This flag of PEP 552 skips the check.
+            compiled = path.read_bytes()
+            entries[target] = Entry(compiled[:4] + (1).to_bytes(4, "little") + compiled[8:])
         elif path.is_file() and path.suffix != ".a":
             entries[target] = images.file(path)
     return entries
@@ -286,6 +290,7 @@ def seaweedfs(cluster: Cluster) -> str:
 
 def jupyterhub(cluster: Cluster) -> str:
     ready_pods(cluster, "user-scheduler", 1)
+    spread_pods(cluster, "puller", 2)
     ready_pods(cluster, "hub", 1)
     users = ("ann", "bob")
 

@@ -81,9 +81,17 @@ def programs(root: Path, *paths: str) -> dict[str, Entry]:
             entries[target] = file(root / source)
             section = subprocess.check_output(["readelf", "--dynamic", root / source], text=True)
             for name in re.findall(r"NEEDED.*\[(.*)\]", section):
-                found = next(f"{folder}/{name}" for folder in LIBRARIES if (root / folder / name).exists())
-                pending.append((f"{LIBRARIES[0]}/{name}", found))
+                pending.append((f"{LIBRARIES[0]}/{name}", find_library(root, name)))
     return entries
+
+
+def find_library(root: Path, name: str) -> str:
+    return next(f"{folder}/{name}" for folder in LIBRARIES if (root / folder / name).exists())
+
+
+def libraries(root: Path, *names: str) -> dict[str, Entry]:
+    """Returns libraries below `root` with those that they need."""
+    return programs(root, *(f"{LIBRARIES[0]}/{name}={find_library(root, name)}" for name in names))
 
 
 def static_programs(*names: str) -> dict[str, Entry]:

@@ -42,6 +42,18 @@ spec:
         volumeMounts: [{name: config, mountPath: /config}]
         readinessProbe: {httpGet: {scheme: HTTPS, port: 10259, path: /readyz}, periodSeconds: 1}
 ---
+# Pulls the users' image to each host ahead of them.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: puller}
+spec:
+  selector: {matchLabels: {app: puller}}
+  template:
+    metadata: {labels: {app: puller}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: pause, image: "127.0.0.1:5055/jupyterhub:test", command: [sleep, inf]}]
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: hub}
@@ -74,6 +86,7 @@ data:
     c.JupyterHub.spawner_class = "kubespawner.KubeSpawner"
     c.KubeSpawner.image = "127.0.0.1:5055/jupyterhub:test"
     c.KubeSpawner.cmd = ["/opt/python/bin/jupyterhub-singleuser"]
+    c.KubeSpawner.start_timeout = 300
     c.KubeSpawner.http_timeout = 180
     c.KubeSpawner.scheduler_name = "user-scheduler"
     c.KubeSpawner.extra_labels = {"app": "notebook"}
@@ -112,4 +125,4 @@ spec:
         args: [-m, jupyterhub, --config=/config/jupyterhub_config.py]
         workingDir: /tmp
         volumeMounts: [{name: config, mountPath: /config}]
-        readinessProbe: {httpGet: {port: 8081, path: /hub/health}, periodSeconds: 1}
+        readinessProbe: {httpGet: {port: 8081, path: /hub/health}, periodSeconds: 1, timeoutSeconds: 10}

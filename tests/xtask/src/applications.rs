@@ -11,10 +11,11 @@ use anyhow::Result;
 use std::process::{Command, Stdio};
 
 /// The Debian packages of the registry, and those that the images are made of.
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 9] = [
     "busybox",
     "coreutils",
     "docker-registry",
+    "libstdc++6",
     "nginx",
     "procps",
     "prometheus-alertmanager",
