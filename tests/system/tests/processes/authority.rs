@@ -178,7 +178,7 @@ fn a_step_is_refused_while_something_depends_on_the_old_authority() {
     let agent = Agent::join(&up, "far");
     k.wait_for_output(TIMEOUT, &["get", "nodes"], &["far", " Ready"]);
     let start_agent = agent.crash();
-    token(&up);
+    let _unused = token(&up);
     k.ok(&["create", "serviceaccount", "robot"]);
     let secret = r#"{"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": "robot", "annotations": {"kubernetes.io/service-account.name": "robot"}}}"#;
