@@ -23,7 +23,8 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// Allocations, their bytes, and the bytes that stay allocated. Each is about a tenth above the count.
 const BUDGETS: [(&str, [usize; 3]); 4] = [
     ("create", [164, 45_000, 4_250]),
-    ("get", [28, 6_000, 0]),
+    // A get keeps nothing. The bytes are those of the timers that run out in the same seconds.
+    ("get", [28, 6_000, 12]),
     ("apply", [262, 65_600, 3_950]),
     ("pod start", [697, 161_000, 29_900]),
 ];
