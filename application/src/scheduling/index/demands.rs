@@ -12,6 +12,8 @@ use steersman_domain::{Pod, Shared};
 
 /// Maximum number of demands cached between batches. Above it the cache is cleared.
 const MAX_DEMANDS: usize = 8192;
+/// The same limit for a cluster with few pods. Each demand holds on to a pod, which may be long gone.
+const MIN_DEMANDS: usize = 64;
 
 /// Hashes the parts of a pod that define its demand; shared parts by their address.
 fn fingerprint(pod: &Pod) -> u64 {
@@ -169,9 +171,9 @@ impl Demands {
         &mut self.list[index]
     }
 
-    /// Clears the cache if it is over its limit.
-    pub(crate) fn trim(&mut self) {
-        if self.list.len() >= MAX_DEMANDS {
+    /// Clears the cache if it is over its limit, which follows the number of placed pods.
+    pub(crate) fn trim(&mut self, placed: usize) {
+        if self.list.len() >= (2 * placed).clamp(MIN_DEMANDS, MAX_DEMANDS) {
             self.clear();
         }
     }

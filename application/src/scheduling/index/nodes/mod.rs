@@ -223,7 +223,7 @@ impl Nodes {
 
     /// Applies changes of runtime classes: drops the results that depend on them.
     pub(crate) fn update_context(&mut self, runtimes: &RuntimeClasses) {
-        self.demands.trim();
+        self.demands.trim(self.slots.len());
         if self.context_version != runtimes.version() {
             self.context_version = runtimes.version();
             self.demands.clear();
