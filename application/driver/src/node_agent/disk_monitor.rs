@@ -2,45 +2,12 @@
 //! `steersman_application::disk_health` decides.
 
 use super::shared::Shared;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use steersman_application::disk_health::{CHECK_TIMEOUT, CheckResult, DiskHealth};
-use steersman_domain::ports::{DiskCheck, Runtime};
-use steersman_domain::{Str, Uid};
-use tokio::sync::watch;
+use steersman_domain::ports::DiskCheck;
 
 /// Number of sleeps that make up the timeout of a check.
 const TIMEOUT_STEPS: u32 = 30;
-
-/// The sandbox of a pod that is gone.
-type Leftover = (Arc<dyn Runtime>, Uid);
-
-/// The state that the monitor shares with the other tasks of the agent.
-#[derive(Default)]
-pub(super) struct DiskState {
-    failure: watch::Sender<Option<Str>>,
-    /// Sandboxes whose files the failed disk could not remove. No pod starts meanwhile, which limits their number.
-    leftovers: Mutex<Vec<Leftover>>,
-}
-
-impl DiskState {
-    /// Returns the description of the failure, or `None` if the disks work.
-    pub(super) fn failure(&self) -> Option<Str> {
-        self.failure.borrow().clone()
-    }
-
-    pub(super) fn subscribe(&self) -> watch::Receiver<Option<Str>> {
-        self.failure.subscribe()
-    }
-
-    /// Leaves the removal of a sandbox without running containers until the disk works again.
-    pub(super) fn remove_later(&self, runtime: Arc<dyn Runtime>, pod: Uid) {
-        self.leftovers().push((runtime, pod));
-    }
-
-    fn leftovers(&self) -> MutexGuard<'_, Vec<Leftover>> {
-        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Runs until it is dropped.
 pub(super) async fn run(shared: Arc<Shared>, disks: Vec<Arc<dyn DiskCheck>>) {
@@ -98,7 +65,7 @@ fn publish(shared: &Shared, health: &DiskHealth) {
     if shared.disk_state.failure().as_ref() == health.failure() {
         return;
     }
-    shared.disk_state.failure.send_replace(health.failure().cloned());
+    shared.disk_state.set_failure(health.failure().cloned());
     for (inbox, _) in shared.registry.all() {
         inbox.wake();
     }
@@ -110,8 +77,7 @@ fn publish(shared: &Shared, health: &DiskHealth) {
 }
 
 async fn remove_leftovers(shared: &Shared) {
-    let leftovers = std::mem::take(&mut *shared.disk_state.leftovers());
-    for (runtime, pod) in leftovers {
+    for (runtime, pod) in shared.disk_state.take_leftovers() {
         if let Err(error) = runtime.remove_sandbox(&pod).await {
             tracing::warn!(%pod, %error, "cannot remove the files of a deleted pod, retrying");
             shared.disk_state.remove_later(runtime, pod);

@@ -4,13 +4,12 @@
 //! agent confirms with the API that it still belongs to this node. [`steersman_application::fencing`]
 //! describes how the cluster suspends this for a pod.
 
-use super::context::Context;
 use super::guarded::guarded;
 use super::registry::Registry;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Client};
 use steersman_application::fencing::{RECEIPTS, is_fenced, lifetime, receipt};
 use steersman_application::pod::grace;
 use steersman_domain::ports::{Clock, Runtime, RuntimeError};
@@ -94,13 +93,19 @@ impl LeaseFence {
     }
 
     /// Waits until a container of the pod may start: at once, unless the pod is unique.
-    pub(super) async fn wait_until_admitted(&self, context: &Context, runtime: &dyn Runtime, is_restart: bool) {
-        let Context { shared, pod, .. } = context;
+    pub(super) async fn wait_until_admitted(
+        &self,
+        pod: &Arc<Pod>,
+        registry: &Registry,
+        client: &dyn Client,
+        runtime: &dyn Runtime,
+        is_restart: bool,
+    ) {
         if !pod.is_unique() {
             return;
         }
         // Fencing may be suspended or resumed during the wait.
-        let newest = || shared.registry.view(&pod.metadata.uid).map_or_else(|| pod.clone(), |view| view.pod);
+        let newest = || registry.view(&pod.metadata.uid).map_or_else(|| pod.clone(), |view| view.pod);
         let mut renewals = self.last.subscribe();
         loop {
             // Marked as seen before the request, so that a renewal in between is not missed.
@@ -110,7 +115,7 @@ impl LeaseFence {
                 let _renewed = renewals.changed().await;
                 continue;
             }
-            match shared.client.get(&pod.key()).await {
+            match client.get(&pod.key()).await {
                 Ok(stored) => {
                     if let Some(current) = stored.typed::<Pod>()
                         && current.metadata.uid == pod.metadata.uid

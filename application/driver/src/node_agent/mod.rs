@@ -11,6 +11,7 @@ mod claim_directories;
 mod config;
 mod context;
 mod disk_monitor;
+mod disk_state;
 mod effects;
 mod events;
 mod evictions;
@@ -203,7 +204,7 @@ impl Agent {
             registry: Arc::new(Registry::default()),
             last_usage: std::sync::Mutex::default(),
             disks: watch::Sender::default(),
-            disk_state: disk_monitor::DiskState::default(),
+            disk_state: disk_state::DiskState::default(),
             authorities: watch::Sender::default(),
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),

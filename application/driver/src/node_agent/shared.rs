@@ -3,7 +3,7 @@
 
 use super::claim_directories::ClaimDirectories;
 use super::config::AgentConfig;
-use super::disk_monitor::DiskState;
+use super::disk_state::DiskState;
 use super::events::EventRecord;
 use super::lease_fence::LeaseFence;
 use super::registry::Registry;

@@ -44,7 +44,8 @@ pub(in crate::node_agent) async fn start(
         Some(mut ready) => ready.wait_for(|ready| *ready).await.is_ok(),
         None => false,
     };
-    context.shared.fence.wait_until_admitted(&context, &**runtime, is_restart).await;
+    let shared = &context.shared;
+    shared.fence.wait_until_admitted(&context.pod, &shared.registry, &*shared.client, &**runtime, is_restart).await;
     // At the time of the stop, no server would have received the event.
     if was_fenced {
         let message = format!("Container {} was stopped, because its node reached no server", container.name);
