@@ -17,7 +17,7 @@ kind: Pod
 metadata: {name: keeper}
 spec:
   volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
-  containers: [{name: a, command: [sleep, 'SECONDS']}]
+  containers: [{name: a, command: [sleep, 'SECONDS'], volumeMounts: [{name: data, mountPath: /var/run/data}]}]
 ";
 
 #[test]
