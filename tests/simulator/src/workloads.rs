@@ -13,7 +13,9 @@ use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, 
 use steersman_application::fencing::ONE_SERVER;
 use steersman_application::snapshot::Snapshot as Cluster;
 use steersman_domain::ports::Clock as _;
-use steersman_domain::{Deployment, Key, Kind, Node, NodeLedger, Object, Pod, ReplicaSet, StatefulSet, Stored, Taint};
+use steersman_domain::{
+    Deployment, Key, Kind, LOCAL_PROVISIONER, Node, NodeLedger, Object, Pod, ReplicaSet, StatefulSet, Stored, Taint,
+};
 use steersman_driver::virtual_time::SeededRng;
 
 const REPLICAS: i32 = 4;
@@ -36,7 +38,7 @@ fn template(app: &str, version: &str, cpu: &str) -> Value {
     json!({"metadata": {"labels": {"app": app}}, "spec": {"containers": [container], "tolerations": tolerations}})
 }
 
-fn manifests() -> [(Kind, Value); 5] {
+fn manifests() -> [(Kind, Value); 6] {
     let selector = |app: &str| json!({"matchLabels": {"app": app}});
     let named = |name: &str| json!({"name": name, "namespace": "default"});
     let rolling = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 1}});
@@ -57,11 +59,16 @@ fn manifests() -> [(Kind, Value); 5] {
         json!({"metadata": named(name), "spec": spec})
     });
     plain["spec"]["template"]["spec"]["tolerations"] = json!([]);
-    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let class = json!({"metadata": {"name": "local"}, "provisioner": LOCAL_PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer"});
+    let size = json!({"requests": {"storage": "1Gi"}});
+    let claim = json!({"storageClassName": "local", "accessModes": ["ReadWriteOnce"], "resources": size});
+    local["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "data", "mountPath": "/data"}]);
     local["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
     let budget = json!({"metadata": named("web"), "spec": {"minAvailable": 2, "selector": selector("web")}});
     // The budget exists before the pods it covers.
     [
+        (Kind::StorageClass, class),
         (Kind::PodDisruptionBudget, budget),
         (Kind::Deployment, web),
         (Kind::StatefulSet, db),
@@ -71,7 +78,7 @@ fn manifests() -> [(Kind, Value); 5] {
 }
 
 fn key(kind: Kind, name: &str) -> Key {
-    Key::new(kind, "default", name)
+    if kind == Kind::StorageClass { Key::cluster(kind, name) } else { Key::new(kind, "default", name) }
 }
 
 /// A user of the cluster.
