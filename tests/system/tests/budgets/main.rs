@@ -23,8 +23,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// Allocations, their bytes, and the bytes that stay allocated. Each is about a tenth above the count.
 const BUDGETS: [(&str, [usize; 3]); 4] = [
     ("create", [164, 45_000, 4_250]),
-    // A get keeps nothing. The bytes are those of the timers that run out in the same seconds.
-    ("get", [28, 6_000, 12]),
+    ("get", [28, 6_000, 0]),
     ("apply", [262, 65_600, 3_950]),
     ("pod start", [697, 161_000, 29_900]),
 ];
@@ -92,7 +91,9 @@ fn allocations_stay_within_their_budgets() {
 }
 
 fn frequent_work_stays_within_its_budget() {
-    let mut simulation = Simulation::builder().nodes(4, size(64, 256)).untraced().start().expect("it starts");
+    // A heartbeat within the seconds of a count would add its entries in the history.
+    let builder = Simulation::builder().nodes(4, size(64, 256)).heartbeat(Duration::from_secs(300));
+    let mut simulation = builder.untraced().start().expect("it starts");
     let mut counts = Vec::new();
     for method in [Method::POST, Method::GET, Method::PATCH] {
         counts.push(simulation.run(async |cluster| count_requests(cluster, method).await).expect("it ends"));
