@@ -1,7 +1,7 @@
 //! The replacement of the cluster's certificate authority, as objects and the API show it.
 //!
 //! Once all servers have entered a [`Stage`], one of them writes the announcement, a ConfigMap that nodes may read. It
-//! is only a signal: whoever may edit that ConfigMap must not decide what nodes trust, so they ask a server for the
+//! is only a signal: an editor of that ConfigMap must not decide what nodes trust, so they ask a server for the
 //! certificates. Each node then confirms them with annotations of its Node, upon which its agent replaces the tokens
 //! and the `ca.crt` of its pods.
 
@@ -43,7 +43,7 @@ pub enum Stage {
 pub struct StageRequest {
     /// The stage to enter.
     pub stage: Stage,
-    /// Whether to leave dependents behind. Servers and nodes are never left behind.
+    /// Leaves dependents behind. Servers and nodes are never left behind.
     #[serde(default)]
     pub force: bool,
 }

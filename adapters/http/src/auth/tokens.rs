@@ -154,7 +154,10 @@ impl Tokens {
             return Some(verified.clone());
         }
         let token = Jwt::parse(token)?;
-        let claims = Claims::deserialize(&token.claims).ok().filter(|_| token.is_signed_by(&keys.public))?;
+        if !token.is_signed_by(&keys.public) {
+            return None;
+        }
+        let claims = Claims::deserialize(&token.claims).ok()?;
         let is_of_other = token.is_signed_by(&keys.of_other);
         let verified = Arc::new(Verified { is_of_other, identity: identity(&claims), claims });
         let mut cache = cache();

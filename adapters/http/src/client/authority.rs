@@ -33,7 +33,7 @@ pub(crate) struct ServerReport {
     pub(crate) stage: Stage,
     /// The fingerprints of the trusted authorities. The first one issues.
     pub(crate) trusted: Vec<String>,
-    /// Whether all certificates of the server belong to this stage.
+    /// True if all certificates of the server belong to this stage.
     pub(crate) is_confirmed: bool,
     pub(crate) outdated_clients: Vec<String>,
 }

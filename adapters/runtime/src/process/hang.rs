@@ -43,7 +43,10 @@ struct Sample {
 impl Sample {
     /// Returns `None` if the process has ended.
     fn of(process: &ProcessId) -> Option<Self> {
-        let stat = ProcessStat::read(process.pid).ok().filter(|_| process.is_alive())?;
+        let stat = ProcessStat::read(process.pid).ok()?;
+        if !process.is_alive() {
+            return None;
+        }
         let state = if stat.state == b'T' {
             State::Stopped
         } else if thread_states(process.pid)?.iter().all(|state| *state == b'S') {

@@ -127,7 +127,7 @@ impl LeaseFence {
                 }
                 // A delete event will follow.
                 Err(ApiError::NotFound(_)) => {}
-                // Nobody replaces a pod that is not fenced, so a restart is as safe as running on.
+                // A pod that is not fenced is never replaced, so a restart is as safe as running on.
                 Err(ApiError::Unavailable(_) | ApiError::Late(_)) if is_restart && !is_fenced(&newest()) => return,
                 Err(error) => tracing::debug!(pod = %pod.metadata.name, %error, "cannot confirm that a pod belongs to \
                     this node"),

@@ -127,7 +127,8 @@ impl Storage {
         let suitable = MatchingVolumes::of(claim, prebound.chain(snapshot.volumes_of("", "")));
         let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
         let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
-        if let Some(class) = class.filter(|_| waits)
+        if waits
+            && let Some(class) = class
             && let Some(selected) = meta.annotations.get(SELECTED_NODE)
         {
             return self.provision_on_selected(snapshot, claim, class, selected, outcome);

@@ -220,9 +220,9 @@ impl Authority {
     pub(crate) fn keys_for(&self, stage: Stage, has_members: bool) -> Result<StageKeys, RotationError> {
         let now = Time::from_secs(self.now().unix_timestamp());
         let api = self.current().keys.for_stage(stage, now)?;
-        let members = match self.directory.as_ref().filter(|_| has_members) {
-            Some(directory) => KeySet::read(&directory.join(MEMBERS_DIRECTORY))?,
-            None => None,
+        let members = match &self.directory {
+            Some(directory) if has_members => KeySet::read(&directory.join(MEMBERS_DIRECTORY))?,
+            _ => None,
         };
         Ok(StageKeys { api, members: members.map(|keys| keys.for_stage(stage, now)).transpose()? })
     }

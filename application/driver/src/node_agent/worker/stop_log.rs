@@ -1,5 +1,5 @@
 //! The log of the containers that a node stops, with the reason. Events do not suffice: they expire, and they need a
-//! server. A stop that nobody has asked for is a warning, which the log shows by default.
+//! server. An unrequested stop is a warning, which the log shows by default.
 
 use super::Worker;
 use steersman_application::pod::TerminationCause;

@@ -99,7 +99,7 @@ impl Fencing {
         if let Some(patience) = pod.patience() {
             let seconds = u32::try_from(patience.as_secs()).ok()?;
             let reason = self.exemption(snapshot, pod, seconds)?;
-            // A lost node would not learn of the change. It would stop the pod, and nobody would replace it. The same
+            // A lost node would not learn of the change. It would stop the pod, which would not be replaced. The same
             // node does not learn either that a user has applied the old toleration again.
             let is_known_to_node = node.is_ready() || suspended_seconds(pod).is_some();
             return (is_known_to_node && !has_applied_tolerations(pod)).then_some(Step::Suspend(seconds, reason));
