@@ -226,7 +226,9 @@ fn limits_and_probes_apply() {
     let probe = json!({"exec": {"command": ["test", "!", "-e", "/sick"]}, "periodSeconds": 1, "failureThreshold": 1, "timeoutSeconds": 10});
     let reading =
         "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2> /dev/null > /dev/termination-log";
-    apply(&k, &[once("greedy", limited("exec tail /dev/zero")), once("reader", limited(reading))]);
+    let mut reader = limited(reading);
+    reader["securityContext"] = json!({"runAsUser": 1000});
+    apply(&k, &[once("greedy", limited("exec tail /dev/zero")), once("reader", reader)]);
     start(&k, &[pod("probed", json!({}), json!({"livenessProbe": probe}))]);
     assert_eq!(
         (&ended(&k, "greedy")["reason"], &ended(&k, "reader")["message"]),

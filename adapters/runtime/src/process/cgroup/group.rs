@@ -3,8 +3,9 @@
 use super::pod::{kill_process, pod_group, remove_dir};
 use super::settings::{CPU_QUOTA, apply, at};
 use super::{Cgroups, Controller, Hierarchy};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use steersman_domain::ports::Limits;
 
@@ -40,7 +41,9 @@ impl Group {
         let pod_dir = pod_group(hierarchy, pod);
         let dir = pod_dir.join(name);
         fs::create_dir_all(&dir).map_err(|error| at(&dir, &error))?;
-        self.dirs.push((dir, hierarchy.clone()));
+        self.dirs.push((dir.clone(), hierarchy.clone()));
+        // The shim's umask would hide the limits from users other than root, and runtimes size their heaps by them.
+        fs::set_permissions(&dir, Permissions::from_mode(0o755)).map_err(|error| at(&dir, &error))?;
         if hierarchy.unified {
             let control = pod_dir.join("cgroup.subtree_control");
             for controller in &hierarchy.controllers {
