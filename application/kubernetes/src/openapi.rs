@@ -138,7 +138,7 @@ fn table_hash() -> String {
 
 /// Returns the types of these kinds and their subresources, and all types that they refer to.
 fn definitions(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
-    let mut all = definitions::scalars();
+    let mut all = definitions::scalars(dialect);
     let mut pending: Vec<TypeId> = Vec::new();
     let mut enqueue = |name: &str| pending.extend(schema().named(name));
     for kind in kinds {

@@ -122,6 +122,20 @@ async fn schemas_are_given_in_the_forms_that_clients_ask_for() {
 }
 
 #[tokio::test]
+async fn ports_and_quantities_may_be_numbers_in_version_3() {
+    const PORT: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
+    const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
+    let env = TestEnv::new().await;
+    let v3 = env.get("/openapi/v3/api/v1").await.expect(200);
+    let schemas = &v3["components"]["schemas"];
+    assert_eq!(schemas[PORT]["oneOf"], json!([{"type": "integer"}, {"type": "string"}]));
+    assert_eq!(schemas[QUANTITY]["oneOf"], json!([{"type": "string"}, {"type": "number"}]));
+    assert_eq!((schemas[PORT].get("type"), schemas[QUANTITY].get("type")), (None, None));
+    let v2 = env.get("/openapi/v2").await.expect(200);
+    assert_eq!(v2["definitions"][PORT]["type"], "string");
+}
+
+#[tokio::test]
 async fn the_version_can_be_parsed() {
     let env = TestEnv::new().await;
     let version = env.get("/version").await.expect(200);

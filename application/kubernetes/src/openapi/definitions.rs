@@ -13,7 +13,7 @@ pub(super) const KIND: &str = "The REST resource that this object represents, in
 const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
 
 /// Returns the scalar types that have their own names.
-pub(super) fn scalars() -> Map<String, Value> {
+pub(super) fn scalars(dialect: Dialect) -> Map<String, Value> {
     let text = |name: &str, format: &str, docs: &str| {
         let mut definition = json!({"type": "string", "description": docs});
         if !format.is_empty() {
@@ -21,9 +21,20 @@ pub(super) fn scalars() -> Map<String, Value> {
         }
         (name.to_owned(), definition)
     };
+    // Version 2 has no alternatives, so there these types are strings.
+    let either = |(name, mut definition): (String, Value), types: [&str; 2]| {
+        if let (Dialect::V3, Some(fields)) = (dialect, definition.as_object_mut()) {
+            fields.remove("type");
+            fields.insert("oneOf".into(), json!(types.map(|name| json!({"type": name}))));
+        }
+        (name, definition)
+    };
+    let quantity = text(QUANTITY, "", "A quantity such as 100m, 2 or 1Gi.");
+    let int_or_string =
+        text(INT_OR_STRING, "int-or-string", "An integer, or a string such as 25% or the name of a port.");
     Map::from_iter([
-        text(QUANTITY, "", "A quantity such as 100m, 2 or 1Gi."),
-        text(INT_OR_STRING, "int-or-string", "An integer, or a string such as 25% or the name of a port."),
+        either(quantity, ["string", "number"]),
+        either(int_or_string, ["integer", "string"]),
         text(TIME, "date-time", "A time in RFC 3339, in whole seconds."),
         text(MICRO_TIME, "date-time", "A time in RFC 3339, in microseconds."),
     ])
