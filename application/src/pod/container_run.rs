@@ -2,7 +2,6 @@
 
 use super::backoff;
 use super::observation::Block;
-use super::pull::concerns_image;
 use super::roles::Role;
 use super::step::Progress;
 use steersman_domain::{Container, ContainerStateTerminated, ProbeKind, Str, Time};
@@ -117,8 +116,8 @@ pub struct ContainerRun {
     pub(super) crashes: u32,
     /// The `imageID` of the latest attempt; empty in runtimes without images.
     pub(super) image_id: Str,
-    /// The state to show while a starting container lacks its image.
-    pub(super) missing_image: Option<Block>,
+    /// The state to show while it starts: the reason of the last failure, or the progress of a pull.
+    pub(super) shown_block: Option<Block>,
     /// True if the running attempt must make way for one with other resources.
     pub(super) is_resized: bool,
     /// True if all its attempts were in an earlier sandbox.
@@ -135,7 +134,7 @@ impl ContainerRun {
             last: None,
             crashes: 0,
             image_id: Str::default(),
-            missing_image: None,
+            shown_block: None,
             is_resized: false,
             is_outdated: false,
         }
@@ -184,9 +183,9 @@ impl ContainerRun {
         if let ContainerPhase::Exited(end) = &self.phase {
             self.last = Some(end.clone());
         }
-        // Otherwise the status would change twice with every lookup of the image.
-        self.missing_image = match &self.phase {
-            ContainerPhase::Waiting { blocked } => blocked.clone().filter(concerns_image),
+        // Otherwise the status would change twice with every retry.
+        self.shown_block = match &self.phase {
+            ContainerPhase::Waiting { blocked } => blocked.clone(),
             ContainerPhase::Starting | ContainerPhase::Running(_) | ContainerPhase::Exited(_) => None,
         };
         self.is_resized = false;

@@ -95,11 +95,6 @@ pub fn image_step(
     }
 }
 
-/// Returns whether a container waits for its image.
-pub(super) fn concerns_image(block: &Block) -> bool {
-    [PULL_FAILED, BACK_OFF, NEVER_PULL, INVALID_NAME].contains(&block.reason.as_str())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

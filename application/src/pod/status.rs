@@ -226,7 +226,7 @@ fn states(
             }
         }
         ContainerPhase::Waiting { blocked: Some(block) } => (waiting(&block.reason, &block.message), last),
-        ContainerPhase::Starting => match &run.missing_image {
+        ContainerPhase::Starting => match &run.shown_block {
             Some(block) => (waiting(&block.reason, &block.message), last),
             None => (initial_waiting_state(pod, observed), last),
         },

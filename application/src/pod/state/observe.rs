@@ -235,7 +235,7 @@ impl PodRuntimeState {
 
     fn pulling(&mut self, container: &str, message: Str) {
         if let Some(run) = self.containers.get_mut(container) {
-            run.missing_image = Some(Block::new("ContainerCreating", message, Duration::ZERO));
+            run.shown_block = Some(Block::new("ContainerCreating", message, Duration::ZERO));
         }
     }
 

@@ -429,6 +429,8 @@ fn blocked_steps_retry_after_a_delay_or_a_source_change() {
     let waiting = shown.state.waiting.unwrap();
     assert_eq!((waiting.reason.as_str(), shown.restart_count.0), ("CreateContainerConfigError", 0));
     assert_eq!(machine.observe(Observation::SourcesChanged), ["start a 0"], "not an attempt: the same number");
+    let retrying = machine.status().container_statuses[0].clone().state.waiting.unwrap();
+    assert_eq!(retrying.reason, "CreateContainerConfigError", "the reason stays during a retry");
     let cannot = StartFailure::CannotRun { reason: "StartError", message: "no such file".into(), exit_code: 127 };
     assert_eq!(
         machine.observe(Observation::StartFailed { container: "a".into(), attempt: 0, failure: cannot }),
