@@ -62,6 +62,7 @@ pub struct Demand {
     pub(super) needs_untracked: bool,
     /// True for a pod that a NetworkPolicy selects.
     pub(super) is_isolated: bool,
+    pub(super) has_default_runtime: bool,
 }
 
 impl Demand {
@@ -77,6 +78,7 @@ impl Demand {
             gpus: GpuRequest::of(&load.request),
             needs_untracked: load.request.storage_bytes > 0 || !load.request.extended.is_empty(),
             is_isolated: runtimes.isolates(pod),
+            has_default_runtime: runtimes.is_default(pod),
             load,
             handler: runtimes.handler(pod).into(),
             selector,

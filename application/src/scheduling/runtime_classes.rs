@@ -39,6 +39,11 @@ impl RuntimeClasses {
         }
     }
 
+    /// Returns whether a pod has the default runtime.
+    pub(super) fn is_default(&self, pod: &Pod) -> bool {
+        self.handler(pod) == self.default_runtime.as_str()
+    }
+
     /// Returns whether NetworkPolicies restrict the nodes of a pod.
     pub(super) fn isolates(&self, pod: &Pod) -> bool {
         !self.routed_nodes.is_empty() && self.policies.selects(pod) && self.handler(pod) != SIMULATED

@@ -1,6 +1,14 @@
 //! Rejects nodes that do not offer the runtime of the pod.
 
 use crate::scheduling::{Basis, Demand, Filter, NodeInfo, Reason};
+use steersman_domain::Node;
+
+/// Returns whether a node leaves its runtimes open, as those that simulators make through the API do. An agent that
+/// lists none has none.
+pub(in crate::scheduling) fn implies_default_runtime(node: &Node) -> bool {
+    let status = &node.status;
+    status.runtime_handlers.is_empty() && !status.node_info.container_runtime_version.starts_with("steersman://")
+}
 
 /// The `RuntimeOffered` filter.
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +24,8 @@ impl Filter for RuntimeOffered {
     }
 
     fn passes(&self, pod: &Demand, node: &NodeInfo) -> bool {
-        node.node.as_ref().is_some_and(|n| n.offers_runtime(&pod.handler))
+        let Some(node) = &node.node else { return false };
+        node.offers_runtime(&pod.handler) || pod.has_default_runtime && implies_default_runtime(node)
     }
 
     fn explain(&self, pod: &Demand, _: &NodeInfo) -> Reason {

@@ -187,6 +187,23 @@ fn unavailable_runtime_is_reported_with_a_hint() {
 }
 
 #[test]
+fn a_node_without_handlers_offers_the_default_runtime_unless_it_has_an_agent() {
+    let is_placed = |version: &str, runtime: &str| {
+        let mut bare = Node::clone(&node("n1", 1000));
+        bare.status.runtime_handlers.clear();
+        bare.status.node_info.container_runtime_version = version.into();
+        let mut nodes = Nodes::default();
+        nodes.put_node(Arc::new(bare));
+        let mut pod = pod("p", 100);
+        pod.spec.runtime_class_name = runtime.into();
+        matches!(schedule(&mut nodes, &[Arc::new(pod)], &context())[0].placement, Placement::Node(_))
+    };
+    assert!(is_placed("", ""));
+    assert!(!is_placed("", "container"));
+    assert!(!is_placed("steersman://0.1.2", ""));
+}
+
+#[test]
 fn host_ports_taints_and_cordons_repel() {
     let mut with_port = pod("p", 1);
     let mut container = Container::clone(&with_port.spec.containers[0]);

@@ -22,6 +22,7 @@ use crate::lookup::HashIndex;
 use crate::network::policy::{is_enforced_on, lacks_router};
 use crate::scheduling::budget::Budget;
 use crate::scheduling::demand::Demand;
+use crate::scheduling::filters::implies_default_runtime;
 use crate::scheduling::packing::Packers;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::collections::BTreeMap;
@@ -163,6 +164,7 @@ impl Nodes {
                 || old.metadata.labels != node.metadata.labels
                 || old.status.allocatable != node.status.allocatable
                 || old.status.runtime_handlers != node.status.runtime_handlers
+                || implies_default_runtime(&old) != implies_default_runtime(&node)
                 || old.status.images != node.status.images
                 || is_enforced_on(&old) != is_enforced_on(&node)
                 || lacks_router(&old) != lacks_router(&node)
