@@ -61,9 +61,11 @@ impl ClusterBuilder {
     #[must_use]
     pub fn mirror(mut self, source: Mirrored, history_bytes: u64) -> Self {
         self.api_server.mirror = Some((source, history_bytes));
-        // The nodes of Kubernetes announce no runtimes.
+        // The nodes of Kubernetes announce no runtimes, and may have devices.
         for profile in &mut self.scheduling.profiles {
-            *profile = profile.clone().without("RuntimeOffered").unwrap_or_else(|_| profile.clone());
+            for filter in ["RuntimeOffered", "DynamicResources"] {
+                *profile = profile.clone().without(filter).unwrap_or_else(|_| profile.clone());
+            }
         }
         self.api_server_only()
     }

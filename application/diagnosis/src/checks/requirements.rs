@@ -53,6 +53,12 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
         cause: "a NetworkPolicy selects it, and no suitable node has a router to enforce that",
         remedy: ROUTER_REMEDY,
     },
+    KnownFailure {
+        phrases: &["devices of resourceclaims"],
+        reason: "DynamicResources",
+        cause: "it has resourceClaims, and the cluster allocates no devices that way",
+        remedy: "Remove resourceClaims, and request the device as an extended resource.",
+    },
 ];
 
 /// The fields of a workload that those rules depend on.

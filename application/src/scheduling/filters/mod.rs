@@ -15,6 +15,7 @@
 //!
 //! Embedding programs add filters by [`Profile::filter`](super::Profile::filter) instead.
 
+mod dynamic_resources;
 mod inter_pod_affinity;
 mod network_policy_enforced;
 mod node_affinity;
@@ -30,6 +31,7 @@ mod volume_binding;
 mod volume_restrictions;
 
 use super::Filter;
+use dynamic_resources::DynamicResources;
 pub use inter_pod_affinity::InterPodAffinity;
 pub use network_policy_enforced::NetworkPolicyEnforced;
 pub use node_affinity::NodeAffinity;
@@ -63,5 +65,6 @@ pub fn built_in() -> Vec<Arc<dyn Filter>> {
         Arc::new(VolumeBinding),
         Arc::new(PodTopologySpread),
         Arc::new(InterPodAffinity),
+        Arc::new(DynamicResources),
     ]
 }

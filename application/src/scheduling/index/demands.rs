@@ -3,6 +3,7 @@
 
 use super::class::Hint;
 use crate::lookup::{FoldHasher, HashIndex};
+use crate::sandbox::claims_devices;
 use crate::scheduling::demand::Demand;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::hash::Hasher;
@@ -58,6 +59,7 @@ fn is_same_demand(a: &Pod, b: &Pod) -> bool {
         && a.metadata.namespace == b.metadata.namespace
         && a.priority() == b.priority()
         && a.preempts() == b.preempts()
+        && claims_devices(a) == claims_devices(b)
         && a.claims().map(|(_, claim)| claim).eq(b.claims().map(|(_, claim)| claim))
 }
 

@@ -204,6 +204,21 @@ fn a_node_without_handlers_offers_the_default_runtime_unless_it_has_an_agent() {
 }
 
 #[test]
+fn a_pod_that_claims_devices_gets_no_node() {
+    let plain = pod("plain", 100);
+    let with_claims = |name: &str, claims: &str| {
+        let mut pod = plain.clone();
+        pod.metadata.name = name.into();
+        pod.spec.extra.insert("resourceClaims", serde_json::value::RawValue::from_string(claims.into()).unwrap());
+        pod
+    };
+    let claiming = with_claims("claiming", r#"[{"name":"gpu","resourceClaimName":"gpu"}]"#);
+    let places = place(&[1000], vec![plain.clone(), claiming, with_claims("empty", "[]")]);
+    assert_eq!([&places[0], &places[2]], ["n1", "n1"]);
+    assert!(places[1].contains("1 node(s) cannot allocate the devices of resourceClaims"), "{}", places[1]);
+}
+
+#[test]
 fn host_ports_taints_and_cordons_repel() {
     let mut with_port = pod("p", 1);
     let mut container = Container::clone(&with_port.spec.containers[0]);

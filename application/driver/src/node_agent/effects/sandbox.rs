@@ -10,7 +10,7 @@ use steersman_application::client::{ApiError, Selection};
 use steersman_application::network::policy::{Policies, missing_router};
 use steersman_application::pod::config::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 use steersman_application::pod::{Block, Observation};
-use steersman_application::sandbox::namespaces;
+use steersman_application::sandbox::{claims_devices, namespaces};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
@@ -59,6 +59,15 @@ fn check_system(context: &Context) -> Result<(), Block> {
     }
     let message = format!("spec.os.name is {wanted:?}, but node {} has the system {system:?}", config.node_name);
     Err(reject(context, "PodOSNotSupported", message))
+}
+
+/// Holds back a new pod that claims devices. The scheduler gives it no node, but it may name one.
+fn check_devices(context: &Context) -> Result<(), Block> {
+    if !claims_devices(&context.pod) || context.pod.status.phase != PodPhase::Pending {
+        return Ok(());
+    }
+    let message = format!("node {} cannot allocate the devices of resourceClaims", context.shared.config.node_name);
+    Err(context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL))
 }
 
 /// Returns the runtime of the pod's class.
@@ -122,6 +131,7 @@ async fn check_policies(context: &Context) -> Result<(), Block> {
 async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), Block> {
     let Context { shared, pod, .. } = context;
     check_system(context)?;
+    check_devices(context)?;
     let runtime = find_runtime(context).await?;
     if runtime.handler() != "simulated" {
         check_policies(context).await?;

@@ -97,6 +97,17 @@ async fn runtimes_are_found_by_class_by_name_and_by_default() {
 }
 
 #[tokio::test]
+async fn a_pod_does_not_start_without_its_devices() {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create_pod(
+        "p",
+        r#"{"resourceClaims":[{"name":"gpu","resourceClaimName":"gpu"}],"containers":[{"name":"a"}]}"#,
+    );
+    fixture.until("p", |p| message(p) == "node n1 cannot allocate the devices of resourceClaims").await;
+    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn logs_are_read_or_refused_with_the_reason() {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     fixture.create_pod("p", r#"{"containers":[{"name":"a"}]}"#);
