@@ -55,6 +55,13 @@ fn permanent() -> Vec<Value> {
     ]
 }
 
+/// Each node caches its last 1,024 events. With three containers in every round, all caches fill in the first week.
+fn daemon_set() -> Value {
+    let containers = ["a", "b", "c"].map(|name| json!({"name": name, "image": "agent"}));
+    let template = json!({"metadata": {"labels": {"app": "agent"}}, "spec": {"containers": containers}});
+    json!({"selector": {"matchLabels": {"app": "agent"}}, "template": template})
+}
+
 /// Returns a new version of a Deployment, and a namespace with an object for most controllers.
 fn objects_of_round(round: usize, namespace: &str) -> Vec<Value> {
     let selector = |app: &str| json!({"matchLabels": {"app": app}});
@@ -74,13 +81,14 @@ fn objects_of_round(round: usize, namespace: &str) -> Vec<Value> {
     vec![
         manifest("apps/v1", "Deployment", "default", "web", web),
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}),
-        manifest("v1", "ResourceQuota", namespace, "pods", json!({"hard": {"pods": "5"}})),
+        manifest("v1", "ResourceQuota", namespace, "pods", json!({"hard": {"pods": "10"}})),
         manifest("apps/v1", "StatefulSet", namespace, "db", database),
         manifest("v1", "Service", namespace, "db", json!({"selector": {"app": "db"}, "ports": [{"port": 80}]})),
         manifest("networking.k8s.io/v1", "Ingress", namespace, "db", ingress),
         manifest("networking.k8s.io/v1", "NetworkPolicy", namespace, "db", policy),
         manifest("autoscaling/v2", "HorizontalPodAutoscaler", namespace, "db", scaler),
         manifest("policy/v1", "PodDisruptionBudget", namespace, "db", budget),
+        manifest("apps/v1", "DaemonSet", namespace, "agent", daemon_set()),
         manifest("batch/v1", "Job", namespace, "job", job(round)),
         manifest("example.com/v1", "Widget", namespace, "widget", json!({"round": round})),
     ]
