@@ -4,7 +4,14 @@ use crate::network::attachment::SIMULATED;
 use crate::network::policy::Policies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use steersman_domain::{Pod, RuntimeClass, Str};
+use steersman_domain::{Node, Pod, RuntimeClass, Str};
+
+/// Returns whether a node leaves its runtimes open, as those that simulators make through the API do. An agent that
+/// lists none has none.
+pub(super) fn implies_default_runtime(node: &Node) -> bool {
+    let status = &node.status;
+    status.runtime_handlers.is_empty() && !status.node_info.container_runtime_version.starts_with("steersman://")
+}
 
 /// The runtime classes of a cluster and the default runtime.
 #[derive(Clone, Debug, Default)]

@@ -43,7 +43,6 @@ pub use node_unschedulable::NodeUnschedulable;
 use one_device::OneDevice;
 pub use pod_topology_spread::PodTopologySpread;
 pub use runtime_offered::RuntimeOffered;
-pub(in crate::scheduling) use runtime_offered::implies_default_runtime;
 use std::sync::Arc;
 pub use taint_toleration::TaintToleration;
 pub use volume_binding::VolumeBinding;

@@ -1,14 +1,7 @@
 //! Rejects nodes that do not offer the runtime of the pod.
 
+use crate::scheduling::runtime_classes::implies_default_runtime;
 use crate::scheduling::{Basis, Demand, Filter, NodeInfo, Reason};
-use steersman_domain::Node;
-
-/// Returns whether a node leaves its runtimes open, as those that simulators make through the API do. An agent that
-/// lists none has none.
-pub(in crate::scheduling) fn implies_default_runtime(node: &Node) -> bool {
-    let status = &node.status;
-    status.runtime_handlers.is_empty() && !status.node_info.container_runtime_version.starts_with("steersman://")
-}
 
 /// The `RuntimeOffered` filter.
 #[derive(Clone, Copy, Debug)]
