@@ -306,7 +306,7 @@ def jupyterhub(cluster: Cluster) -> str:
         for user in users:
             hub("POST", f"/hub/api/users/{user}/server")
         eventually("readiness of the users' servers", servers, [[True]] * len(users))
-        return {pod.name: pod.node for pod in spread_pods(cluster, "notebook", len(users))}
+        return {pod.name: pod.node for pod in spread_pods(cluster, "jupyterhub", len(users))}
 
     nodes = start_notebooks()
     for user in users:

@@ -89,9 +89,8 @@ data:
     c.KubeSpawner.start_timeout = 300
     c.KubeSpawner.http_timeout = 180
     c.KubeSpawner.scheduler_name = "user-scheduler"
-    c.KubeSpawner.extra_labels = {"app": "notebook"}
     c.KubeSpawner.pod_anti_affinity_required = [
-        {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "notebook"}}}
+        {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "jupyterhub"}}}
     ]
     c.KubeSpawner.uid = 65534
     c.KubeSpawner.fs_gid = 65534
