@@ -59,14 +59,14 @@ impl Agent {
         Self::launch(urls, token, name, None, Arc::new(tempfile::tempdir().expect("a temporary folder")))
     }
 
-    /// Like [`Agent::join`], with the address that other nodes use.
+    /// Like [`Agent::start`], with the address that other nodes use.
     ///
     /// # Panics
-    /// As [`Agent::join`].
+    /// When the program does not start.
     #[must_use]
-    pub fn join_at(up: &SteerUp, name: &str, address: IpAddr) -> Self {
+    pub fn start_with_address(up: &SteerUp, token: &str, name: &str, address: IpAddr) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), &token(up), name, Some(address), data)
+        Self::launch(up.url(), token, name, Some(address), data)
     }
 
     /// Like [`Agent::start_at`], with this binary.

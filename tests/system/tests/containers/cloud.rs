@@ -199,10 +199,11 @@ fn servers_behind_nat_replicate_and_each_has_the_common_name() {
     internet.on(0, || {
         let first = SteerUp::start_binary(&steer, options("a", PUBLIC, &["--tls-san", NAME]));
         let on_first = first.kubectl().with_program(binary());
-        let token = on_first.ok(&["cluster", "add", "--token-only"]);
+        let for_server = on_first.ok(&["cluster", "add", "--token-only"]);
         // The first address of the name is silent, like that of a server which is switched off.
         names.point_to(&[internet.private_address(0), PUBLIC]);
-        let joining = options("b", OTHER_PUBLIC, &["--tls-san", NAME, "--join", &url(NAME), "--token", token.trim()]);
+        let joining =
+            options("b", OTHER_PUBLIC, &["--tls-san", NAME, "--join", &url(NAME), "--token", for_server.trim()]);
         let mut second = internet.on(1, || SteerUp::start_binary(&steer, joining));
         on_first.wait_for_output(TIMEOUT, &["cluster", "members"], &[&url(PUBLIC), &url(OTHER_PUBLIC)]);
 
@@ -222,7 +223,8 @@ fn servers_behind_nat_replicate_and_each_has_the_common_name() {
         on_second.wait_for_output(TIMEOUT, &["get", "configmaps"], &["written-on-a"]);
 
         // Both nodes have only a private address, so their link needs a published one.
-        let agent = internet.on(2, || Agent::join_at(&first, "c", THIRD_PUBLIC.into()));
+        let for_node = token(&first);
+        let agent = internet.on(2, || Agent::start_with_address(&first, &for_node, "c", THIRD_PUBLIC.into()));
         let addresses = format!("{} {THIRD_PUBLIC} c", internet.private_address(2));
         k.wait_for(TIMEOUT, "node/c", "{.status.addresses[*].address}", &addresses);
         let image = catalog::busybox().docker_archive(&["busybox:1"]);
