@@ -39,6 +39,9 @@ pub(crate) fn outside() -> Result<()> {
     std::fs::create_dir(dir).with_context(|| format!("cannot make {}", dir.display()))?;
     write_host_crate(dir, &url, &commit)?;
 
+    // `cargo install` would take the crates that it has built from another commit as up to date.
+    run(&mut cargo_in(&root()?, &["clean", "--quiet", "--workspace"])?)?;
+
     let mut steps = Steps::default();
     steps.step("cargo install without --locked", || {
         let mut install = cargo_in(dir, &["install", "--quiet", "--debug", "--git", &url, "--rev", &commit])?;
@@ -60,7 +63,7 @@ fn git(args: &[&str]) -> Result<String> {
     Ok(capture(Command::new("git").args(args).current_dir(root()?))?.trim().to_owned())
 }
 
-/// Prepares cargo in the folder. The results stay in `target/outside`, so that a later run compiles only what has changed.
+/// Prepares cargo in the folder. The results stay in `target/outside`, so that a later run reuses the dependencies.
 fn cargo_in(dir: &Path, args: &[&str]) -> Result<Command> {
     let mut command = cargo(args)?;
     command.current_dir(dir).env("CARGO_TARGET_DIR", target_dir()?.join("outside"));
