@@ -1,4 +1,4 @@
-//! The rotation of a log that is the standard error of processes. They cannot be told to open another file, so the
+//! The rotation of a log that is the standard error of processes. They cannot switch to another file, so the
 //! file keeps its name and loses its content, as with logrotate's `copytruncate`.
 
 use std::fs::File;
