@@ -27,6 +27,7 @@ pub mod indexes;
 mod key;
 mod kind;
 pub mod kinds;
+mod kubernetes_version;
 pub mod ledger;
 pub mod limits;
 pub mod map;
@@ -62,6 +63,7 @@ pub use image_reference::{
 pub use key::{Key, KindNames, Revision};
 pub use kind::{Kind, KindInfo};
 pub use kinds::*;
+pub use kubernetes_version::{InvalidKubernetesVersion, KubernetesVersion};
 pub use map::Map;
 pub use meta::{Condition, LabelSelector, LabelSelectorRequirement, ObjectMeta, OwnerReference, Uid};
 pub use object::{Object, Resource, Stored};

@@ -150,6 +150,7 @@ pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;
 pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
 pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
+pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
 pub use steersman_gateway::acme::AcmeSettings;
 pub use steersman_runtime::{ImageSettings, LocalImages, RegistryMirror};
 #[doc(hidden)]

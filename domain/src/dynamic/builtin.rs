@@ -4,6 +4,7 @@ use super::kind::DynamicKind;
 use crate::{Key, Str};
 
 const ADMISSION: &str = "admissionregistration.k8s.io";
+const CERTIFICATES: &str = "certificates.k8s.io";
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
 const NETWORKING: &str = "networking.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";
@@ -41,7 +42,9 @@ kinds! {
     VALIDATING_WEBHOOK_CONFIGURATION: ADMISSION, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", false;
     CUSTOM_RESOURCE_DEFINITION: "apiextensions.k8s.io", "CustomResourceDefinition", "customresourcedefinitions", false;
     API_SERVICE: "apiregistration.k8s.io", "APIService", "apiservices", false;
-    CERTIFICATE_SIGNING_REQUEST: "certificates.k8s.io", "CertificateSigningRequest", "certificatesigningrequests", false;
+    CERTIFICATE_SIGNING_REQUEST: CERTIFICATES, "CertificateSigningRequest", "certificatesigningrequests", false;
+    CLUSTER_TRUST_BUNDLE: CERTIFICATES, "ClusterTrustBundle", "clustertrustbundles", false;
+    POD_CERTIFICATE_REQUEST: CERTIFICATES, "PodCertificateRequest", "podcertificaterequests", true;
     FLOW_SCHEMA: FLOW_CONTROL, "FlowSchema", "flowschemas", false;
     PRIORITY_LEVEL_CONFIGURATION: FLOW_CONTROL, "PriorityLevelConfiguration", "prioritylevelconfigurations", false;
     INGRESS: NETWORKING, "Ingress", "ingresses", true;
@@ -54,6 +57,7 @@ kinds! {
     ROLE: RBAC, "Role", "roles", true;
     ROLE_BINDING: RBAC, "RoleBinding", "rolebindings", true;
     DEVICE_CLASS: RESOURCE, "DeviceClass", "deviceclasses", false;
+    DEVICE_TAINT_RULE: RESOURCE, "DeviceTaintRule", "devicetaintrules", false;
     RESOURCE_CLAIM: RESOURCE, "ResourceClaim", "resourceclaims", true;
     RESOURCE_CLAIM_TEMPLATE: RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates", true;
     RESOURCE_SLICE: RESOURCE, "ResourceSlice", "resourceslices", false;
@@ -62,6 +66,7 @@ kinds! {
     CSI_STORAGE_CAPACITY: STORAGE, "CSIStorageCapacity", "csistoragecapacities", true;
     VOLUME_ATTACHMENT: STORAGE, "VolumeAttachment", "volumeattachments", false;
     VOLUME_ATTRIBUTES_CLASS: STORAGE, "VolumeAttributesClass", "volumeattributesclasses", false;
+    STORAGE_VERSION_MIGRATION: "storagemigration.k8s.io", "StorageVersionMigration", "storageversionmigrations", false;
 }
 
 /// Finds a kind by its API group and its name in CamelCase.
@@ -89,17 +94,17 @@ pub fn api_version(key: &Key) -> Option<Str> {
 pub fn has_generation(key: &Key) -> bool {
     let others = [
         &API_SERVICE,
-        &CERTIFICATE_SIGNING_REQUEST,
         &IP_ADDRESS,
         &SERVICE_CIDR,
         &RESOURCE_CLAIM,
         &RESOURCE_CLAIM_TEMPLATE,
+        &STORAGE_VERSION_MIGRATION,
     ];
-    of(key).is_none_or(|kind| !matches!(&*kind.group, RBAC | STORAGE) && !others.contains(&kind))
+    of(key).is_none_or(|kind| !matches!(&*kind.group, CERTIFICATES | RBAC | STORAGE) && !others.contains(&kind))
 }
 
 /// Returns whether the name of an object may be any path segment, such as `system:discovery`.
 pub(crate) fn has_free_name(key: &Key) -> bool {
-    let others = [&API_SERVICE, &CERTIFICATE_SIGNING_REQUEST, &IP_ADDRESS];
+    let others = [&API_SERVICE, &CERTIFICATE_SIGNING_REQUEST, &CLUSTER_TRUST_BUNDLE, &IP_ADDRESS];
     of(key).is_some_and(|kind| kind.group == RBAC || others.contains(&kind))
 }

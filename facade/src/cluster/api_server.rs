@@ -5,7 +5,7 @@ use super::{Cluster, ClusterBuilder, TlsSan};
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
 use steersman_application::snapshot::Snapshot;
-use steersman_domain::Service;
+use steersman_domain::{KubernetesVersion, Service};
 use steersman_driver::api::{ApiBuilder, ServiceCidr};
 use steersman_http::auth::pki::ServingTls;
 use steersman_http::{Authentication, Mirrored};
@@ -28,6 +28,7 @@ pub(crate) struct ApiServerSettings {
     closes_host_loopback: bool,
     pod_security: PodSecurity,
     continue_token_lifetime: Option<Duration>,
+    kubernetes_version: KubernetesVersion,
     pub(crate) exempts_host: bool,
     pub(super) authentication: Authentication,
     /// The source of a mirror, and the limit of its history in bytes.
@@ -38,7 +39,7 @@ impl ApiServerSettings {
     /// Turns admission steps on or off.
     pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
         let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
-        let mut api = api.host_loopback(!self.closes_host_loopback);
+        let mut api = api.host_loopback(!self.closes_host_loopback).kubernetes_version(self.kubernetes_version);
         if let Some(lifetime) = self.continue_token_lifetime {
             api = api.continue_token_lifetime(lifetime);
         }
@@ -107,6 +108,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn strict_api(mut self) -> Self {
         self.api_server.is_strict = true;
+        self
+    }
+
+    /// Serves the API of an earlier version of Kubernetes: its `/version`, kinds, fields and messages. For tests of
+    /// programs that will run on that version. Not for a store that a cluster of a later version has used.
+    #[must_use]
+    pub fn kubernetes_version(mut self, version: KubernetesVersion) -> Self {
+        self.api_server.kubernetes_version = version;
         self
     }
 

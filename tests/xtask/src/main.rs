@@ -32,6 +32,8 @@ mod postgres;
 mod prerequisites;
 mod python;
 mod released;
+#[path = "../../../domain/src/kubernetes_version/releases.rs"]
+mod releases;
 mod run;
 mod schema;
 mod semver_report;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
+use steersman_domain::KubernetesVersion;
 
 /// An [`Api`] before its first request.
 #[derive(Debug)]
@@ -82,6 +83,12 @@ impl ApiBuilder {
     /// Sets the time for which a list can be continued after its first page. Default: five minutes.
     pub fn continue_token_lifetime(mut self, lifetime: Duration) -> Self {
         self.0.continue_token_lifetime = lifetime;
+        self
+    }
+
+    /// Sets the version of Kubernetes whose API is served. Default: the latest.
+    pub fn kubernetes_version(mut self, version: KubernetesVersion) -> Self {
+        self.0.kubernetes_version = version;
         self
     }
 

@@ -45,7 +45,9 @@ use steersman_application::controllers::nodes::node_lifecycle::NODE_GRACE;
 use steersman_application::pod_security::PodSecurity;
 use steersman_application::service_account::{Token, TokenRequest, TokenSigner};
 use steersman_domain::ports::{Clock, Entropy, Head, ListPage, Store, StoreError, WatchStream};
-use steersman_domain::{Key, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration};
+use steersman_domain::{
+    Key, KubernetesVersion, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration,
+};
 use usage_history::UsageHistory;
 
 /// Settings of the API.
@@ -108,6 +110,7 @@ pub struct Api {
     pub(crate) switches: admission::switches::AdmissionSwitches,
     pub(crate) pod_security: PodSecurity,
     continue_token_lifetime: Duration,
+    kubernetes_version: KubernetesVersion,
 }
 
 impl std::fmt::Debug for Api {
@@ -159,7 +162,13 @@ impl Api {
             switches: admission::switches::AdmissionSwitches::default(),
             pod_security: PodSecurity::default(),
             continue_token_lifetime: read::page::CONTINUE_TOKEN_LIFETIME,
+            kubernetes_version: KubernetesVersion::LATEST,
         }
+    }
+
+    /// Returns the version of Kubernetes whose API is served.
+    pub fn kubernetes_version(&self) -> KubernetesVersion {
+        self.kubernetes_version
     }
 
     /// Explains the state of an object; `None`: no decision about it is known.
