@@ -4,9 +4,9 @@
 use super::rule::Rule;
 use serde_json::{Value, json};
 use steersman_application::client::{ApiError, Client as _, Part, Write, WriteOptions};
-use steersman_domain::Str;
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::{KubernetesVersion, Str};
 use steersman_driver::api::Api;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -18,7 +18,7 @@ const AGGREGATED: [&str; 3] = ["view", "edit", "admin"];
 /// Creates the missing objects, and adds missing rules and subjects to the others.
 pub(super) async fn reconcile(api: &Api) -> Result<(), ApiError> {
     let mut writes = Vec::new();
-    for (kind, wanted) in objects() {
+    for (kind, wanted) in objects(api.kubernetes_version()) {
         let name = |field: &str| wanted["metadata"][field].as_str().unwrap_or_default();
         let key = kind.key(name("namespace"), name("name"));
         let object = |value| kind.object(value).map_err(|error| ApiError::BadRequest(error.to_string()));
@@ -72,9 +72,9 @@ fn object(kind: &'static DynamicKind, name: &str, mut content: Value) -> (&'stat
     (kind, content)
 }
 
-fn objects() -> Vec<(&'static DynamicKind, Value)> {
+fn objects(version: KubernetesVersion) -> Vec<(&'static DynamicKind, Value)> {
     let label = |role: &str| json!({format!("{GROUP}/aggregate-to-{role}"): "true"});
-    let roles = listed_roles();
+    let roles = listed_roles(version);
     let mut all = Vec::new();
     for ListedRole { name, groups, rules } in &roles {
         let labels = name.strip_prefix("system:aggregate-to-").map(label);
@@ -109,9 +109,13 @@ struct ListedRole {
     rules: Vec<Rule>,
 }
 
-fn listed_roles() -> Vec<ListedRole> {
+fn listed_roles(version: KubernetesVersion) -> Vec<ListedRole> {
     let mut roles: Vec<ListedRole> = Vec::new();
     for line in include_str!("defaults.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (line, since) = line.split_once(" since=").unwrap_or((line, "0"));
+        if version.minor() < since.parse::<u16>().expect("`since` is a minor version at the end of its line") {
+            continue;
+        }
         let mut words = line.split(' ');
         match (words.next().unwrap_or_default(), roles.last_mut()) {
             ("", Some(role)) => role.rules.push(rule(line)),
