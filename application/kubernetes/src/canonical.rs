@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
 /// Active fields that the domain types keep as raw JSON.
-const UNTYPED_FIELDS: [&str; 12] = [
+const UNTYPED_FIELDS: [&str; 14] = [
     "ephemeralContainers",
     "externalName",
     "hostIPC",
@@ -16,6 +16,8 @@ const UNTYPED_FIELDS: [&str; 12] = [
     "hostPID",
     "imagePullPolicy",
     "imagePullSecrets",
+    "pullPolicy",
+    "reference",
     "seccompProfile",
     "sysctls",
     "stdin",

@@ -81,7 +81,8 @@ fn computed_defaults(type_name: &str, map: &mut Map<String, Value>) {
         "apps.v1.StatefulSetSpec" => default_claim_templates(map),
         "autoscaling.v2.HorizontalPodAutoscalerSpec" => default_metrics(map),
         "autoscaling.v2.HorizontalPodAutoscalerBehavior" => default_behavior(map),
-        "core.v1.Container" | "core.v1.EphemeralContainer" => default_pull_policy(map),
+        "core.v1.Container" | "core.v1.EphemeralContainer" => default_container(map),
+        "core.v1.ImageVolumeSource" => default_image_volume(map),
         "core.v1.LimitRangeItem" => default_limits(map),
         "core.v1.LoadBalancerIngress" if !text(map, "ip").is_empty() => set_if_absent(map, "ipMode", json!("VIP")),
         "core.v1.NodeStatus" => default_allocatable(map),
@@ -128,17 +129,27 @@ fn default_behavior(map: &mut Map<String, Value>) {
     }
 }
 
+/// A container without an image runs a program of the host, and gets no pull policy.
+fn default_container(map: &mut Map<String, Value>) {
+    let image = text(map, "image");
+    if !image.is_empty() {
+        let policy = pull_policy(image);
+        set_if_absent(map, "imagePullPolicy", json!(policy));
+    }
+}
+
+fn default_image_volume(map: &mut Map<String, Value>) {
+    let policy = pull_policy(text(map, "reference"));
+    set_if_absent(map, "pullPolicy", json!(policy));
+}
+
 /// Images without a tag, or with `latest`, are always pulled. Others are pulled if they are not
 /// present.
-fn default_pull_policy(map: &mut Map<String, Value>) {
-    let image = text(map, "image");
-    if image.is_empty() {
-        return;
-    }
+fn pull_policy(image: &str) -> &'static str {
     let name = image.rsplit('/').next().unwrap_or_default();
     let tag = name.split_once(':').map(|(_, tag)| tag.split('@').next().unwrap_or_default());
     let is_latest = !image.contains('@') && matches!(tag, None | Some("latest")) || tag == Some("latest");
-    set_if_absent(map, "imagePullPolicy", json!(if is_latest { "Always" } else { "IfNotPresent" }));
+    if is_latest && !image.is_empty() { "Always" } else { "IfNotPresent" }
 }
 
 /// `podIP` is the first of `podIPs`, and wins if they differ.
@@ -330,8 +341,11 @@ mod tests {
             ("nginx@sha256:abc", "IfNotPresent"),
             ("nginx:1.2@sha256:abc", "IfNotPresent"),
         ] {
-            let pod = defaulted("", "Pod", json!({"spec": {"containers": [{"name": "a", "image": image}]}}));
+            let volumes = json!([{"name": "v", "image": {"reference": image, "pullPolicy": ""}}]);
+            let spec = json!({"containers": [{"name": "a", "image": image}], "volumes": volumes});
+            let pod = defaulted("", "Pod", json!({"spec": spec}));
             assert_eq!(pod["spec"]["containers"][0]["imagePullPolicy"], policy, "{image}");
+            assert_eq!(pod["spec"]["volumes"][0]["image"]["pullPolicy"], policy, "{image}");
         }
         let pod = defaulted("", "Pod", json!({"spec": {"containers": [{"name": "a"}]}}));
         assert!(pod["spec"]["containers"][0].get("imagePullPolicy").is_none());

@@ -1,6 +1,7 @@
 //! Fields of pods that concern only their node, such as images, namespaces and seccomp.
 
 use crate::{Container, DEFAULT_TAG, ImageReference, PodSpec, Str};
+use serde::Deserialize;
 
 /// The image of containers that run a program of the host.
 pub const NO_IMAGE: &str = "none";
@@ -18,15 +19,10 @@ pub enum PullPolicy {
     Never,
 }
 
-impl Container {
-    /// Returns whether the container names an image, as opposed to a program of the host.
-    pub fn has_image(&self) -> bool {
-        !self.image.is_empty() && self.image != NO_IMAGE
-    }
-
-    /// Returns `imagePullPolicy`, or its default for the image.
-    pub fn pull_policy(&self, image: &ImageReference) -> PullPolicy {
-        match self.image_pull_policy().as_str() {
+impl PullPolicy {
+    /// Returns the policy with this name, or the default for the image if the name is empty.
+    fn named(name: &str, image: &ImageReference) -> Self {
+        match name {
             "Always" => PullPolicy::Always,
             "Never" => PullPolicy::Never,
             "" if image.version() == DEFAULT_TAG => PullPolicy::Always,
@@ -35,10 +31,52 @@ impl Container {
     }
 }
 
+/// The files of an image as a read-only volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ImageVolumeSource {
+    /// Name of the image, as in the `image` of a container.
+    pub reference: Str,
+    pull_policy: Str,
+}
+
+impl ImageVolumeSource {
+    /// Returns `pullPolicy`, or its default for the image.
+    pub fn pull_policy(&self, image: &ImageReference) -> PullPolicy {
+        PullPolicy::named(&self.pull_policy, image)
+    }
+}
+
+impl Container {
+    /// Returns whether the container names an image, as opposed to a program of the host.
+    pub fn has_image(&self) -> bool {
+        !self.image.is_empty() && self.image != NO_IMAGE
+    }
+
+    /// Returns `imagePullPolicy`, or its default for the image.
+    pub fn pull_policy(&self, image: &ImageReference) -> PullPolicy {
+        PullPolicy::named(&self.image_pull_policy(), image)
+    }
+}
+
 impl PodSpec {
     /// Returns the names in `imagePullSecrets`.
     pub fn image_pull_secrets(&self) -> Vec<Str> {
         self.pull_secret_entries().into_iter().map(|entry| entry.name).filter(|name| !name.is_empty()).collect()
+    }
+
+    /// Returns the names and sources of the image volumes that a container mounts.
+    pub fn image_volumes(&self, container: &Container) -> Vec<(&Str, ImageVolumeSource)> {
+        let mut found = Vec::new();
+        for volume in &self.volumes {
+            if let Some(source) = volume.image()
+                && container.volume_mounts.iter().any(|mount| mount.name == volume.name)
+            {
+                found.push((&volume.name, source));
+            }
+        }
+        found
     }
 
     /// Returns the condition types in `readinessGates`.

@@ -3,8 +3,9 @@
 
 use super::resize::ResizePolicy;
 use crate::{
-    Container, ContainerStatus, Map, PersistentVolumeClaimSpec, PodSecurityContext, PodSpec, PodStatus, Quantity,
-    ResourceRequirements, SecurityContext, ServiceAccount, ServiceSpec, Shared, Str, VolumeMount,
+    Container, ContainerStatus, ImageVolumeSource, Map, PersistentVolumeClaimSpec, PodSecurityContext, PodSpec,
+    PodStatus, Quantity, ResourceRequirements, SecurityContext, ServiceAccount, ServiceSpec, Shared, Str, Volume,
+    VolumeMount,
 };
 use serde::Deserialize;
 
@@ -67,6 +68,9 @@ lazy! {
     ContainerStatus {
         pub resources: Option<ResourceRequirements> = "resources",
         pub(crate) allocated_resources: Map<Quantity> = "allocatedResources",
+    }
+    Volume {
+        pub image: Option<ImageVolumeSource> = "image",
     }
     VolumeMount {
         pub sub_path_expr: Str = "subPathExpr",

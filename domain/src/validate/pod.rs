@@ -218,6 +218,9 @@ fn source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
             Some(template) => storage::claim_spec(&template.spec, &path.field("spec"), errors),
         }
     }
+    if volume.image().is_some_and(|image| image.reference.is_empty()) {
+        errors.ratcheting(|errors| errors.required(&path.field("image").field("reference"), ""));
+    }
     if let Some(host) = &volume.host_path {
         let path = path.field("hostPath");
         if host.path.is_empty() {

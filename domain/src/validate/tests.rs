@@ -134,6 +134,7 @@ fn pods() {
             json!({"spec": {"volumes": [{"name": "v", "secret": {}}]}}),
             "spec.volumes[0].secret.secretName: Required value",
         ),
+        (json!({"spec": {"volumes": [{"name": "v", "image": {}}]}}), "spec.volumes[0].image.reference: Required value"),
         (json!({"spec": {"securityContext": {"runAsUser": -1}}}), "spec.securityContext.runAsUser: Invalid value: -1"),
         (
             json!({"spec": {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {}}}}}),
