@@ -110,7 +110,7 @@ pub(crate) use exits::{INTERRUPTED, REPLACED, STATUS_UNKNOWN};
 pub use merge::{merge, update_transition_times, was_overwritten};
 pub use next::{deletion_grace, grace, next};
 pub use observation::{Block, Observation, StartFailure};
-pub use pull::{ImageStep, PULL_PROGRESS, PullFailures, image_reference, image_step};
+pub use pull::{ImageStep, PULL_PROGRESS, PullFailures, image_reference, image_step, volume_image_reference};
 pub use resize::{Enactment, Resize, Unallocated};
 pub use roles::{has_containers, tcp_ports};
 pub use state::{PodRuntimeState, SandboxState, Termination};

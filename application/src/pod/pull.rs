@@ -1,10 +1,10 @@
-//! Decisions about the image of a container: when to pull it, and what its status says while it is
+//! Decisions about the images of a container and its volumes: when to pull one, and what the status says while it is
 //! missing. Reasons, messages and delays are the kubelet's.
 
 use super::observation::Block;
 use std::time::Duration;
 use steersman_domain::ports::{Image, ImageError};
-use steersman_domain::{Backoff, Container, ImageReference, PullPolicy};
+use steersman_domain::{Backoff, Container, ImageReference, ImageVolumeSource, PullPolicy};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// Maximum effect of a registry's `Retry-After`, so that a wrong value does not block a pod for good.
@@ -44,6 +44,18 @@ impl PullFailures {
     /// Records a failure, and returns the state of the container. `is_present`: the node has the
     /// image, which the pull policy does not accept.
     pub fn record(&mut self, image: &ImageReference, error: &ImageError, is_present: bool, now: Duration) -> Block {
+        self.record_for("imagePullPolicy", image, error, is_present, now)
+    }
+
+    /// Like [`record`](Self::record), for an image whose pull policy is in the field `policy_field`.
+    pub fn record_for(
+        &mut self,
+        policy_field: &str,
+        image: &ImageReference,
+        error: &ImageError,
+        is_present: bool,
+        now: Duration,
+    ) -> Block {
         let demanded = match error {
             ImageError::Throttled { retry_after, .. } => MAX_RETRY_AFTER.min(*retry_after),
             _ => Duration::ZERO,
@@ -52,10 +64,10 @@ impl PullFailures {
         (self.count, self.retry_at) = (self.count.saturating_add(1), now + delay);
         self.message = format!("failed to pull image \"{image}\": {error}");
         if is_present {
-            self.message.push_str(
-                ". The node has this image, but imagePullPolicy is Always, the default for the tag latest: set \
-                    imagePullPolicy: IfNotPresent, or use another tag",
-            );
+            self.message.push_str(&format!(
+                ". The node has this image, but {policy_field} is Always, the default for the tag latest: set \
+                    {policy_field}: IfNotPresent, or use another tag"
+            ));
         }
         Block::new(PULL_FAILED, self.message.as_str(), LOOKUP_INTERVAL)
     }
@@ -69,6 +81,12 @@ pub fn image_reference(container: &Container) -> Result<ImageReference, Block> {
     };
     // A change of the image may come at any time.
     parsed.map_err(|message| Block::new(INVALID_NAME, message, LOOKUP_INTERVAL))
+}
+
+/// Returns the name of a volume's image, or the state of a container that mounts a volume without a valid one.
+pub fn volume_image_reference(volume: &str, source: &ImageVolumeSource) -> Result<ImageReference, Block> {
+    let parsed = source.reference.parse::<ImageReference>();
+    parsed.map_err(|error| Block::new(INVALID_NAME, format!("volume {volume:?}: {error}"), LOOKUP_INTERVAL))
 }
 
 /// Returns the next action. `present` is the image on the node, and `now` the monotonic time.

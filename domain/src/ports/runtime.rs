@@ -238,6 +238,13 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         false
     }
 
+    /// Returns whether containers can mount volumes of the type `image`. If so, the agent does not prepare these volumes,
+    /// but takes their images from [`Self::images`] and passes them in [`StartOptions::image_volumes`]. The default is
+    /// false: a pod that needs such a volume then waits with that reason.
+    fn accepts_image_volumes(&self) -> bool {
+        false
+    }
+
     /// Starts a container and returns once the program runs (its `exec` succeeded). Fails with
     /// [`RuntimeError::NotFound`] if the sandbox is lost, for example by a reboot.
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;

@@ -246,6 +246,9 @@ pub struct StartOptions {
     pub pod_limits: Option<Limits>,
     /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.
     pub image: Option<Image>,
+    /// The images of the volumes that the container mounts, by the names of these volumes. They are not prepared like
+    /// other volumes. See [`Runtime::accepts_image_volumes`](super::Runtime::accepts_image_volumes).
+    pub image_volumes: Vec<(Str, Image)>,
     /// If true, the command of the container is only the arguments of the image's entrypoint.
     pub keeps_entrypoint: bool,
     /// If true, set-user-ID programs gain no privileges.

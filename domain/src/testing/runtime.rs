@@ -2,8 +2,8 @@
 
 use super::{metrics, wait_for, with_timeout};
 use crate::ports::{
-    Clock, ContainerRecord, ContainerSpec, ExitRecord, HealthAction, HealthCheck, LogQuery, Runtime, RuntimeError,
-    RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec,
+    Clock, ContainerRecord, ContainerSpec, ExitRecord, HealthAction, HealthCheck, LogQuery, Mount, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions,
 };
 use crate::{Str, Uid};
 use std::future::Future;
@@ -47,6 +47,7 @@ where
     Suite { runtime: &*open().await, clock, programs }.check_release().await;
     Suite { runtime: &*open().await, clock, programs }.check_reset().await;
     Suite { runtime: &*open().await, clock, programs }.check_deadline().await;
+    Suite { runtime: &*open().await, clock, programs }.check_image_volume().await;
 }
 
 fn is_not_found<T>(result: &Result<T, RuntimeError>) -> bool {
@@ -139,6 +140,26 @@ impl Suite<'_> {
         assert!(self.runtime.check(&missing).await.is_err(), "a missing container is unhealthy");
         self.runtime.remove_sandbox(&pod).await.expect("running containers are killed");
         assert!(self.list().await.is_empty(), "it is gone");
+    }
+
+    /// Mounts the image of the program once more, as a volume that was not prepared.
+    async fn check_image_volume(&self) {
+        if !self.runtime.accepts_image_volumes() {
+            return;
+        }
+        self.run_sandbox("a").await;
+        let mut spec = ContainerSpec { pod: "a".into(), name: "main".into(), ..self.programs.stays.clone() };
+        spec.mounts.push(Mount { volume: "v".into(), path: "/v".into(), sub_path: "".into(), read_only: true });
+        let mut options = StartOptions::default();
+        if let Some(store) = self.runtime.images() {
+            let reference = spec.image.parse().expect("the program names an image");
+            let image = store.find(&reference).await.expect("the store works").expect("the store has the image");
+            options.image_volumes.push(("v".into(), image));
+        }
+        let start = self.runtime.start_container_with(&spec, &options);
+        let started = wait_for(self.clock, "a start with an image volume", start).await.expect("it starts");
+        assert_eq!(started.exit, None);
+        self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");
     }
 
     async fn check_exit(&self) {

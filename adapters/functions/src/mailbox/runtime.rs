@@ -254,6 +254,10 @@ impl Runtime for MailboxRuntime {
         self.0.inner.accepts_credentials()
     }
 
+    fn accepts_image_volumes(&self) -> bool {
+        self.0.inner.accepts_image_volumes()
+    }
+
     fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
         self.0.inner.disks()
     }

@@ -4,7 +4,7 @@ use super::shared::Shared;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::pod::image_reference;
+use steersman_application::pod::{image_reference, volume_image_reference};
 use steersman_domain::ports::ImageStore;
 
 /// Interval at which the images of the pods are marked as used. A store keeps an image for two minutes after a use.
@@ -23,13 +23,17 @@ pub(super) async fn run(shared: Arc<Shared>, store: Arc<dyn ImageStore>) {
     }
 }
 
-/// Keeps the images that the pods may need again, although no container runs in them: those of init containers, and
-/// of containers that wait for a restart.
+/// Keeps the images that the pods may need again, although no container runs in them: those of init containers, of
+/// containers that wait for a restart, and of the volumes of both.
 async fn mark_as_used(shared: &Shared, store: &dyn ImageStore) {
     let mut images = BTreeSet::new();
     for (_, pod) in shared.registry.all().into_iter().filter(|(_, pod)| !pod.is_terminal()) {
-        let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
-        images.extend(containers.filter_map(|container| image_reference(container).ok()));
+        for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+            images.extend(image_reference(container).ok());
+            for (volume, source) in pod.spec.image_volumes(container) {
+                images.extend(volume_image_reference(volume, &source).ok());
+            }
+        }
     }
     for image in &images {
         let _reported_by_the_next_start = store.find(image).await;

@@ -148,18 +148,19 @@ fn sub_path(mount: &VolumeMount, variables: &Variables<'_>) -> Result<PathBuf, C
     }
 }
 
+/// Returns whether a volume is read-only for the whole pod, as every image is, and a claim may be.
+fn is_read_only(pod: &Pod, name: &str) -> bool {
+    let Some(volume) = pod.spec.volumes.iter().find(|volume| volume.name == name) else { return false };
+    volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only) || volume.image().is_some()
+}
+
 fn mounts(pod: &Pod, container: &Container, variables: &Variables<'_>) -> Result<Vec<Mount>, ConfigError> {
-    // A claim can be read-only for the whole pod.
-    let is_read_only_claim = |name: &str| {
-        let volume = pod.spec.volumes.iter().find(|volume| volume.name == name);
-        volume.and_then(|volume| volume.persistent_volume_claim.as_ref()).is_some_and(|claim| claim.read_only)
-    };
     let mount = |m: &VolumeMount| {
         Ok(Mount {
             volume: m.name.clone(),
             path: PathBuf::from(m.mount_path.as_str()),
             sub_path: sub_path(m, variables)?,
-            read_only: m.read_only || is_read_only_claim(&m.name),
+            read_only: m.read_only || is_read_only(pod, &m.name),
         })
     };
     container.volume_mounts.iter().map(mount).collect()

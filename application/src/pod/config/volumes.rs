@@ -82,10 +82,18 @@ fn content(
     if volume.claim_of(&pod.metadata.name).is_some() {
         return persistent(bound_volume(pod, volume, sources)?, sources, context, creates_untyped);
     }
+    // A runtime that mounts images gets them with the start of a container, and needs no content.
+    if volume.image().is_some() {
+        return Err(ConfigError(
+            "only the runtime container mounts volumes of the type image: run the pod in containers, or use another \
+                type of volume"
+                .to_owned(),
+        ));
+    }
     let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
     Err(ConfigError(format!(
         "volume {:?} has the unsupported type {kind}: use emptyDir, configMap, secret, downwardAPI, projected, \
-            hostPath or persistentVolumeClaim",
+            hostPath, image or persistentVolumeClaim",
         volume.name
     )))
 }

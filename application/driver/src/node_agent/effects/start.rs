@@ -2,7 +2,7 @@
 
 use super::ContainerTarget;
 use super::credentials::CredentialsReady;
-use super::image;
+use super::image::{self, Images};
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
@@ -17,7 +17,7 @@ use steersman_application::pod::config::{
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_application::sandbox::pod_limits;
-use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, Image, RuntimeError, StartOptions};
+use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, RuntimeError, StartOptions};
 
 /// Timeout of postStart hooks. The API defines none, and a hook that hangs must not block its
 /// container.
@@ -33,9 +33,9 @@ pub(in crate::node_agent) async fn start(
     let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
     let is_restart = *attempt > 0;
     let was_fenced = is_restart && context.shared.fence.fatal_silence(&context.pod).is_some();
-    let image = match runtime.images() {
+    let images = match runtime.images() {
         Some(store) => match image::provide(&context, &*store, container).await {
-            Ok(image) => Some(image),
+            Ok(images) => Some(images),
             Err(block) => return context.inbox.push(failed(StartFailure::Blocked(block))),
         },
         None => None,
@@ -51,7 +51,7 @@ pub(in crate::node_agent) async fn start(
         let message = format!("Container {} was stopped, because its node reached no server", container.name);
         context.record_event(EventRecord::warning("Fenced", &container.name, message));
     }
-    let (mut spec, options) = match prepare(&context, &start, image).await {
+    let (mut spec, options) = match prepare(&context, &start, images).await {
         Ok(prepared) => prepared,
         Err(block) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {}", block.message)));
@@ -127,7 +127,7 @@ fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {
 async fn prepare(
     context: &Context,
     start: &ContainerTarget,
-    image: Option<Image>,
+    images: Option<Images>,
 ) -> Result<(ContainerSpec, StartOptions), Block> {
     const REASON: &str = "CreateContainerConfigError";
     let shared = &context.shared;
@@ -147,7 +147,7 @@ async fn prepare(
         Err(error) => return Err(context.unreachable(REASON, &error)),
     };
     let allocatable = shared.config.allocatable();
-    let has_image = image.is_some();
+    let has_image = images.is_some();
     let api_server =
         shared.config.api_server.as_ref().map(|(host, port)| (host_seen_from(pod, has_image, host), *port));
     let input = EnvInput {
@@ -175,8 +175,11 @@ async fn prepare(
     // Another container may have been resized while this one waited for its image.
     let allocated = shared.registry.view(&pod.metadata.uid).map(|view| view.pod);
     options.pod_limits = Some(pod_limits(allocated.as_ref().unwrap_or(pod)));
-    let options = match image {
-        Some(image) => with_image(options, pod, container, image),
+    let options = match images {
+        Some(images) => {
+            options.image_volumes = images.volumes;
+            with_image(options, pod, container, images.root)
+        }
         None => Ok(options),
     };
     let options = options.map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;

@@ -20,7 +20,11 @@ use steersman_domain::{Key, Shared, Volume};
 /// hold tokens, the task stays until the first is due for renewal.
 pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Arc<dyn Runtime>) {
     let mut pod = context.pod.clone();
-    let needed = needed_volumes(&context.pod, runtime.handler());
+    let mut needed = needed_volumes(&context.pod, runtime.handler());
+    if runtime.accepts_image_volumes() {
+        // The start of a container provides these.
+        needed.retain(|volume| volume.image().is_none());
+    }
     if needed.len() < pod.spec.volumes.len() {
         Arc::make_mut(&mut pod).spec.volumes = needed.into_iter().cloned().collect();
     }

@@ -270,6 +270,11 @@ impl Runtime for SimulatedRuntime {
         self.1
     }
 
+    /// Simulated containers need no images, so no pod has to wait for those of its volumes either.
+    fn accepts_image_volumes(&self) -> bool {
+        true
+    }
+
     async fn conditions(&self) -> Vec<Condition> {
         Vec::new()
     }

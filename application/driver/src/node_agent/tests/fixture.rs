@@ -14,7 +14,7 @@ use steersman_application::client::{DeleteOptions, Write};
 use steersman_domain::ports::{
     Clock, ContainerRecord, ContainerSpec, DiskCheck, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
     ImageStore, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord,
-    SandboxSpec, Unhealthy, VolumeContent,
+    SandboxSpec, StartOptions, Unhealthy, VolumeContent,
 };
 use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_domain::{Condition, Key, Kind, Object, Pod, Uid};
@@ -57,6 +57,8 @@ pub(super) struct ScriptedRuntime {
     pub(super) refusals: Mutex<Vec<RuntimeError>>,
     /// Specifications of all starts.
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
+    /// Options of all starts.
+    pub(super) start_options: Mutex<Vec<StartOptions>>,
     pub(super) accepts_credentials: AtomicBool,
     pub(super) images: Mutex<Option<Arc<dyn ImageStore>>>,
     /// While one of them fails, no sandbox can be removed.
@@ -94,6 +96,10 @@ impl Runtime for ScriptedRuntime {
         self.images.lock().unwrap().clone()
     }
 
+    fn accepts_image_volumes(&self) -> bool {
+        self.images().is_some()
+    }
+
     fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
         self.disks.lock().unwrap().clone()
     }
@@ -124,6 +130,15 @@ impl Runtime for ScriptedRuntime {
         }
         self.starts.lock().unwrap().push(spec.clone());
         self.inner.start_container(spec).await
+    }
+
+    async fn start_container_with(
+        &self,
+        spec: &ContainerSpec,
+        options: &StartOptions,
+    ) -> Result<ContainerRecord, RuntimeError> {
+        self.start_options.lock().unwrap().push(options.clone());
+        self.start_container(spec).await
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
@@ -250,6 +265,7 @@ impl AgentFixture {
             starts: Mutex::default(),
             images: Mutex::default(),
             disks: Mutex::default(),
+            start_options: Mutex::default(),
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());

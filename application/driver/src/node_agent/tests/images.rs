@@ -12,6 +12,16 @@ use steersman_domain::{ImageReference, Kind, Object, Pod};
 
 const POD: &str = r#"{"containers":[{"name":"a","image":"app:1"}]}"#;
 
+/// Returns a pod whose container mounts an image as the volume `v`. Its other volume is unused, and its image missing.
+fn with_volume(image: &str, policy: &str) -> String {
+    let volumes = json!([
+        {"name": "v", "image": {"reference": image, "pullPolicy": policy}},
+        {"name": "unused", "image": {"reference": "missing:1"}},
+    ]);
+    let mounts = json!([{"name": "v", "mountPath": "/all"}, {"name": "v", "mountPath": "/part", "subPath": "part"}]);
+    json!({"volumes": volumes, "containers": [{"name": "a", "image": "app:1", "volumeMounts": mounts}]}).to_string()
+}
+
 fn fixture() -> (AgentFixture, Arc<SimulatedImages>) {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
@@ -131,6 +141,55 @@ async fn the_secrets_of_a_pod_open_the_registry() {
     fixture.until("p", |p| p.is_ready()).await;
 }
 
+#[tokio::test]
+async fn the_image_of_a_volume_is_pulled_by_its_own_policy() {
+    let (fixture, images) = fixture();
+    images.load(&"app:1".parse().unwrap());
+    let cases = [("data:1", "", 1), ("data:1", "", 1), ("data:1", "Always", 2), ("data", "", 3), ("data", "", 4)];
+    for (index, (image, policy, pulls)) in cases.into_iter().enumerate() {
+        images.publish(image.parse().unwrap(), PublishedImage::default());
+        let name = format!("p{index}");
+        fixture.create_pod(&name, &with_volume(image, policy));
+        fixture.until(&name, Pod::is_ready).await;
+        assert_eq!(images.pulls(), pulls, "{image} {policy}");
+        fixture.delete_pod(&name, Some(0));
+        fixture.until_gone(&name).await;
+    }
+    let options = fixture.runtime.start_options.lock().unwrap().remove(0);
+    let volumes: Vec<_> = options.image_volumes.iter().map(|(name, image)| format!("{name}={}", image.name)).collect();
+    assert_eq!(volumes, ["v=docker.io/library/data:1"]);
+    let spec = fixture.runtime.starts.lock().unwrap().remove(0);
+    assert_eq!(spec.mounts.iter().map(|mount| mount.read_only).collect::<Vec<_>>(), [true, true]);
+}
+
+#[tokio::test]
+async fn a_container_waits_for_the_image_of_its_volume() {
+    let (fixture, images) = fixture();
+    images.load(&"app:1".parse().unwrap());
+    for (name, image, policy, reason, expected) in [
+        ("absent", "data:1", "", "ErrImagePull", "failed to pull image \"docker.io/library/data:1\""),
+        ("never", "data:1", "Never", "ErrImageNeverPull", "Container image \"docker.io/library/data:1\" is not"),
+        ("invalid", "Data:1", "", "InvalidImageName", "volume \"v\": "),
+    ] {
+        fixture.create_pod(name, &with_volume(image, policy));
+        let pod = fixture.until(name, |p| waiting_reason(p, "a") == reason).await;
+        assert!(message(&pod).starts_with(expected), "{}", message(&pod));
+    }
+    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+    images.load(&"data:1".parse().unwrap());
+    advance(&fixture, 6).await;
+    fixture.until("absent", Pod::is_ready).await;
+    fixture.until("never", Pod::is_ready).await;
+}
+
+#[tokio::test]
+async fn a_runtime_without_images_refuses_them_as_volumes() {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create_pod("p", &with_volume("data:1", ""));
+    fixture.until("p", |p| message(p).contains("only the runtime container mounts volumes of the type image")).await;
+    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+}
+
 /// A store that records its lookups.
 struct Watched {
     images: Arc<SimulatedImages>,
@@ -162,15 +221,16 @@ impl ImageStore for Watched {
 }
 
 #[tokio::test]
-async fn the_image_of_a_pod_is_used_every_minute() {
+async fn the_images_of_a_pod_are_used_every_minute() {
     let (fixture, images) = fixture();
     images.publish("app:1".parse().unwrap(), PublishedImage::default());
+    images.publish("data:1".parse().unwrap(), PublishedImage::default());
     let watched = Arc::new(Watched { images, lookups: Mutex::default() });
     *fixture.runtime.images.lock().unwrap() = Some(watched.clone());
-    fixture.create_pod("web", POD);
+    fixture.create_pod("web", &with_volume("data:1", ""));
     advance(&fixture, 30).await;
     fixture.until("web", Pod::is_ready).await;
     watched.lookups.lock().unwrap().clear();
     advance(&fixture, 120).await;
-    assert_eq!(*watched.lookups.lock().unwrap(), ["docker.io/library/app:1"; 2]);
+    assert_eq!(*watched.lookups.lock().unwrap(), ["docker.io/library/app:1", "docker.io/library/data:1"].repeat(2));
 }
