@@ -8,7 +8,7 @@
 //! DATA/pods/UID/shim.json                process of the shim
 //! DATA/pods/UID/shim.sock, shim.lock, shim.log
 //! DATA/pods/UID/containers/NAME/ATTEMPT/ container.json, exit.json, 0.log, 1.log …
-//! DATA/pods/UID/containers/NAME/ATTEMPT/root  changes of a running container to its image
+//! DATA/pods/UID/containers/NAME/ATTEMPT/root  changes of a running container to its image; its image volumes
 //! DATA/pods/UID/containers/NAME/ATTEMPT/started  exists before a container runs that starts only once
 //! DATA/pods/UID/hosts, resolv.conf, hostname  name resolution of its containers
 //! DATA/pods/UID/shm                      mount point of `/dev/shm`, in the namespace of the shim

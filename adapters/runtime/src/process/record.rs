@@ -38,6 +38,9 @@ pub(super) struct Isolation {
     pub(super) options: SandboxOptions,
     /// The Service proxy cannot bind lower ports, and serves them at other numbers.
     pub(super) lowest_service_port: u16,
+    /// True if its shim mounts image volumes. Those of releases up to 0.1.2 do not.
+    #[serde(default)]
+    pub(super) mounts_images: bool,
 }
 
 impl SandboxFile {

@@ -183,12 +183,24 @@ pub(super) struct ImageRoot {
     pub(super) volumes: Vec<PathBuf>,
     /// Sources of mounts that need a tmpfs first, with its size.
     pub(super) memory_volumes: Vec<(PathBuf, u64)>,
+    /// Sources of mounts that stand for an image.
+    pub(super) image_volumes: Vec<ImageVolume>,
     /// Replaces SIGTERM.
     pub(super) stop_signal: Option<i32>,
     pub(super) is_privileged: bool,
     pub(super) is_unconfined: bool,
     /// The container whose PID namespace it joins; empty if there is none.
     pub(super) target_container: Str,
+}
+
+/// An image that a container mounts as a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ImageVolume {
+    pub(super) name: Str,
+    /// The source of its mounts. Nothing exists at this path.
+    pub(super) source: PathBuf,
+    /// Directories, the top one first.
+    pub(super) layers: Vec<PathBuf>,
 }
 
 /// A directory or file to mount in the container's mount namespace.

@@ -17,6 +17,7 @@ mod fields;
 mod gateway;
 mod host_routes;
 mod image;
+mod image_volumes;
 mod isolation;
 mod monitoring;
 mod network;

@@ -65,6 +65,7 @@ fn with_subordinate_ids_pods_are_whole() {
     isolation::check_defaults(&k);
     pods::check_layers(&k);
     pods::check_volumes(&k);
+    crate::image_volumes::check_files(&k);
     pods::check_sharing(&k);
     crate::collectors::check_collector(&k);
     fields::check_identity(&k);

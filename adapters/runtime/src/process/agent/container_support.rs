@@ -87,6 +87,10 @@ impl Inner {
             let created = File::options().append(true).create(true).open(path);
             created.map_err(|error| RuntimeError::Unavailable(format!("hostPath {}: {error}", path.display())))?;
         }
-        Ok(Isolation { options: options.clone(), lowest_service_port: lowest_service_port(&self.privileges) })
+        Ok(Isolation {
+            options: options.clone(),
+            lowest_service_port: lowest_service_port(&self.privileges),
+            mounts_images: true,
+        })
     }
 }

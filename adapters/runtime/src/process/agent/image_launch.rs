@@ -1,7 +1,7 @@
 //! Converts the spec of a container and its image to a launch request for the shim.
 
 use super::accounts::{self, Account};
-use super::launch::{DEFAULT_PATH, container_id, distinct_variables, refuse, volume_mount};
+use super::launch::{DEFAULT_PATH, container_id, distinct_variables, mount_point, refuse, volume_mount};
 use super::low_ports::remap_api_port;
 use super::pod::Pod;
 use super::{Inner, log_mounts, lookup};
@@ -9,8 +9,9 @@ use crate::image::LocalImages;
 use crate::image::manifest::RunConfig;
 use crate::process::id_map::IdMap;
 use crate::process::identity::{self, Credentials};
+use crate::process::layout;
 use crate::process::record::VolumeFile;
-use crate::process::wire::{ImageRoot, Launch, MountPoint};
+use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
 use std::path::{Path, PathBuf};
 use steersman_domain::Str;
 use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
@@ -52,14 +53,20 @@ pub(super) async fn prepare(
     if options.ignores_image_groups {
         account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
     }
+    let image_volumes = image_volumes(images, pod, options)?;
     let mut mounts = Vec::new();
     let mut memory_volumes = Vec::new();
     for mount in &spec.mounts {
-        let (mut point, kind) = volume_mount(pod, mount)?;
-        if let VolumeFile::Managed { files, pending_memory, .. } = kind {
-            point.read_only |= files;
-            memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));
-        }
+        let point = if let Some(volume) = image_volumes.iter().find(|volume| volume.name == mount.volume) {
+            MountPoint { read_only: true, ..mount_point(volume.source.clone(), mount)? }
+        } else {
+            let (mut point, kind) = volume_mount(pod, mount)?;
+            if let VolumeFile::Managed { files, pending_memory, .. } = kind {
+                point.read_only |= files;
+                memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));
+            }
+            point
+        };
         // Kubernetes accepts a relative path, and published charts have them.
         mounts.push(MountPoint { target: Path::new("/").join(&point.target), ..point });
     }
@@ -97,11 +104,39 @@ pub(super) async fn prepare(
             layers: contents.layers,
             volumes,
             memory_volumes,
+            image_volumes,
             is_privileged: spec.identity.privileged,
             is_unconfined: options.is_unconfined,
             target_container: options.target_container.clone(),
         }),
     })
+}
+
+/// Returns the images that a container mounts as volumes.
+fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Result<Vec<ImageVolume>, RuntimeError> {
+    let mut volumes = Vec::new();
+    for (name, image) in &options.image_volumes {
+        check_shim(pod)?;
+        if !layout::is_safe_name(name) {
+            return refuse(format!("{name:?} is not a valid volume name"));
+        }
+        let contents = images.contents(&image.id).map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+        let source = pod.dir.join(layout::VOLUMES).join(name.as_str()).join(layout::VOLUME_DATA);
+        volumes.push(ImageVolume { name: name.clone(), source, layers: contents.layers });
+    }
+    Ok(volumes)
+}
+
+/// Fails if the shim of a pod is too old to mount images.
+fn check_shim(pod: &Pod) -> Result<(), RuntimeError> {
+    if pod.sandbox.isolation.as_ref().is_some_and(|isolation| isolation.mounts_images) {
+        return Ok(());
+    }
+    // Such a pod has waited for the update of its node. The agent replaces a sandbox that is reported as missing.
+    if pod.to_record().containers.is_empty() {
+        return Err(RuntimeError::NotFound(format!("a shim of pod {} that mounts images", pod.uid())));
+    }
+    refuse("an earlier release has started this pod, and cannot mount images in it: create the pod again".into())
 }
 
 /// `command` replaces the entrypoint and the arguments of the image, `args` only its arguments.

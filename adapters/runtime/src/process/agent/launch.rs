@@ -60,13 +60,18 @@ pub(super) fn distinct_variables<'a>(variables: impl Iterator<Item = (&'a str, &
 
 /// Returns the mount of a prepared volume, and the type of the volume.
 pub(super) fn volume_mount(pod: &Pod, mount: &Mount) -> Result<(MountPoint, VolumeFile), RuntimeError> {
+    let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
+    Ok((mount_point(source, mount)?, kind))
+}
+
+/// Returns the mount of the volume at `source`.
+pub(super) fn mount_point(source: PathBuf, mount: &Mount) -> Result<MountPoint, RuntimeError> {
     if mount.sub_path.is_absolute() || mount.sub_path.components().any(|c| c == Component::ParentDir) {
         return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
     }
-    let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
     let sub_path = mount.sub_path.clone();
     let target = mount.path.clone();
-    Ok((MountPoint { source, sub_path, target, read_only: mount.read_only, placeholder: false }, kind))
+    Ok(MountPoint { source, sub_path, target, read_only: mount.read_only, placeholder: false })
 }
 
 /// Resolves everything that can be resolved before the program starts. `rewrite_binds`: whether the

@@ -69,6 +69,10 @@ impl Runtime for ProcessRuntime {
         true
     }
 
+    fn accepts_image_volumes(&self) -> bool {
+        self.inner.images.is_some()
+    }
+
     fn handler(&self) -> &'static str {
         if self.inner.images.is_some() { "container" } else { "process" }
     }

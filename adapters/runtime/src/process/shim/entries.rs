@@ -30,7 +30,7 @@ impl Shim {
         Some(Entry { pod: self.namespaces.as_ref()?, network, pids, root })
     }
 
-    /// Prepares the pod for a container. Returns the locks that keep its layers in the store.
+    /// Prepares the pod for a container. Returns the locks that keep its layers, and those of its volumes, in the store.
     pub(super) fn prepare_image(&mut self, launch: &Launch) -> Result<Vec<File>, Failure> {
         let Some(image) = &launch.image else { return Ok(Vec::new()) };
         if self.pid_namespace() == PidNamespace::Pod && self.pause_process().is_none() {
@@ -42,7 +42,8 @@ impl Shim {
             .try_for_each(|(directory, bytes)| mount_memory(directory, *bytes))
             .map_err(failed)?;
         let lock = |layer| File::open(layer).and_then(|file| Ok(file.try_lock_shared().map(|()| file)?));
-        let locks = image.layers.iter().map(lock).collect::<io::Result<_>>();
+        let of_volumes = image.image_volumes.iter().flat_map(|volume| &volume.layers);
+        let locks = image.layers.iter().chain(of_volumes).map(lock).collect::<io::Result<_>>();
         locks.map_err(|error| Failure::Unavailable(format!("a layer of the image is no longer on the node: {error}")))
     }
 

@@ -28,7 +28,7 @@ pub(super) struct Container {
 pub(super) struct Running {
     pub(super) launch: Launch,
     pub(super) group: Group,
-    /// Locks that keep the layers of its image in the store.
+    /// Locks that keep the layers of its image and of its image volumes in the store.
     pub(super) _layers: Vec<std::fs::File>,
     pub(super) dir: PathBuf,
     pub(super) log: LogWriter,

@@ -4,14 +4,16 @@
 use super::tree::{self, INERT, READ_ONLY, Tree};
 use super::{implied, kernel_mounts};
 use crate::process::id_map::is_in_user_namespace;
+use crate::process::layout;
 use crate::process::shim::mounts::{check_target, open_source};
 use crate::process::sys::exec;
 use crate::process::sys::namespaces::{add_mount_attributes, unshare};
-use crate::process::wire::{Failure, ImageRoot, Launch};
+use crate::process::wire::{Failure, ImageRoot, Launch, MountPoint};
 use rustix::fs::{Mode, OFlags};
 use rustix::mount::{MountAttrFlags, MountFlags, MountPropagationFlags, UnmountFlags};
 use rustix::process::WaitOptions;
 use rustix::thread::UnshareFlags;
+use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::fmt::Display;
 use std::fs;
@@ -60,7 +62,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
             kept.and_then(|dir| tree::attach_to(tree::copy(&dir, "", MountAttrFlags::empty())?, dir)),
         )?;
     }
-    let mut read_only = volumes(&root, launch, image.is_privileged)?;
+    let mut read_only = volumes(&root, plan)?;
     if let Some(directory) = &launch.working_dir {
         // If the working directory cannot be created, the error is reported when the process changes to it.
         let _created = root.ensure(directory, true);
@@ -76,23 +78,55 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
 }
 
 /// Mounts the volumes, and returns those that must become read-only.
-fn volumes(root: &Tree, launch: &Launch, is_privileged: bool) -> Result<Vec<OwnedFd>, Failure> {
+fn volumes(root: &Tree, plan: &RootPlan<'_>) -> Result<Vec<OwnedFd>, Failure> {
+    let is_privileged = plan.image.is_privileged;
+    let images = image_volumes(plan)?;
     let attributes = if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
-    let mut ordered = Vec::from_iter(&launch.mounts);
+    let mut ordered = Vec::from_iter(&plan.launch.mounts);
     let mut read_only = Vec::new();
     ordered.sort_by_key(|mount| mount.target.components().count());
     for mount in ordered {
         check_target(&mount.target)?;
         let target = mount.target.display();
-        let volume = step(&target, tree::copy(open_source(mount)?, "", attributes))?;
+        let image = images.get(mount.source.as_path());
+        let source = match image {
+            Some(image) => open_in_image(image, mount)?,
+            None => open_source(mount)?,
+        };
+        let volume = step(&target, tree::copy(source, "", attributes))?;
         step(&target, root.attach(&volume, &mount.target))?;
-        if !is_privileged {
+        if !is_privileged && image.is_none() {
             let source = mount.source.join(&mount.sub_path);
             step(&target, kernel_mounts::allow_default_devices(root, &source, &mount.target))?;
         }
         read_only.extend(mount.read_only.then_some(volume));
     }
     Ok(read_only)
+}
+
+/// Mounts the images of the volumes, and returns them by the source of their mounts.
+///
+/// Each gets a writable layer like the root, although the container cannot write it. Implied directories get their
+/// attributes there, and it holds the mount points of volumes inside the image.
+fn image_volumes<'a>(plan: &RootPlan<'a>) -> Result<BTreeMap<&'a Path, Tree>, Failure> {
+    let mut images = BTreeMap::new();
+    for volume in &plan.image.image_volumes {
+        let directory = plan.directory.join(layout::VOLUMES).join(volume.name.as_str());
+        let mounted = overlay(&volume.layers, &directory, MountFlags::NODEV);
+        images.insert(volume.source.as_path(), step(format!("the image of volume {}", volume.name), mounted)?);
+    }
+    Ok(images)
+}
+
+/// Opens the part of an image that a mount shows. Unlike in other volumes, a missing `subPath` is not created.
+fn open_in_image(image: &Tree, mount: &MountPoint) -> Result<OwnedFd, Failure> {
+    image.open(Path::new("/").join(&mount.sub_path)).map_err(|error| {
+        Failure::Refused(format!(
+            "cannot mount {}: the subPath {} is not in the image of its volume: {error}",
+            mount.target.display(),
+            mount.sub_path.display()
+        ))
+    })
 }
 
 fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Result<Tree> {
