@@ -1,5 +1,6 @@
 //! The containers of a pod: the order in which their troubles are looked for, and containers that cannot start.
 
+use super::images::AwaitedImage;
 use super::nodes::ROUTER_REMEDY;
 use super::pods::container_statuses;
 use crate::finding::{Fields, Finding};
@@ -53,15 +54,19 @@ struct Obstacle {
 impl Obstacle {
     fn of(container: Observed<'_>, waiting: &ContainerStateWaiting) -> Self {
         let image = &container.spec.image;
+        let awaited = AwaitedImage::of(container, &waiting.message);
         let node = &container.pod.spec.node_name;
         match waiting.reason.as_str() {
             "InvalidImageName" => Obstacle {
-                cause: format!("has the invalid image name {image:?}"),
+                cause: format!("has the invalid image name {:?}{}", awaited.name, awaited.purpose),
                 remedy: "Correct the name.",
                 fields: &["image"],
             },
             "ErrImageNeverPull" => Obstacle {
-                cause: format!("needs the image {image}, which its node lacks, and imagePullPolicy is Never"),
+                cause: format!(
+                    "needs the image {awaited}, which its node lacks, and {} is Never",
+                    awaited.policy_field
+                ),
                 remedy: "Load the image into the node, or change the policy.",
                 fields: &["image"],
             },

@@ -4,7 +4,8 @@ use super::containers::Observed;
 use super::messages::{KnownFailure, recognize};
 use crate::finding::{Finding, named};
 use crate::view::View;
-use steersman_domain::{Key, Kind};
+use std::fmt;
+use steersman_domain::{ImageReference, Key, Kind, Str};
 
 const ACCESS_DENIED: &str = "ImageAccessDenied";
 
@@ -71,19 +72,54 @@ const PULL_FAILURES: &[KnownFailure] = &[
     },
 ];
 
+/// The image that a container waits for: its own, or that of a volume.
+pub(super) struct AwaitedImage {
+    pub(super) name: Str,
+    /// Follows the name in a sentence, as in ` of its volume data`. Empty for the container's own image.
+    pub(super) purpose: String,
+    pub(super) policy_field: &'static str,
+}
+
+impl AwaitedImage {
+    /// Returns the image that the waiting message of a container is about. Only that message tells which one it is.
+    pub(super) fn of(container: Observed<'_>, message: &str) -> Self {
+        let own = &container.spec.image;
+        for (volume, source) in container.pod.spec.image_volumes(container.spec) {
+            let is_named = quotes(message, &source.reference) || message.starts_with(&format!("volume {volume:?}"));
+            if is_named && source.reference != *own {
+                let purpose = format!(" of its volume {volume}");
+                return AwaitedImage { name: source.reference, purpose, policy_field: "pullPolicy" };
+            }
+        }
+        AwaitedImage { name: own.clone(), purpose: String::new(), policy_field: "imagePullPolicy" }
+    }
+}
+
+impl fmt::Display for AwaitedImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.name, self.purpose)
+    }
+}
+
+/// Returns whether a message has the name of an image in quotes, as it was written or in full.
+fn quotes(message: &str, image: &str) -> bool {
+    message.contains(&format!("\"{image}\""))
+        || image.parse::<ImageReference>().is_ok_and(|full| message.contains(&format!("\"{full}\"")))
+}
+
 impl View<'_> {
     /// Explains a container that waits for its image. `message` is from the status of the container.
     pub(super) fn failed_pull(&self, container: Observed<'_>, message: &str) -> Finding {
-        let image = &container.spec.image;
+        let image = AwaitedImage::of(container, message);
         let error = self.pull_error(container, message);
         // The name of the image is left out, since it may itself contain a phrase such as "platform".
-        let Some(failure) = recognize(&error.replace(image.as_str(), ""), PULL_FAILURES) else {
+        let Some(failure) = recognize(&error.replace(image.name.as_str(), ""), PULL_FAILURES) else {
             let cause = format!("cannot pull the image {image}: {error}");
             let finding = self.of_container(container, "ImagePull", &cause, &["image"]);
             return finding.remedy("Check the image and its registry.");
         };
         if failure.reason == ACCESS_DENIED
-            && let Some(missing) = self.missing_pull_secret(container)
+            && let Some(missing) = self.missing_pull_secret(container, &image.name)
         {
             return missing.evidence(error);
         }
@@ -102,9 +138,9 @@ impl View<'_> {
         message.rsplit_once("ErrImagePull: ").map_or(message, |(_, error)| error)
     }
 
-    fn missing_pull_secret(&self, container: Observed<'_>) -> Option<Finding> {
+    fn missing_pull_secret(&self, container: Observed<'_>, image: &str) -> Option<Finding> {
         let pod = container.pod;
-        let need = format!("{} needs it to pull {}", named(&self.workload(pod)), container.spec.image);
+        let need = format!("{} needs it to pull {image}", named(&self.workload(pod)));
         for name in pod.spec.image_pull_secrets() {
             if let Some(missing) = self.missing(&Key::new(Kind::Secret, &pod.metadata.namespace, &name), &need) {
                 return Some(self.blame_template(missing, pod, &["image"]));

@@ -25,6 +25,15 @@ impl FailedStep {
                 action: "attach its volume",
                 remedy: "Only one node can use the volume: end the other pod. A Deployment needs strategy.type: Recreate.",
             },
+            // These are the words of agents up to 0.1.2.
+            "FailedMount" if warning.message.contains("has the unsupported type image") => FailedStep {
+                action: "mount an image",
+                remedy: "Update steer on the pod's node: its release is too old for volumes of the type image.",
+            },
+            "FailedMount" if warning.message.contains("mounts volumes of the type image") => FailedStep {
+                action: "mount an image",
+                remedy: "Processes and functions have no such volumes: run the pod in containers, or use another type.",
+            },
             "FailedMount" | "FailedAttachVolume" => {
                 FailedStep { action: "mount a volume", remedy: "Check the volume's source and its driver." }
             }
