@@ -14,7 +14,7 @@
 //!     "replicas": {"type": "integer", "x-kubernetes-validations": [{"rule": "self >= 0"}]}}});
 //! let rules = SchemaRules::compile(&schema, "schema").expect("the rule is valid");
 //! let errors = rules.validate(&json!({"replicas": -1}), None);
-//! assert_eq!(errors[0].to_string(), r#"replicas: Invalid value: "integer": failed rule: self >= 0"#);
+//! assert_eq!(errors[0].to_string(), r#"replicas: Invalid value: -1: failed rule: self >= 0"#);
 //! ```
 //!
 //! A new function needs a signature and a match arm in one file of `library`.

@@ -7,6 +7,7 @@ mod validate;
 use crate::parse::on_large_stack;
 use model::RuleTree;
 use serde_json::Value;
+use steersman_domain::KubernetesVersion;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 
 /// The compiled rules of one schema. It holds only the nodes on the way to a rule.
@@ -45,6 +46,11 @@ impl SchemaRules {
     ///
     /// With `old`, transition rules apply, and values that are unchanged may violate other rules.
     pub fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        self.root.as_ref().map_or_else(Vec::new, |root| validate::validate(root, new, old))
+        self.validate_in(KubernetesVersion::LATEST, new, old)
+    }
+
+    /// Like [`SchemaRules::validate`], with the messages of a version of Kubernetes.
+    pub fn validate_in(&self, version: KubernetesVersion, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        self.root.as_ref().map_or_else(Vec::new, |root| validate::validate(root, version, new, old))
     }
 }

@@ -133,7 +133,7 @@ impl WriteRequest<'_> {
             if object.meta().name.is_empty() {
                 value["metadata"]["name"] = names::generated(&object.meta().generate_name, &names::suffix(0)).into();
             }
-            version.validate_with(&value, || old.map(content))
+            version.validate_in(self.api().kubernetes_version(), &value, || old.map(content))
         } else if self.address.wire.is(&CUSTOM_RESOURCE_DEFINITION) {
             if self.address.part() == Part::Main {
                 let all = self.server.definitions().await?;

@@ -10,7 +10,7 @@ use steersman_domain::validate::FieldErrorKind;
 #[derive(Debug, Default)]
 pub(super) struct RuleTree {
     pub(super) rules: Vec<Rule>,
-    /// The `type` of the node, which errors show in place of the value.
+    /// The `type` of the node, which some errors show in place of the value.
     pub(super) type_name: Box<str>,
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) properties: Vec<(Box<str>, RuleTree)>,

@@ -8,6 +8,7 @@ use crate::value::Val;
 use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use steersman_domain::KubernetesVersion;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 
 /// Kubernetes' limit for the result of a `messageExpression`.
@@ -16,8 +17,13 @@ const MAX_MESSAGE_BYTES: usize = 5 * 1024;
 /// Errors after which validation stops. More would only make the response large.
 const MAX_ERRORS: usize = 1000;
 
-pub(super) fn validate(root: &RuleTree, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut validator = Validator { evaluator: Evaluator::default(), errors: Vec::new(), has_stopped: false };
+pub(super) fn validate(
+    root: &RuleTree,
+    version: KubernetesVersion,
+    new: &Value,
+    old: Option<&Value>,
+) -> Vec<FieldError> {
+    let mut validator = Validator { version, evaluator: Evaluator::default(), errors: Vec::new(), has_stopped: false };
     validator.node(root, new, old, None, &Path::Root(""));
     validator.errors
 }
@@ -30,6 +36,7 @@ struct Ratchet<'a> {
 }
 
 struct Validator<'a> {
+    version: KubernetesVersion,
     evaluator: Evaluator<'a>,
     errors: Vec<FieldError>,
     has_stopped: bool,
@@ -53,7 +60,7 @@ impl<'a> Validator<'a> {
         for rule in &tree.rules {
             if !self.has_stopped && (!rule.is_transition || rule.old_is_optional || old.is_some()) {
                 self.bind(tree, rule, new, old);
-                self.rule(tree, rule, ratchet, path);
+                self.rule(tree, rule, new, ratchet, path);
             }
         }
         for (name, child) in &tree.properties {
@@ -88,7 +95,7 @@ impl<'a> Validator<'a> {
         self.evaluator.globals.extend([Val::from_json(new, shape), old]);
     }
 
-    fn rule(&mut self, tree: &RuleTree, rule: &'a Rule, ratchet: Option<&Ratchet<'_>>, path: &Path<'_>) {
+    fn rule(&mut self, tree: &RuleTree, rule: &'a Rule, value: &Value, ratchet: Option<&Ratchet<'_>>, path: &Path<'_>) {
         let is_tolerated = || ratchet.is_some_and(|pair| *pair.is_unchanged.get_or_init(|| pair.new == pair.old));
         let violation = match self.evaluator.run(&rule.condition) {
             Ok(Val::Bool(true)) => return,
@@ -96,6 +103,8 @@ impl<'a> Validator<'a> {
             Ok(_) => self.message(rule),
             Err(fault) => Err(fault),
         };
+        // A rule that cannot be evaluated shows the type in every version.
+        let shows_type = violation.is_err() || self.version.minor() < 35;
         let (kind, below, detail) = match violation {
             Ok(_) if rule.reason == FieldErrorKind::Duplicate => (rule.reason, &*rule.field_path, String::new()),
             Ok(message) => (rule.reason, &*rule.field_path, message),
@@ -105,9 +114,12 @@ impl<'a> Validator<'a> {
             }
         };
         let path = format!("{path}{below}");
-        let error = FieldError::new(kind, if path.is_empty() { "<nil>" } else { path.trim_start_matches('.') }, detail);
-        let shows_value = matches!(kind, FieldErrorKind::Invalid | FieldErrorKind::Duplicate);
-        self.errors.push(if shows_value { error.value(&tree.type_name) } else { error });
+        let mut error =
+            FieldError::new(kind, if path.is_empty() { "<nil>" } else { path.trim_start_matches('.') }, detail);
+        if matches!(kind, FieldErrorKind::Invalid | FieldErrorKind::Duplicate) {
+            error.value = if shows_type { Some(format!("{:?}", tree.type_name)) } else { shown_value(value) };
+        }
+        self.errors.push(error);
         self.has_stopped |= self.errors.len() >= MAX_ERRORS;
     }
 
@@ -120,6 +132,11 @@ impl<'a> Validator<'a> {
             _ => Ok(format!("failed rule: {}", rule.label)),
         }
     }
+}
+
+/// Returns a value as the error of a violated rule shows it. Objects and lists are left out.
+fn shown_value(value: &Value) -> Option<String> {
+    if value.is_object() || value.is_array() { None } else { Some(value.to_string()) }
 }
 
 fn is_usable(message: &str) -> bool {

@@ -3,6 +3,7 @@
 use super::messages;
 use crate::SchemaRules;
 use serde_json::{Value, json};
+use steersman_domain::KubernetesVersion;
 
 fn errors(property: Value, new: Value, old: Option<Value>) -> Vec<String> {
     let rules = SchemaRules::compile(&json!({"type": "object", "properties": {"x": property}}), "schema").unwrap();
@@ -25,14 +26,29 @@ fn violations_have_the_messages_of_kube_apiserver() {
         {"rule": "false", "messageExpression": "self.absent", "message": "fallback"},
     ]));
     let expected = [
-        r#"spec: Invalid value: "object": failed rule: false"#,
+        "spec: Invalid value: failed rule: false",
         "spec: Forbidden: f",
         "spec.labels[a.b]: Required value: failed rule: false",
-        r#"spec.s: Duplicate value: "object""#,
-        r#"spec: Invalid value: "object": i is 3"#,
-        r#"spec: Invalid value: "object": fallback"#,
+        "spec.s: Duplicate value",
+        "spec: Invalid value: i is 3",
+        "spec: Invalid value: fallback",
     ];
     assert_eq!(found, expected);
+}
+
+#[test]
+fn a_violation_shows_the_type_until_1_34_and_then_a_scalar_value() {
+    let property = |ty: &str| json!({"type": ty, "x-kubernetes-validations": [{"rule": "false", "message": "no"}]});
+    let schema = json!({"type": "object", "properties": {"a": property("string"), "b": property("object")}});
+    let rules = SchemaRules::compile(&schema, "schema").unwrap();
+    for (version, expected) in [
+        ("1.34", [r#"a: Invalid value: "string": no"#, r#"b: Invalid value: "object": no"#]),
+        ("1.35", [r#"a: Invalid value: "x": no"#, "b: Invalid value: no"]),
+    ] {
+        let version: KubernetesVersion = version.parse().unwrap();
+        let errors = rules.validate_in(version, &json!({"a": "x", "b": {}}), None);
+        assert_eq!(errors.iter().map(ToString::to_string).collect::<Vec<_>>(), expected);
+    }
 }
 
 #[test]
@@ -76,7 +92,7 @@ fn items_of_map_lists_are_paired_by_key() {
         json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"]});
     let old = json!([{"k": "a", "v": 1}, {"k": "b", "v": 2}]);
     let found = errors(list, json!([{"k": "b", "v": 2}, {"k": "c", "v": 9}, {"k": "a", "v": 3}]), Some(old));
-    assert_eq!(found, [r#"x[2].v: Invalid value: "integer": failed rule: self == oldSelf"#]);
+    assert_eq!(found, ["x[2].v: Invalid value: 3: failed rule: self == oldSelf"]);
 
     let atomic = json!({"type": "object", "properties": {"x": {"type": "array", "items": item}}});
     let refused = SchemaRules::compile(&atomic, "schema").unwrap_err();

@@ -6,6 +6,7 @@ use super::structural::{Bound, Checks, ListType, Path, Structural, Type, list};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_cel::shared_pattern;
+use steersman_domain::KubernetesVersion;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 
 /// Maximum errors to collect, so that a body cannot cause an even larger response.
@@ -20,11 +21,21 @@ pub fn is_type_error(error: &FieldError) -> bool {
     error.kind == FieldErrorKind::Invalid && error.detail.contains(WRONG_TYPE)
 }
 
-/// The errors found so far, and the number of values without any.
+/// The errors found so far, the number of values without any, and the version of Kubernetes while an object is
+/// checked. The defaults in a definition have no version, so that a later rule never rejects a stored definition.
 #[derive(Default)]
-pub(super) struct Errors(pub(super) Vec<FieldError>, usize);
+pub(super) struct Errors(pub(super) Vec<FieldError>, usize, Option<KubernetesVersion>);
 
 impl Errors {
+    /// Returns an empty list for the errors of an object.
+    pub(super) fn of_object(version: KubernetesVersion) -> Self {
+        Errors(Vec::new(), 0, Some(version))
+    }
+
+    fn checks_ranges(&self) -> bool {
+        self.2.is_some_and(|version| version.minor() >= 36)
+    }
+
     pub(super) fn push(&mut self, kind: FieldErrorKind, path: &Path<'_>, value: Option<&Value>, detail: &str) {
         if self.0.len() < MAX_ERRORS {
             let path = Some(path.to_string()).filter(|path| !path.is_empty()).unwrap_or_else(|| NO_FIELD.into());
@@ -105,6 +116,11 @@ impl Structural {
         }
         let earlier = errors.0.len();
         if let Some(checks) = &self.checks {
+            if errors.checks_ranges() && !formats::holds_number(self.ty, &checks.format, value) {
+                let format = &checks.format;
+                let detail = format!("Checked value must be of type {} with format {format} in {path}", expected[0]);
+                errors.invalid(&Path::Root(NO_FIELD), &"".into(), &detail);
+            }
             checks.check(value, path, errors);
         }
         errors.1 += usize::from(errors.0.len() == earlier);

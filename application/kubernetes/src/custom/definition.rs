@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 use std::cmp::Reverse;
 use std::sync::OnceLock;
 use steersman_cel::SchemaRules;
-use steersman_domain::Str;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+use steersman_domain::{KubernetesVersion, Str};
 
 /// The spec of a definition.
 #[derive(Debug, Default, Deserialize)]
@@ -220,18 +220,33 @@ impl Version {
     /// Like [`Version::validate`], but asks for the old object only if a rule reads it or it may excuse an error.
     #[must_use]
     pub fn validate_with(&self, object: &Value, old: impl FnOnce() -> Option<Value>) -> Vec<FieldError> {
+        self.validate_in(KubernetesVersion::LATEST, object, old)
+    }
+
+    /// Like [`Version::validate_with`], with the rules and messages of a version of Kubernetes.
+    #[must_use]
+    pub fn validate_in(
+        &self,
+        served: KubernetesVersion,
+        object: &Value,
+        old: impl FnOnce() -> Option<Value>,
+    ) -> Vec<FieldError> {
         let reads_old = self.compiled().rules.as_ref().is_ok_and(SchemaRules::has_transitions);
-        if !reads_old && self.validate(object, None).is_empty() {
+        if !reads_old && self.errors_of(served, object, None).is_empty() {
             return Vec::new();
         }
-        self.validate(object, old().as_ref())
+        self.errors_of(served, object, old().as_ref())
     }
 
     /// Returns the errors of a coerced object that replaces `old`.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        self.errors_of(KubernetesVersion::LATEST, object, old)
+    }
+
+    fn errors_of(&self, served: KubernetesVersion, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let compiled = self.compiled();
-        let mut errors = Errors::default();
+        let mut errors = Errors::of_object(served);
         compiled.structural.check(object, old, &Path::Root(""), &mut errors);
         if let Some(scale) = self.scale() {
             scale.check(object, &mut errors);
@@ -249,7 +264,7 @@ impl Version {
                 "some validation rules were not checked because the object was invalid; correct the existing errors \
                  to complete validation",
             ),
-            Ok(rules) => errors.0.extend(rules.validate(object, old)),
+            Ok(rules) => errors.0.extend(rules.validate_in(served, object, old)),
             Err(invalid) => errors.0.extend(invalid.iter().cloned()),
         }
         errors.0

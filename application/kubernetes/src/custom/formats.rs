@@ -1,7 +1,9 @@
-//! The formats of strings that Kubernetes validates. It ignores all others.
+//! The formats of strings and numbers that Kubernetes validates. It ignores all others.
 
+use super::structural::Type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use steersman_domain::names;
 
@@ -25,6 +27,15 @@ pub(super) fn matches(format: &str, text: &str) -> bool {
         "hexcolor" => [3, 6].into_iter().any(|digits| is_hex(text.strip_prefix('#').unwrap_or(text), digits)),
         "k8s-short-name" => names::label(text).is_ok(),
         "k8s-long-name" => names::subdomain(text).is_ok(),
+        _ => true,
+    }
+}
+
+/// Returns whether a value is within the range of a numeric format. `int64` and `double` hold every value of their type.
+pub(super) fn holds_number(ty: Type, format: &str, value: &Value) -> bool {
+    match (ty, format) {
+        (Type::Integer, "int32") => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
+        (Type::Number, "float") => value.as_f64().is_some_and(|number| (number as f32).is_finite()),
         _ => true,
     }
 }

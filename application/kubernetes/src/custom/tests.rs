@@ -77,3 +77,22 @@ fn versions_are_ordered_by_stability_and_number() {
     let ordered = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "foo10"];
     assert!(ordered.is_sorted_by_key(|name| version_priority(name)));
 }
+
+#[test]
+fn numbers_must_fit_their_format_since_1_36_unless_they_are_unchanged() {
+    let properties = json!({"i": {"type": "integer", "format": "int32"}, "f": {"type": "number", "format": "float"}});
+    let schema = json!({"type": "object", "properties": properties});
+    let json = json!({"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}});
+    let definition = Definition::parse(json.to_string().as_bytes()).expect("well-typed");
+    let errors = |served: &str, object: Value, old: Option<Value>| -> Vec<String> {
+        let errors = definition.versions[0].validate_in(served.parse().expect(served), &object, || old);
+        errors.iter().map(ToString::to_string).collect()
+    };
+    let large = 1_i64 << 31;
+    let message = r#"<nil>: Invalid value: "": Checked value must be of type integer with format int32 in i"#;
+    assert_eq!(errors("1.36", json!({"i": large}), None), [message]);
+    assert_eq!(errors("1.36", json!({"f": 1e39}), None).len(), 1);
+    assert!(errors("1.36", json!({"i": -large, "f": 3e38}), None).is_empty());
+    assert!(errors("1.36", json!({"i": large, "f": 1}), Some(json!({"i": large}))).is_empty());
+    assert!(errors("1.35", json!({"i": large}), None).is_empty());
+}
