@@ -14,6 +14,8 @@
 pub mod amounts;
 mod auto_traits;
 mod backoff;
+#[doc(hidden)]
+pub mod certificates;
 pub mod container_network;
 pub mod cron;
 mod deprecated;

@@ -17,10 +17,12 @@ mod node;
 mod path;
 mod placement;
 mod pod;
+mod projections;
 mod quota;
 mod resize;
 mod service;
 mod sets;
+mod signers;
 mod storage;
 mod workload;
 

@@ -1,6 +1,7 @@
 //! Warnings about values that are valid but probably unintended, with Kubernetes' messages where
 //! they exist (`pkg/api/pod/warnings.go`).
 
+use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
 use crate::{Container, Map, Object, PodSpec, Quantity};
 use std::collections::BTreeMap;
 
@@ -13,7 +14,23 @@ pub fn advice(object: &Object) -> Vec<String> {
             check_container(container, &format!("{path}.{list}[{at}]"), &mut found);
         }
     }
+    check_key_types(spec, path, &mut found);
     found
+}
+
+fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
+    for (at, volume) in spec.volumes.iter().enumerate() {
+        for source in CertificateProjection::of_volume(volume) {
+            if !GENERATED_KEY_TYPES.contains(&source.key_type.as_str()) {
+                found.push(format!(
+                    "{path}.volumes[{at}]: nodes cannot generate keys of the type {}, so the pod will not start: use \
+                     one of {}",
+                    source.key_type,
+                    GENERATED_KEY_TYPES.join(", ")
+                ));
+            }
+        }
+    }
 }
 
 fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {

@@ -10,6 +10,7 @@ mod field;
 mod flow_control;
 mod ingress;
 mod networking;
+mod pod_certificates;
 mod rbac;
 mod registration;
 mod storage;
@@ -32,6 +33,7 @@ fn rules(kind: &str) -> Option<Rules> {
         "CertificateSigningRequest" => certificates::request,
         "ClusterRole" | "Role" => rbac::role,
         "ClusterRoleBinding" | "RoleBinding" => rbac::binding,
+        "ClusterTrustBundle" => pod_certificates::bundle,
         "CSIDriver" => storage::driver,
         "CSINode" => storage::node,
         "CSIStorageCapacity" => storage::capacity,
@@ -41,6 +43,7 @@ fn rules(kind: &str) -> Option<Rules> {
         "IngressClass" => ingress::class,
         "IPAddress" => networking::ip_address,
         "NetworkPolicy" => networking::policy,
+        "PodCertificateRequest" => pod_certificates::request,
         "PodTemplate" => templates::pod_template,
         "PriorityLevelConfiguration" => flow_control::priority_level,
         "ReplicationController" => templates::replication_controller,

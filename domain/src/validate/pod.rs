@@ -4,6 +4,7 @@ use super::container::{self, PodContext};
 use super::meta;
 use super::path::{Errors, Path};
 use super::placement;
+use super::projections;
 use super::storage;
 use crate::{
     Affinity, NodeSelector, NodeSelectorTerm, Pod, PodSecurityContext, PodSpec, RestartPolicy, Shared, Toleration,
@@ -209,6 +210,9 @@ fn source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
     }
     if volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.claim_name.is_empty()) {
         errors.required(&path.field("persistentVolumeClaim").field("claimName"), "");
+    }
+    if let Some(projected) = &volume.projected {
+        errors.ratcheting(|errors| projections::check(projected, &path.field("projected"), errors));
     }
     if let Some(ephemeral) = &volume.ephemeral {
         let path = path.field("ephemeral");

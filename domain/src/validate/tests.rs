@@ -4,6 +4,7 @@ use super::*;
 use crate::Kind;
 use serde_json::{Value, json};
 
+mod certificates;
 mod quotas;
 mod storage;
 mod updates;

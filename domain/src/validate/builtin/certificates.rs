@@ -2,8 +2,8 @@
 //! cryptography.
 
 use super::field::{Field, unique};
-use crate::names::{self, CheckResult};
-use crate::validate::FieldErrorKind;
+use crate::names::CheckResult;
+use crate::validate::{FieldErrorKind, signers};
 use serde_json::Value;
 
 #[rustfmt::skip]
@@ -61,18 +61,8 @@ fn conditions(conditions: &Field<'_>, old: &Value) {
 }
 
 fn signer_name(name: &str) -> CheckResult {
-    let Some((domain, path)) = name.split_once('/').filter(|(_, path)| !path.contains('/')) else {
-        return Err("must be a fully qualified domain and path of the form 'example.com/signer-name'".into());
-    };
     if name == "kubernetes.io/legacy-unknown" {
         return Err("the legacy signerName is not allowed via this API version".into());
     }
-    names::subdomain(domain)?;
-    if !domain.contains('.') {
-        return Err("should be a domain with at least two segments separated by dots".into());
-    }
-    if name.len() > 571 {
-        return Err("must be no more than 571 bytes".into());
-    }
-    path.split('.').try_for_each(names::subdomain)
+    signers::signer_name(name)
 }

@@ -1,0 +1,85 @@
+//! The sources `clusterTrustBundle` and `podCertificate` of projected volumes.
+
+use crate::{LabelSelector, Map, Pod, Str, Volume, VolumeProjection};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+/// The field of a source that projects trust bundles.
+pub const BUNDLE_SOURCE: &str = "clusterTrustBundle";
+/// The field of a source that projects a key and its certificate.
+pub const CERTIFICATE_SOURCE: &str = "podCertificate";
+
+/// A file with the certificates of one ClusterTrustBundle, or of several of one signer.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BundleProjection {
+    /// The name of one bundle.
+    pub name: Option<Str>,
+    /// The signer of the bundles.
+    pub signer_name: Option<Str>,
+    /// Selects among the bundles of the signer. `None` selects nothing, and an empty selector everything.
+    pub label_selector: Option<LabelSelector>,
+    /// True if the file may be empty for the lack of a bundle.
+    pub optional: bool,
+    /// Path of the file in the volume.
+    pub path: Str,
+}
+
+impl BundleProjection {
+    /// Decodes a source, unless it has another type.
+    pub fn of(source: &VolumeProjection) -> Option<Self> {
+        decode(source, BUNDLE_SOURCE)
+    }
+
+    /// Returns all such sources of a pod.
+    pub fn of_pod(pod: &Pod) -> impl Iterator<Item = Self> {
+        pod.spec.volumes.iter().flat_map(|volume| sources(volume)).filter_map(Self::of)
+    }
+}
+
+/// Files with a key that the node generates, and with the certificate that a signer issues for it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CertificateProjection {
+    /// The signer.
+    pub signer_name: Str,
+    /// The type of the key, such as `ECDSAP256`.
+    pub key_type: Str,
+    /// The longest lifetime that the pod accepts.
+    pub max_expiration_seconds: Option<i64>,
+    /// Path of a file with the key, followed by the chain; empty: none.
+    pub credential_bundle_path: Str,
+    /// Path of a file with the key; empty: none.
+    pub key_path: Str,
+    /// Path of a file with the chain; empty: none.
+    pub certificate_chain_path: Str,
+    /// Wishes that the node passes to the signer.
+    pub user_annotations: Map<Str>,
+}
+
+impl CertificateProjection {
+    /// Decodes a source, unless it has another type.
+    pub fn of(source: &VolumeProjection) -> Option<Self> {
+        decode(source, CERTIFICATE_SOURCE)
+    }
+
+    /// Returns all such sources of a volume.
+    pub fn of_volume(volume: &Volume) -> impl Iterator<Item = Self> {
+        sources(volume).filter_map(Self::of)
+    }
+
+    /// Returns all such sources of a pod.
+    pub fn of_pod(pod: &Pod) -> impl Iterator<Item = Self> {
+        pod.spec.volumes.iter().flat_map(|volume| Self::of_volume(volume))
+    }
+}
+
+fn sources(volume: &Volume) -> impl Iterator<Item = &VolumeProjection> {
+    volume.projected.iter().flat_map(|projected| &projected.sources)
+}
+
+fn decode<T: DeserializeOwned>(source: &VolumeProjection, field: &str) -> Option<T> {
+    serde_json::from_str(source.extra.get(field)?).ok()
+}
