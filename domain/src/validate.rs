@@ -2,6 +2,8 @@
 //! messages are those of Kubernetes (`pkg/apis/*/validation`), for the fields that Steersman
 //! supports. Rules that involve other objects, such as unique names or addresses, are not checked
 //! here.
+//!
+//! The functions apply the rules of the latest Kubernetes. Those that end with `_in` take another version.
 
 mod advice;
 mod autoscaling;
@@ -20,15 +22,17 @@ mod pod;
 mod projections;
 mod quota;
 mod resize;
+mod restarts;
 mod service;
 mod sets;
 mod signers;
 mod storage;
+mod wording;
 mod workload;
 
-use crate::Object;
 use crate::container_network::ClusterCidr;
-pub use advice::advice;
+use crate::{KubernetesVersion, Object};
+pub use advice::{advice, deprecations};
 use path::{Errors, Path};
 pub use service::NODE_PORTS;
 use std::fmt;
@@ -130,7 +134,12 @@ impl fmt::Display for FieldError {
 /// Returns the validation errors of a new object; empty if it is valid. Objects created by
 /// controllers come from templates that were accepted earlier, so newer rules do not apply to them.
 pub fn validate_create(object: &Object) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+    validate_create_in(KubernetesVersion::LATEST, object)
+}
+
+/// Like [`validate_create`], for a version of Kubernetes.
+pub fn validate_create_in(version: KubernetesVersion, object: &Object) -> Vec<FieldError> {
+    let mut errors = Errors::of(version);
     validate_object(object, &mut errors);
     builtin::check(object, None, &mut errors);
     if let Object::Pod(pod) = object {
@@ -141,12 +150,18 @@ pub fn validate_create(object: &Object) -> Vec<FieldError> {
         violations.append(&mut errors.ratcheting);
     }
     violations.truncate(path::MAX_ERRORS);
+    wording::reword(version, object, &mut violations);
     violations
 }
 
 /// Returns the tolerated validation errors of an object that was stored before the rules existed.
 pub fn tolerated(object: &Object) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+    tolerated_in(KubernetesVersion::LATEST, object)
+}
+
+/// Like [`tolerated`], for a version of Kubernetes.
+pub fn tolerated_in(version: KubernetesVersion, object: &Object) -> Vec<FieldError> {
+    let mut errors = Errors::of(version);
     validate_object(object, &mut errors);
     errors.ratcheting
 }
@@ -154,7 +169,12 @@ pub fn tolerated(object: &Object) -> Vec<FieldError> {
 /// Returns the validation errors of replacing `old` with `new`, including the rules for new
 /// objects. Tolerated errors that `old` already has are omitted.
 pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
-    let mut errors = Errors::default();
+    validate_update_in(KubernetesVersion::LATEST, new, old)
+}
+
+/// Like [`validate_update`], for a version of Kubernetes.
+pub fn validate_update_in(version: KubernetesVersion, new: &Object, old: &Object) -> Vec<FieldError> {
+    let mut errors = Errors::of(version);
     validate_object(new, &mut errors);
     builtin::check(new, Some(old), &mut errors);
     let root = Path::root();
@@ -209,10 +229,11 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     }
     let Errors { strict: mut violations, ratcheting, .. } = errors;
     if !ratcheting.is_empty() {
-        let before = tolerated(old);
+        let before = tolerated_in(version, old);
         violations.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
     }
     violations.truncate(path::MAX_ERRORS);
+    wording::reword(version, new, &mut violations);
     violations
 }
 
@@ -231,9 +252,14 @@ pub fn validate_ephemeral_update(new: &crate::Pod, old: &crate::Pod) -> Vec<Fiel
 
 /// Returns the validation errors of an update that changes only the resources of a pod's containers.
 pub fn validate_resize(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
-    let mut tolerated = Errors::default();
+    validate_resize_in(KubernetesVersion::LATEST, new, old)
+}
+
+/// Like [`validate_resize`], for a version of Kubernetes.
+pub fn validate_resize_in(version: KubernetesVersion, new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
+    let mut tolerated = Errors::of(version);
     pod::check(old, &mut tolerated);
-    let mut errors = Errors::default();
+    let mut errors = Errors::of(version);
     pod::check(new, &mut errors);
     resize::update(new, old, &mut errors);
     errors.strict.extend(errors.ratcheting.into_iter().filter(|error| !tolerated.ratcheting.contains(error)));

@@ -3,7 +3,7 @@
 use super::container_run::{ContainerPhase, ContainerRun, Running};
 use super::deadlines::Deadline;
 use super::outcome::final_phase;
-use super::roles::{Role, all_containers, policy, tcp_ports};
+use super::roles::{Role, all_containers, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Earliest, Progress, Step, TerminationCause};
 use super::{backoff, ephemeral, termination};
@@ -142,7 +142,7 @@ fn next_container_step(
             next_check(container, run.attempt, r)
         }
         ContainerPhase::Exited(end) => {
-            if !policy(pod, role).restarts(end.exit_code.0) {
+            if !restarts(pod, role, container, end) {
                 return None;
             }
             let restart = Deadline::Restart(name.clone());

@@ -2,15 +2,15 @@
 
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::exits::INTERRUPTED;
-use super::roles::{Role, all_containers, policy, starts_once};
+use super::roles::{Role, all_containers, restarts, starts_once};
 use super::state::PodRuntimeState;
-use steersman_domain::{Pod, PodPhase};
+use steersman_domain::{Container, Pod, PodPhase};
 
 /// Returns the final phase of the pod, `Succeeded` or `Failed`, once no container except sidecars
 /// will run.
 pub(super) fn final_phase(pod: &Pod, observed: &PodRuntimeState) -> Option<PodPhase> {
-    let final_exit_code = |role: Role, name: &str| match &observed.run(name)?.phase {
-        ContainerPhase::Exited(end) if !policy(pod, role).restarts(end.exit_code.0) => Some(end.exit_code.0),
+    let final_exit_code = |role: Role, container: &Container| match &observed.run(&container.name)?.phase {
+        ContainerPhase::Exited(end) if !restarts(pod, role, container, end) => Some(end.exit_code.0),
         ContainerPhase::Exited(_)
         | ContainerPhase::Waiting { .. }
         | ContainerPhase::Starting
@@ -18,13 +18,13 @@ pub(super) fn final_phase(pod: &Pod, observed: &PodRuntimeState) -> Option<PodPh
     };
     let init_failed = all_containers(pod)
         .filter(|(role, _)| *role == Role::Init)
-        .any(|(role, c)| final_exit_code(role, &c.name).is_some_and(|code| code != 0));
+        .any(|(role, c)| final_exit_code(role, c).is_some_and(|code| code != 0));
     if init_failed {
         return Some(PodPhase::Failed);
     }
     let mut codes = Vec::with_capacity(pod.spec.containers.len());
     for container in &pod.spec.containers {
-        codes.push(final_exit_code(Role::Main, &container.name)?);
+        codes.push(final_exit_code(Role::Main, container)?);
     }
     if codes.is_empty() {
         return None;

@@ -1,7 +1,8 @@
 //! The containers of a pod and their roles.
 
+use super::exits::{INTERRUPTED, STATUS_UNKNOWN};
 use steersman_domain::healing::{COMPAT, HEALING};
-use steersman_domain::{Container, Pod, Protocol, RestartPolicy};
+use steersman_domain::{Container, ContainerStateTerminated, Pod, Protocol, RestartPolicy};
 
 /// Role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,9 +38,25 @@ pub(super) fn find_container<'a>(pod: &'a Pod, name: &str) -> Option<(Role, &'a 
     all_containers(pod).find(|(_, c)| c.name == name)
 }
 
-/// Returns the restart policy of a container. Source: Kubernetes "Init containers" and "Sidecar
+/// Returns whether a container runs again after an exit.
+///
+/// The container's own policy and rules judge the exits of its program. After an interruption the whole pod starts
+/// over or fails, so the policy of the pod decides.
+pub(super) fn restarts(pod: &Pod, role: Role, container: &Container, end: &ContainerStateTerminated) -> bool {
+    let code = end.exit_code.0;
+    let is_interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
+    let container_decides = match role {
+        Role::Main => !is_interrupted,
+        Role::Init => !is_interrupted && code != 0,
+        Role::Sidecar | Role::Ephemeral => false,
+    };
+    let own = if container_decides { container.restarts_on(code) } else { None };
+    own.unwrap_or_else(|| policy(pod, role).restarts(code))
+}
+
+/// Returns the restart policy that a role has in a pod. Source: Kubernetes "Init containers" and "Sidecar
 /// containers".
-pub(super) fn policy(pod: &Pod, role: Role) -> RestartPolicy {
+fn policy(pod: &Pod, role: Role) -> RestartPolicy {
     match (role, pod.spec.restart_policy) {
         (Role::Sidecar, _) => RestartPolicy::Always,
         (Role::Main, policy) => policy,

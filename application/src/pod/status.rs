@@ -8,7 +8,7 @@ use super::deadlines::Deadline;
 use super::merge::{OWN_DISRUPTION, OWNED_CONDITIONS};
 use super::observation::Block;
 use super::outcome::{can_start_over, final_phase, was_interrupted};
-use super::roles::{Role, all_containers, find_container, policy, tcp_ports};
+use super::roles::{Role, all_containers, find_container, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Progress, TerminationCause};
 use crate::eviction::is_pressure_message;
@@ -211,10 +211,10 @@ fn states(
             (ContainerState { running: Some(running), ..ContainerState::default() }, last)
         }
         ContainerPhase::Exited(end) => {
-            let restarts = policy(pod, role).restarts(end.exit_code.0) && observed.termination.is_none();
+            let runs_again = restarts(pod, role, container, end) && observed.termination.is_none();
             let delay = backoff::delay(run.crashes);
             let restart = Deadline::Restart(container.name.clone());
-            if restarts && observed.deadlines.at(&restart).is_some_and(|due| now < due) {
+            if runs_again && observed.deadlines.at(&restart).is_some_and(|due| now < due) {
                 let mut message = back_off_message(pod, &container.name, delay.as_secs());
                 // A program that never ran has no log, so its termination message is shown.
                 if end.container_id.is_empty() && !end.message.is_empty() {
@@ -250,10 +250,10 @@ fn back_off_message(pod: &Pod, container: &str, seconds: u64) -> String {
 /// Returns the message of the event about a container that has exited and waits for its restart.
 pub fn back_off_event(pod: &Pod, observed: &PodRuntimeState, name: &str) -> Option<String> {
     let run = observed.run(name)?;
-    let (role, _) = find_container(pod, name)?;
+    let (role, container) = find_container(pod, name)?;
     let ContainerPhase::Exited(end) = &run.phase else { return None };
     let delay = backoff::delay(run.crashes);
-    let waits = observed.termination.is_none() && !delay.is_zero() && policy(pod, role).restarts(end.exit_code.0);
+    let waits = observed.termination.is_none() && !delay.is_zero() && restarts(pod, role, container, end);
     waits.then(|| back_off_message(pod, name, delay.as_secs()).replacen("back-off", "Back-off", 1))
 }
 

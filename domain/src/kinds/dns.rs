@@ -1,7 +1,7 @@
 //! DNS settings and host names of pods.
 
 use crate::entity::entity;
-use crate::{Pod, Str};
+use crate::{Pod, Str, names};
 
 /// DNS domain of the cluster.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
@@ -34,10 +34,19 @@ entity! {
 }
 
 impl Pod {
-    /// Returns the host name of the pod: `hostname`, or else its object name, shortened to the
+    /// Returns `hostnameOverride` if it is valid. Earlier releases stored the field without a check.
+    fn overridden_hostname(&self) -> Option<Str> {
+        let spec = &self.spec;
+        let name = spec.hostname_override()?;
+        let is_allowed = spec.set_hostname_as_fqdn != Some(true) && !spec.host_network();
+        (is_allowed && names::subdomain(&name).is_ok()).then_some(name)
+    }
+
+    /// Returns the host name of the pod: `hostnameOverride`, `hostname`, or else its object name, shortened to the
     /// maximum length.
     pub fn hostname(&self) -> Str {
-        let name = if self.spec.hostname.is_empty() { &self.metadata.name } else { &self.spec.hostname };
+        let own = if self.spec.hostname.is_empty() { &self.metadata.name } else { &self.spec.hostname };
+        let name = self.overridden_hostname().unwrap_or_else(|| own.clone());
         let cut: String = name.chars().take(MAX_HOST_NAME_BYTES - 1).collect();
         cut.trim_end_matches(['-', '.']).into()
     }
@@ -46,7 +55,7 @@ impl Pod {
     pub fn full_name(&self) -> Option<String> {
         let spec = &self.spec;
         let namespace = &self.metadata.namespace;
-        let has_subdomain = !spec.subdomain.is_empty();
+        let has_subdomain = !spec.subdomain.is_empty() && self.overridden_hostname().is_none();
         has_subdomain.then(|| format!("{}.{}.{namespace}.svc.{CLUSTER_DOMAIN}", self.hostname(), spec.subdomain))
     }
 }

@@ -2,6 +2,7 @@
 //! objects have these fields, so they stay in `extra` and are parsed on demand.
 
 use super::resize::ResizePolicy;
+use super::restarts::RestartRule;
 use crate::{
     Container, ContainerStatus, ImageVolumeSource, Map, PersistentVolumeClaimSpec, PodSecurityContext, PodSpec,
     PodStatus, Quantity, ResourceRequirements, SecurityContext, ServiceAccount, ServiceSpec, Shared, Str, Volume,
@@ -45,6 +46,7 @@ lazy! {
         pub(crate) pull_secret_entries: Vec<Entry> = "imagePullSecrets",
         pub(crate) readiness_gate_entries: Vec<Entry> = "readinessGates",
         pub(crate) os: Entry = "os",
+        pub(crate) hostname_override: Option<Str> = "hostnameOverride",
     }
     PodStatus {
         pub ephemeral_container_statuses: Vec<ContainerStatus> = "ephemeralContainerStatuses",
@@ -61,6 +63,7 @@ lazy! {
         pub target_container: Str = "targetContainerName",
         pub(crate) image_pull_policy: Str = "imagePullPolicy",
         pub(crate) resize_policy: Vec<ResizePolicy> = "resizePolicy",
+        pub(crate) restart_rules: Vec<RestartRule> = "restartPolicyRules",
         pub(crate) stdin: bool = "stdin",
         pub(crate) stdin_once: bool = "stdinOnce",
         pub(crate) tty: bool = "tty",

@@ -20,6 +20,7 @@ mod probe;
 mod quota;
 mod references;
 mod resize;
+mod restarts;
 mod scheduling;
 mod service;
 mod sets;

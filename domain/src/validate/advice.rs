@@ -2,7 +2,7 @@
 //! they exist (`pkg/api/pod/warnings.go`).
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
-use crate::{Container, Map, Object, PodSpec, Quantity};
+use crate::{Container, KubernetesVersion, Map, Object, PodSpec, Quantity};
 use std::collections::BTreeMap;
 
 /// Returns probable mistakes in an object with their paths; usually empty.
@@ -33,7 +33,26 @@ fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
     }
 }
 
+/// Returns the warnings of a version of Kubernetes about the deprecated fields that an object has.
+pub fn deprecations(version: KubernetesVersion, object: &Object) -> Vec<String> {
+    let Object::Service(service) = object else { return Vec::new() };
+    let spec = &service.spec;
+    let mut found = Vec::new();
+    if version.minor() >= 36 && !spec.external_ips().is_empty() {
+        found.push("spec.externalIPs is deprecated and may no longer be implemented in some clusters".to_owned());
+    }
+    if version.minor() >= 35 && spec.extra.get("trafficDistribution") == Some(r#""PreferClose""#) {
+        found.push(r#"spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone""#.to_owned());
+    }
+    found
+}
+
 fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {
+    for (at, rule) in container.restart_rules().iter().enumerate() {
+        if rule.action == "RestartAllContainers" {
+            found.push(format!("{path}.restartPolicyRules[{at}]: RestartAllContainers restarts only this container"));
+        }
+    }
     let resources = &container.resources;
     check_bytes(&resources.limits, &format!("{path}.resources.limits"), found);
     check_bytes(&resources.requests, &format!("{path}.resources.requests"), found);

@@ -19,9 +19,7 @@ pub(super) fn check(autoscaler: &HorizontalPodAutoscaler, errors: &mut Errors) {
             errors.required(&target.field(field), "");
         }
     }
-    if spec.max_replicas < 1 {
-        errors.invalid(&path.field("maxReplicas"), spec.max_replicas, "must be greater than 0");
-    }
+    max_replicas(spec.max_replicas, &path.field("maxReplicas"), errors);
     if let Some(min) = spec.min_replicas {
         let from_outside = spec.metrics.iter().any(|m| matches!(m.kind.as_str(), "Object" | "External"));
         if min < 0 || min == 0 && !from_outside {
@@ -45,6 +43,15 @@ pub(super) fn check(autoscaler: &HorizontalPodAutoscaler, errors: &mut Errors) {
                 self::rules(rules, &path.field(field), errors);
             }
         }
+    }
+}
+
+fn max_replicas(max: i32, path: &Path<'_>, errors: &mut Errors) {
+    match (max, errors.is_since(36)) {
+        (1.., _) => {}
+        (_, false) => errors.invalid(path, max, "must be greater than 0"),
+        (0, true) => errors.required(path, "must be set and greater than 0"),
+        (_, true) => errors.invalid(path, max, "must be greater than or equal to 1"),
     }
 }
 

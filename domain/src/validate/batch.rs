@@ -297,8 +297,8 @@ pub(super) fn update_job(new: &Job, old: &Job, errors: &mut Errors) {
         let detail = "cannot change while the Job is not suspended";
         errors.invalid(&path.field("startTime"), begun.map(|time| time.to_string()), detail);
     }
+    let template = template_changes(old, errors);
     let new = &new.spec;
-    let started = old.status.start_time.is_some();
     let old = &old.spec;
     let can_move = old.completion_mode == "Indexed"
         && new.completions == new.parallelism
@@ -319,13 +319,34 @@ pub(super) fn update_job(new: &Job, old: &Job, errors: &mut Errors) {
         new.backoff_limit_per_index == old.backoff_limit_per_index,
     );
     errors.immutable(&path.field("managedBy"), new.managed_by.as_str(), new.managed_by == old.managed_by);
-    // The placement of pods can change while a suspended Job has not started.
-    let movable = old.suspend == Some(true) && !started;
-    errors.immutable(&path.field("template"), "", same_template(&new.template, &old.template, movable));
+    errors.immutable(&path.field("template"), "", same_template(&new.template, &old.template, template));
 }
 
-fn same_template(new: &Shared<PodTemplateSpec>, old: &Shared<PodTemplateSpec>, movable: bool) -> bool {
-    if new == old || !movable {
+/// The parts of a Job's template that may change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TemplateChanges {
+    Nothing,
+    Placement,
+    PlacementAndResources,
+}
+
+/// A template may change while the Job is suspended. Before Kubernetes 1.36, the Job must never have started.
+fn template_changes(job: &Job, errors: &Errors) -> TemplateChanges {
+    let is_new = job.status.start_time.is_none();
+    let has_paused = condition(&job.status.conditions, "Suspended").is_some_and(Condition::is_true);
+    if job.spec.suspend != Some(true) {
+        TemplateChanges::Nothing
+    } else if errors.is_since(36) && (is_new || has_paused) && job.status.active == 0 {
+        TemplateChanges::PlacementAndResources
+    } else if is_new {
+        TemplateChanges::Placement
+    } else {
+        TemplateChanges::Nothing
+    }
+}
+
+fn same_template(new: &Shared<PodTemplateSpec>, old: &Shared<PodTemplateSpec>, changes: TemplateChanges) -> bool {
+    if new == old || changes == TemplateChanges::Nothing {
         return new == old;
     }
     let mut moved = PodTemplateSpec::clone(new);
@@ -335,5 +356,12 @@ fn same_template(new: &Shared<PodTemplateSpec>, old: &Shared<PodTemplateSpec>, m
     moved.spec.affinity = old_spec.affinity.clone();
     moved.spec.tolerations = old_spec.tolerations.clone();
     moved.spec.scheduling_gates = old_spec.scheduling_gates.clone();
+    if changes == TemplateChanges::PlacementAndResources {
+        let containers = moved.spec.containers.iter_mut().zip(&old_spec.containers);
+        let init_containers = moved.spec.init_containers.iter_mut().zip(&old_spec.init_containers);
+        for (container, before) in containers.chain(init_containers) {
+            Shared::make_mut(container).resources = before.resources.clone();
+        }
+    }
     moved == **old
 }

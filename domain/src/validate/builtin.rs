@@ -73,6 +73,7 @@ pub(super) fn warning(object: &Object) -> Option<String> {
         ("flowcontrol.apiserver.k8s.io", _) => "it does not change how requests are queued",
         ("resource.k8s.io", _) => "no devices are allocated to pods",
         ("storage.k8s.io", _) => "nodes do not call CSI drivers",
+        (_, "ClusterRole" | "Role") => return rbac::warning(Dynamic::of(object)?.content()),
         _ => return None,
     };
     Some(format!("{} {:?} is only stored: {consequence}", kind.kind, object.meta().name.as_str()))

@@ -45,16 +45,9 @@ pub(super) fn check<'a>(
     }
     resources(&c.resources, &path.field("resources"), errors);
     mounts(&c.volume_mounts, pod_context, &path.field("volumeMounts"), errors);
-    match (init, c.restart_policy.as_deref()) {
-        (_, None) | (true, Some("Always")) => {}
-        (true, Some(other)) => errors.unsupported(&path.field("restartPolicy"), other, &["Always"]),
-        (false, Some(_)) => {
-            errors.forbidden(&path.field("restartPolicy"), "may not be set for non-init containers");
-        }
-    }
     if let Some(lifecycle) = &c.lifecycle {
         let path = path.field("lifecycle");
-        if init && c.restart_policy.is_none() {
+        if init && !c.always_restarts() {
             errors.forbidden(&path, "may not be set for init containers without restartPolicy=Always");
         }
         for (field, hook) in [("postStart", &lifecycle.post_start), ("preStop", &lifecycle.pre_stop)] {
@@ -63,7 +56,7 @@ pub(super) fn check<'a>(
             }
         }
     }
-    probes(c, init && c.restart_policy.is_none(), path, errors);
+    probes(c, init && !c.always_restarts(), path, errors);
     if let Some(context) = &c.security_context {
         let path = path.field("securityContext");
         for (field, id) in [("runAsUser", context.run_as_user), ("runAsGroup", context.run_as_group)] {

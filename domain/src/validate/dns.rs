@@ -1,7 +1,7 @@
 //! Validation of a pod's DNS settings.
 
 use super::path::{Errors, Path};
-use crate::{PodSpec, names};
+use crate::{MAX_HOST_NAME_BYTES, PodSpec, names};
 use std::net::IpAddr;
 
 /// Maximum DNS servers of a resolver, as in Kubernetes.
@@ -13,6 +13,9 @@ const POLICIES: &[&str] = &["ClusterFirst", "ClusterFirstWithHostNet", "Default"
 pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     if !spec.subdomain.is_empty() {
         errors.check_name(&path.field("subdomain"), &spec.subdomain, names::label(&spec.subdomain));
+    }
+    if errors.is_since(35) {
+        errors.ratcheting(|errors| hostname_override(spec, &path.field("hostnameOverride"), errors));
     }
     if !spec.dns_policy.is_empty() {
         errors.one_of(&path.field("dnsPolicy"), &spec.dns_policy, POLICIES);
@@ -67,6 +70,20 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
             errors.invalid(&options.index(at), &option.name, "must not contain white space");
         }
     }
+}
+
+fn hostname_override(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
+    let Some(name) = spec.hostname_override() else { return };
+    if spec.set_hostname_as_fqdn == Some(true) {
+        errors.forbidden(path, "may not be specified when setHostnameAsFQDN is true");
+    }
+    if spec.host_network() {
+        errors.forbidden(path, "may not be specified when hostNetwork is true");
+    }
+    if name.len() > MAX_HOST_NAME_BYTES {
+        errors.too_long(path, MAX_HOST_NAME_BYTES);
+    }
+    errors.check_name(path, &name, names::subdomain(&name));
 }
 
 /// Checks a subdomain whose labels may have underscores, except at their end, as in `_sip._tcp`.

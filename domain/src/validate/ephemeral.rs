@@ -49,6 +49,7 @@ fn forbidden_fields(c: &Container, path: &Path<'_>, errors: &mut Errors) {
         ("readinessProbe", c.readiness_probe.is_some()),
         ("startupProbe", c.startup_probe.is_some()),
         ("lifecycle", c.lifecycle.is_some()),
+        ("restartPolicy", c.restart_policy.is_some()),
     ];
     for (field, _) in fields.into_iter().filter(|(_, is_set)| *is_set) {
         errors.forbidden(&path.field(field), FORBIDDEN);

@@ -18,7 +18,8 @@ pub(super) fn check(key: &Key, meta: &ObjectMeta, errors: &mut Errors) {
     if meta.name.is_empty() {
         errors.required(&path.field("name"), "name or generateName is required");
     } else {
-        errors.check_name(&path.field("name"), &meta.name, name_rule(key, &meta.name));
+        let checked = name_rule(key, &meta.name, errors);
+        errors.check_name(&path.field("name"), &meta.name, checked);
     }
     if !meta.namespace.is_empty() {
         errors.check_name(&path.field("namespace"), &meta.namespace, names::label(&meta.namespace));
@@ -39,13 +40,18 @@ pub(super) fn check(key: &Key, meta: &ObjectMeta, errors: &mut Errors) {
     }
 }
 
-fn name_rule(key: &Key, name: &str) -> names::CheckResult {
+fn name_rule(key: &Key, name: &str, errors: &Errors) -> names::CheckResult {
     match key.kind {
         Kind::DYNAMIC if builtin::has_free_name(key) => names::path_segment(name),
         Kind::Namespace => names::label(name),
-        Kind::Service => names::label_1035(name),
+        Kind::Service => service_name(name, errors.is_since(36)),
         _ => names::subdomain(name),
     }
+}
+
+/// Checks the name of a Service. Since Kubernetes 1.36 it may begin with a digit.
+pub(super) fn service_name(name: &str, is_relaxed: bool) -> names::CheckResult {
+    if is_relaxed { names::label(name) } else { names::label_1035(name) }
 }
 
 /// Validates labels: qualified keys and short values.

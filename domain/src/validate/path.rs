@@ -1,6 +1,7 @@
 //! Field paths, which are only formatted on errors, and the list of errors.
 
 use super::{FieldError, FieldErrorKind};
+use crate::KubernetesVersion;
 use crate::names::CheckResult;
 use std::fmt::{self, Debug, Write as _};
 
@@ -65,9 +66,20 @@ pub(super) struct Errors {
     /// Errors that only apply to new values; see [`Errors::ratcheting`].
     pub(super) ratcheting: Vec<FieldError>,
     is_ratcheting: bool,
+    version: KubernetesVersion,
 }
 
 impl Errors {
+    /// Returns an empty list for the rules of a version of Kubernetes.
+    pub(super) fn of(version: KubernetesVersion) -> Self {
+        Errors { version, ..Errors::default() }
+    }
+
+    /// Returns whether the rules are those of Kubernetes 1.`minor` or later.
+    pub(super) fn is_since(&self, minor: u16) -> bool {
+        self.version.minor() >= minor
+    }
+
     /// Applies rules that existing objects and templates may violate, because they were accepted
     /// before the rules existed.
     pub(super) fn ratcheting(&mut self, rules: impl FnOnce(&mut Errors)) {
@@ -111,6 +123,14 @@ impl Errors {
 
     pub(super) fn too_long(&mut self, path: &Path<'_>, max_bytes: usize) {
         self.push(FieldErrorKind::TooLong, path, format!("may not be more than {max_bytes} bytes"));
+    }
+
+    /// Reports a list with too many items.
+    pub(super) fn max_items(&mut self, path: &Path<'_>, count: usize, max: usize) {
+        if count > max {
+            let detail = format!("must have at most {max} items");
+            self.add(FieldError::new(FieldErrorKind::TooMany, path.to_string(), detail).value(count));
+        }
     }
 
     pub(super) fn unsupported(&mut self, path: &Path<'_>, value: impl Debug, supported: &[&str]) {

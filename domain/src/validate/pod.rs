@@ -76,6 +76,7 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         errors.check_name(&path.field("hostname"), &spec.hostname, names::label(&spec.hostname));
     }
     super::dns::check(spec, path, errors);
+    super::restarts::check(spec, path, errors);
     errors.ratcheting(|errors| super::resize::policies(spec, path, errors));
     for (at, toleration) in spec.tolerations.iter().enumerate() {
         tolerates(toleration, &path.field("tolerations").index(at), errors);

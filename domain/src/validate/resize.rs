@@ -16,7 +16,12 @@ pub(super) fn policies(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     for (field, containers) in lists(spec) {
         let list = path.field(field);
         for (at, container) in containers.iter().enumerate() {
-            policy(container, spec.restart_policy, &list.index(at).field("resizePolicy"), errors);
+            let path = list.index(at);
+            let path = path.field("resizePolicy");
+            policy(container, spec.restart_policy, &path, errors);
+            if field == "initContainers" && !container.always_restarts() && errors.is_since(36) {
+                init_policy(container, &path, errors);
+            }
         }
     }
 }
@@ -36,11 +41,19 @@ fn policy(container: &Container, restarts: RestartPolicy, path: &Path<'_>, error
             }
         }
         if restarts == RestartPolicy::Never && entry.restart_policy != "NotRequired" {
-            errors.invalid(
-                path,
-                entry.restart_policy.as_str(),
-                "must be 'NotRequired' when `restartPolicy` is 'Never'",
-            );
+            let owner = if errors.is_since(36) { "pod " } else { "" };
+            let detail = format!("must be 'NotRequired' when {owner}`restartPolicy` is 'Never'");
+            errors.invalid(path, entry.restart_policy.as_str(), detail);
+        }
+    }
+}
+
+/// An init container that runs to its end cannot be restarted for a resize.
+fn init_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
+    for (at, entry) in container.resize_policy().iter().enumerate() {
+        if entry.restart_policy == "RestartContainer" {
+            let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
+            errors.invalid(&path.index(at).field("restartPolicy"), entry.restart_policy.as_str(), detail);
         }
     }
 }
@@ -74,7 +87,7 @@ pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
             let path = list.index(at);
             if after.name != before.name {
                 errors.forbidden(&path.field("name"), format!("{field} may not be renamed or reordered on resize"));
-            } else if field == "initContainers" && before.restart_policy.is_none() {
+            } else if field == "initContainers" && !before.always_restarts() {
                 errors.forbidden(&spec, "resources for non-sidecar init containers are immutable");
             } else {
                 resources(after, before, &spec, &path.field("resources"), errors);

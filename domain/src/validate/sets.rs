@@ -1,13 +1,17 @@
 //! Validation of DaemonSets, StatefulSets, their revisions, and disruption budgets.
 
 use super::path::{Errors, Path};
-use super::workload::{int_or_percent, is_zero, selector};
+use super::workload::{int_or_percent, is_zero, same_selector, selector};
 use super::{meta, pod, storage};
 use crate::{
     ControllerRevision, DaemonSet, DaemonSetUpdateStrategy, IntOrString, PodDisruptionBudget, PodTemplateSpec,
-    StatefulSet, StatefulSetUpdateStrategy, names,
+    StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy, names,
 };
 use std::collections::BTreeSet;
+
+/// The remedy for changed templates of claims. Existing claims would not change, and a new set with the same name
+/// adopts the pods and claims.
+const RECREATE: &str = ": delete the set with --cascade=orphan, which keeps its pods and claims, and create it again";
 
 /// Validates a DaemonSet.
 pub(super) fn daemon_set(set: &DaemonSet, errors: &mut Errors) {
@@ -124,6 +128,9 @@ fn stateful_strategy(strategy: &StatefulSetUpdateStrategy, path: &Path<'_>, erro
 
 /// Validates changes to a StatefulSet.
 pub(super) fn update_stateful_set(new: &StatefulSet, old: &StatefulSet, errors: &mut Errors) {
+    if errors.is_since(37) {
+        return immutable_fields(&new.spec, &old.spec, errors);
+    }
     let mut as_new = old.spec.clone();
     let spec = &new.spec;
     as_new.replicas = spec.replicas;
@@ -137,11 +144,24 @@ pub(super) fn update_stateful_set(new: &StatefulSet, old: &StatefulSet, errors: 
         let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
                       'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and \
                       'minReadySeconds' are forbidden";
-        // Existing claims would not change. A new set with the same name adopts the pods and
-        // claims.
-        let hint = ": delete the set with --cascade=orphan, which keeps its pods and claims, and create it again";
         let is_claims = as_new.volume_claim_templates != spec.volume_claim_templates;
-        errors.forbidden(&Path::root().field("spec"), format!("{detail}{}", if is_claims { hint } else { "" }));
+        errors.forbidden(&Path::root().field("spec"), format!("{detail}{}", if is_claims { RECREATE } else { "" }));
+    }
+}
+
+/// Reports each field of a StatefulSet that has changed but must not.
+fn immutable_fields(new: &StatefulSetSpec, old: &StatefulSetSpec, errors: &mut Errors) {
+    let root = Path::root();
+    let spec = root.field("spec");
+    same_selector(&new.selector, &old.selector, errors);
+    if new.volume_claim_templates != old.volume_claim_templates {
+        errors.invalid(&spec.field("volumeClaimTemplates"), "", format!("field is immutable{RECREATE}"));
+    }
+    for (field, new, old) in [
+        ("serviceName", &new.service_name, &old.service_name),
+        ("podManagementPolicy", &new.pod_management_policy, &old.pod_management_policy),
+    ] {
+        errors.immutable(&spec.field(field), new.as_str(), new == old);
     }
 }
 

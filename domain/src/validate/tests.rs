@@ -8,6 +8,7 @@ mod certificates;
 mod quotas;
 mod storage;
 mod updates;
+mod versions;
 mod workloads;
 
 fn object(kind: Kind, value: &Value) -> Object {
@@ -103,11 +104,7 @@ fn metadata() {
     ] {
         assert_invalid(Kind::ConfigMap, patch, expected);
     }
-    assert_invalid(
-        Kind::Service,
-        json!({"metadata": {"name": "1a"}}),
-        "metadata.name: Invalid value: \"1a\": a DNS-1035 label",
-    );
+    assert_invalid(Kind::Service, json!({"metadata": {"name": "a.b"}}), "metadata.name: Invalid value: \"a.b\"");
     assert_invalid(Kind::Namespace, json!({"metadata": {"name": "a.b"}}), "metadata.name: Invalid value: \"a.b\"");
 }
 
@@ -180,7 +177,7 @@ fn pods() {
             container(json!({"lifecycle": {"preStop": {}}})),
             "spec.containers[0].lifecycle.preStop: Required value: must specify a handler type",
         ),
-        (container(json!({"restartPolicy": "Always"})), "spec.containers[0].restartPolicy: Forbidden"),
+        (container(json!({"restartPolicy": "Once"})), "spec.containers[0].restartPolicy: Unsupported value"),
     ] {
         assert_invalid(Kind::Pod, patch, expected);
     }
@@ -246,7 +243,7 @@ fn autoscalers() {
             json!({"spec": {"metrics": [{"type": "Object"}]}}),
             "spec.metrics[0].object: Required value: must populate information for the given metric source",
         ),
-        (json!({"spec": {"maxReplicas": 0}}), "spec.maxReplicas: Invalid value: 0: must be greater than 0"),
+        (json!({"spec": {"maxReplicas": 0}}), "spec.maxReplicas: Required value"),
         (json!({"spec": {"scaleTargetRef": {"name": ""}}}), "spec.scaleTargetRef.name: Required value"),
         (metric(json!({"type": "Wrong"})), "spec.metrics[0].type: Unsupported value: \"Wrong\""),
         (metric(json!({"type": "Resource"})), "spec.metrics[0].resource: Required value"),

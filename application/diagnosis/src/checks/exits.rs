@@ -132,7 +132,8 @@ impl View<'_> {
         let status = container.status;
         let restarts = status.restart_count.0;
         // For a container that is meant to keep running, even an end with the code 0 is a failure.
-        let must_stay = !container.is_init && container.pod.spec.restart_policy == RestartPolicy::Always;
+        let pod_restarts = container.pod.spec.restart_policy == RestartPolicy::Always;
+        let must_stay = !container.is_init && container.spec.restarts_on(0).unwrap_or(pod_restarts);
         if let Some(end) = &status.state.terminated {
             let is_failure = end.exit_code.0 != 0 || (must_stay && restarts > 0);
             return if is_failure { Some(Exit { end, run: Run::Current }) } else { None };

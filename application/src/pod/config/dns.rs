@@ -119,6 +119,14 @@ mod tests {
     }
 
     #[test]
+    fn a_valid_override_replaces_the_host_name_and_the_fqdn() {
+        let overridden = pod(json!({"hostname": "a", "subdomain": "db", "hostnameOverride": "b.example"}));
+        assert_eq!(host_name(&overridden), Ok("b.example".into()));
+        assert_eq!(dns_settings(&overridden, None).full_name, "");
+        assert_eq!(host_name(&pod(json!({"hostnameOverride": "two words"}))), Ok("db-0".into()));
+    }
+
+    #[test]
     fn pod_has_an_fqdn_under_its_service() {
         let plain = pod(json!({"hostname": "a"}));
         assert_eq!((dns_settings(&plain, None).full_name.as_str(), host_name(&plain)), ("", Ok("a".into())));

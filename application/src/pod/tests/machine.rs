@@ -331,6 +331,30 @@ fn a_failed_init_container_fails_a_pod_that_never_restarts() {
 }
 
 #[test]
+fn a_rule_restarts_a_container_only_for_its_exit_codes() {
+    let mut machine = Machine::new(
+        r#"{"restartPolicy":"Never","containers":[{"name":"a","restartPolicy":"Never",
+            "restartPolicyRules":[{"action":"Restart","exitCodes":{"operator":"In","values":[42]}}]}]}"#,
+    );
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    assert_eq!(machine.exited("a", 0, 42), ["start a 1"]);
+    machine.started("a", 1);
+    machine.exited("a", 1, 1);
+    assert_eq!(machine.status().phase, PodPhase::Failed);
+}
+
+#[test]
+fn the_policy_of_an_init_container_precedes_that_of_its_pod() {
+    let spec = r#"{"initContainers":[{"name":"i","restartPolicy":"Never"}],"containers":[{"name":"a"}]}"#;
+    let mut machine = Machine::new(spec);
+    machine.sandbox_ready();
+    machine.started("i", 0);
+    machine.exited("i", 0, 1);
+    assert_eq!(machine.status().phase, PodPhase::Failed);
+}
+
+#[test]
 fn termination_drains_then_stops_containers_then_sidecars() {
     let spec = r#"{"initContainers":[{"name":"s1","restartPolicy":"Always"},{"name":"s2","restartPolicy":"Always"}],
         "containers":[{"name":"a"},{"name":"b"}]}"#;

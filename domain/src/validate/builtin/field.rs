@@ -15,6 +15,7 @@ const MAX_ERRORS: usize = 100;
 /// Receives errors. It hides the lifetime of the borrowed list.
 pub(super) trait Sink {
     fn with(&self, report: &mut dyn FnMut(&mut Errors));
+    fn is_since(&self, minor: u16) -> bool;
 }
 
 impl Sink for RefCell<&mut Errors> {
@@ -23,6 +24,10 @@ impl Sink for RefCell<&mut Errors> {
         if errors.strict.len() < MAX_ERRORS {
             report(&mut errors);
         }
+    }
+
+    fn is_since(&self, minor: u16) -> bool {
+        self.borrow().is_since(minor)
     }
 }
 
@@ -82,6 +87,11 @@ impl<'a> Field<'a> {
     /// Returns whether the field is present, and is neither empty text nor an empty list.
     pub(super) fn is_set(&self) -> bool {
         !self.value.is_null() && self.value != "" && !self.value.as_array().is_some_and(Vec::is_empty)
+    }
+
+    /// Returns whether the rules are those of Kubernetes 1.`minor` or later.
+    pub(super) fn is_since(&self, minor: u16) -> bool {
+        self.errors.is_since(minor)
     }
 
     /// Applies rules that are shared with typed objects.

@@ -3,6 +3,7 @@
 use super::field::Field;
 use super::networking::ip;
 use crate::names::{self, CheckResult};
+use crate::validate::meta;
 use serde_json::Value;
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
@@ -84,7 +85,7 @@ fn backend(backend: &Field<'_>) {
         (None, None) => invalid("resource or service backend is required"),
         (None, Some(resource)) => reference(&resource),
         (Some(service), None) => {
-            service.get("name").required_name(names::label_1035);
+            service.get("name").required_name(|name| meta::service_name(name, service.is_since(36)));
             match (service.optional("port.name"), service.optional("port.number")) {
                 (Some(_), Some(_)) => invalid("cannot set both port name & port number"),
                 (Some(name), None) => name.name(names::port_name),

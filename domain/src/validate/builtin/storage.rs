@@ -18,6 +18,11 @@ pub(super) fn driver(driver: &Field<'_>, old: &Value) {
         seconds.check_number(|seconds| seconds <= 1 << 32, "may not specify a duration larger than 2^32 seconds");
     }
     unique(requests.items().map(|request| request.get("audience")));
+    if let Some(in_secrets) = spec.optional("serviceAccountTokenInSecrets")
+        && !requests.is_set()
+    {
+        in_secrets.invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified");
+    }
     let modes = spec.get("volumeLifecycleModes");
     modes.items().for_each(|mode| mode.reported_at(&modes).one_of(&["Persistent", "Ephemeral"]));
     let attach = spec.get("attachRequired");

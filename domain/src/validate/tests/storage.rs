@@ -89,11 +89,6 @@ fn classes() {
         assert_invalid(Kind::StorageClass, patch, expected);
     }
     let change = json!({"provisioner": "example.com/other"});
-    check_update(
-        Kind::StorageClass,
-        json!({}),
-        change,
-        Some("provisioner: Forbidden: updates to provisioner are forbidden"),
-    );
+    check_update(Kind::StorageClass, json!({}), change, Some("provisioner: Invalid value: null: field is immutable"));
     check_update(Kind::StorageClass, json!({}), json!({"allowVolumeExpansion": true}), None);
 }

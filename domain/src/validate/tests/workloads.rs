@@ -204,7 +204,7 @@ fn sets() {
         Kind::StatefulSet,
         none.clone(),
         json!({"spec": {"serviceName": "x"}}),
-        Some("spec: Forbidden: updates to"),
+        Some("spec.serviceName: Invalid value: \"x\": field is immutable"),
     );
     check_update(Kind::StatefulSet, none.clone(), json!({"spec": {"replicas": 7, "minReadySeconds": 1}}), None);
     check_update(Kind::ControllerRevision, none, json!({"data": {"a": 1}}), Some("data: Invalid value"));
@@ -242,9 +242,7 @@ fn claims_of_sets() {
         claims(json!([data])),
         claims(json!([])),
         Some(
-            "spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
-              'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are \
-              forbidden: delete the set with --cascade=orphan",
+            "spec.volumeClaimTemplates: Invalid value: \"\": field is immutable: delete the set with --cascade=orphan",
         ),
     );
     // Containers can only mount existing or created volumes.

@@ -6,7 +6,7 @@
 //! given to its functions (see `ApiBuilder::function_images`).
 
 use crate::api::Api;
-use steersman_domain::validate::{advice, tolerated};
+use steersman_domain::validate::{advice, deprecations, tolerated_in};
 use steersman_domain::{Container, Object, PodSpec, Shared, Str, VolumeMount};
 
 /// The runtime of images.
@@ -41,7 +41,7 @@ impl Api {
         let mut warnings = self.lint(new);
         warnings.retain(|warning| !old_warnings.contains(warning));
         if old.is_some() {
-            let tolerated_errors = tolerated(new).into_iter();
+            let tolerated_errors = tolerated_in(self.kubernetes_version(), new).into_iter();
             warnings.extend(tolerated_errors.map(|error| {
                 format!(
                     "{error} (kept because it was stored before; new objects are \
@@ -54,6 +54,7 @@ impl Api {
 
     fn lint(&self, object: &Object) -> Vec<String> {
         let mut warnings = advice(object);
+        warnings.extend(deprecations(self.kubernetes_version(), object));
         if let Some((path, spec)) = object.pod_spec() {
             let class = &spec.runtime_class_name;
             let runtime = if class.is_empty() { self.runtime_of(spec) } else { class.clone() };

@@ -19,7 +19,7 @@ use steersman_domain::healing::HealingRule;
 use steersman_domain::ledger::{Resources, host_port_conflict, host_port_keys};
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Op, Precondition};
-use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create};
+use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create_in};
 use steersman_domain::{
     Condition, Lease, Namespace, Object, Pod, PodPhase, PodStatus, Secret, Shared, Stored, Str, Toleration, Uid, names,
 };
@@ -88,7 +88,7 @@ impl WriteBatch<'_> {
         if let Some(error) = TooLarge::refusal(&object, None) {
             return Err(invalid(&object, error));
         }
-        let mut errors = validate_create(&object);
+        let mut errors = validate_create_in(self.api.kubernetes_version(), &object);
         errors.extend(network::check(&object, None));
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key: key_of(&object), errors });

@@ -16,9 +16,9 @@ use steersman_application::limits::TooLarge;
 use steersman_application::pod::config::TOKEN_VOLUME;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::validate::{
-    FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize, validate_update,
+    FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize_in, validate_update_in,
 };
-use steersman_domain::{Job, Kind, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
+use steersman_domain::{Job, Kind, KubernetesVersion, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
 
 /// The fields of a pod's spec that an update may change. Other kinds have only the usual ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl WriteBatch<'_> {
         if let Some(error) = TooLarge::refusal(&new, Some(&old.object)) {
             return Err(ApiError::Invalid { key, errors: vec![error] });
         }
-        errors.extend(validate(&new, &old.object, self.fields()));
+        errors.extend(validate(self.api.kubernetes_version(), &new, &old.object, self.fields()));
         errors.extend(network::check(&new, Some(&old.object)));
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key, errors });
@@ -148,11 +148,11 @@ fn complete(new: &mut Object, old: &Object, part: Part, fields: Fields) -> Resul
     Ok(())
 }
 
-fn validate(new: &Object, old: &Object, fields: Fields) -> Vec<FieldError> {
+fn validate(version: KubernetesVersion, new: &Object, old: &Object, fields: Fields) -> Vec<FieldError> {
     match (new, old, fields) {
         (Object::Pod(new), Object::Pod(old), Fields::EphemeralContainers) => validate_ephemeral_update(new, old),
-        (Object::Pod(new), Object::Pod(old), Fields::Resources) => validate_resize(new, old),
-        _ => validate_update(new, old),
+        (Object::Pod(new), Object::Pod(old), Fields::Resources) => validate_resize_in(version, new, old),
+        _ => validate_update_in(version, new, old),
     }
 }
 

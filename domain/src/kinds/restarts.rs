@@ -1,0 +1,50 @@
+//! The restart policy and rules of a single container, which take precedence over the policy of its pod.
+
+use crate::{Container, Str};
+use serde::Deserialize;
+
+/// An entry of `restartPolicyRules`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RestartRule {
+    pub(crate) action: Str,
+    pub(crate) exit_codes: Option<ExitCodes>,
+}
+
+/// The exit codes to which a rule applies.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ExitCodes {
+    /// `In` or `NotIn`.
+    pub(crate) operator: Str,
+    pub(crate) values: Vec<i32>,
+}
+
+impl RestartRule {
+    fn matches(&self, exit_code: i32) -> bool {
+        let Some(codes) = &self.exit_codes else { return false };
+        match codes.operator.as_str() {
+            "In" => codes.values.contains(&exit_code),
+            "NotIn" => !codes.values.contains(&exit_code),
+            _ => false,
+        }
+    }
+}
+
+impl Container {
+    /// Returns whether its own policy is `Always`, which makes an init container a sidecar.
+    pub(crate) fn always_restarts(&self) -> bool {
+        self.restart_policy.as_deref() == Some("Always")
+    }
+
+    /// Returns whether its own rules or policy restart it after an exit. `None`: it follows the policy of its pod.
+    pub fn restarts_on(&self, exit_code: i32) -> Option<bool> {
+        let by_policy = match self.restart_policy.as_deref()? {
+            "Always" => true,
+            "OnFailure" => exit_code != 0,
+            _ => false,
+        };
+        // Every action restarts this container.
+        Some(by_policy || self.restart_rules().iter().any(|rule| rule.matches(exit_code)))
+    }
+}
