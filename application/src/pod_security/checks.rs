@@ -6,20 +6,21 @@ use super::{Level, Standard};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt;
-use steersman_domain::Str;
+use steersman_domain::{KubernetesVersion, Str};
 
 const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP \
     SETGID SETPCAP SETUID SYS_CHROOT";
 const RESTRICTED_VOLUMES: &str =
     "configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret";
 /// With the release that first allows them.
-const SAFE_SYSCTLS: [(u32, &str); 6] = [
+const SAFE_SYSCTLS: [(u32, &str); 7] = [
     (0, "kernel.shm_rmid_forced net.ipv4.ip_local_port_range net.ipv4.tcp_syncookies net.ipv4.ping_group_range"),
     (0, "net.ipv4.ip_unprivileged_port_start"),
     (27, "net.ipv4.ip_local_reserved_ports"),
     (29, "net.ipv4.tcp_keepalive_time net.ipv4.tcp_keepalive_intvl net.ipv4.tcp_keepalive_probes"),
     (29, "net.ipv4.tcp_fin_timeout"),
     (32, "net.ipv4.tcp_rmem net.ipv4.tcp_wmem"),
+    (37, "net.ipv4.tcp_slow_start_after_idle net.ipv4.tcp_notsent_lowat"),
 ];
 const CONFINED_PROFILES: &str = "RuntimeDefault Localhost";
 
@@ -30,6 +31,11 @@ pub struct Subject {
     pub template: Value,
     /// The runtime that would run it.
     pub handler: Str,
+    /// The served version, which is the latest that a standard can have.
+    pub version: KubernetesVersion,
+    /// True if `hostUsers: false` relaxes the rules, as since Kubernetes 1.35. No runtime gives a pod a user
+    /// namespace of its own, so only test clusters may take the field at its word.
+    pub trusts_user_namespaces: bool,
 }
 
 /// A rule that a pod breaks.
@@ -58,12 +64,13 @@ impl Subject {
             annotations: &self.template["metadata"]["annotations"],
             spec,
             containers: lists.iter().flat_map(|list| items(&spec[list])).collect(),
-            minor: standard.minor.unwrap_or(u32::MAX),
+            minor: standard.minor.unwrap_or(u32::MAX).min(self.version.minor().into()),
         };
         let is_restricted = standard.level == Level::Restricted;
         let restricts = |since| is_restricted && pod.minor >= since;
         let restricts_linux = |since| restricts(since) && (pod.minor < 25 || spec["os"]["name"] != "windows");
-        let rules: [(bool, Rule); 18] = [
+        let has_own_users = self.trusts_user_namespaces && pod.minor >= 35 && spec["hostUsers"] == false;
+        let rules: [(bool, Rule); 19] = [
             (true, app_armor),
             (!restricts(22), added_capabilities),
             (true, host_namespaces),
@@ -71,16 +78,17 @@ impl Subject {
             (true, host_ports),
             (pod.minor >= 34, probed_hosts),
             (true, privileged),
-            (true, proc_mount),
+            (!restricts(35) && !has_own_users, proc_mount),
             (true, se_linux),
             (!restricts(19), if pod.minor < 19 { seccomp_annotations } else { seccomp }),
             (true, sysctls),
             (true, host_process),
             (restricts_linux(8), escalation),
             (restricts_linux(22), all_capabilities),
+            (restricts(35), proc_mount),
             (is_restricted, volume_types),
-            (is_restricted, non_root),
-            (restricts(23), root_user),
+            (is_restricted && !has_own_users, non_root),
+            (restricts(23) && !has_own_users, root_user),
             (restricts_linux(19), required_seccomp),
         ];
         let broken = rules.into_iter().filter(|(applies, _)| *applies).filter_map(|(_, rule)| rule(&pod));

@@ -161,7 +161,13 @@ impl Api {
         }
         let stored = self.store.get(&Key::cluster(Kind::RuntimeClass, &class), None).await?;
         let handler = stored.and_then(|stored| Some(stored.typed::<RuntimeClass>()?.handler.clone()));
-        Ok(Some(Subject { template, handler: handler.filter(|handler| !handler.is_empty()).unwrap_or(class) }))
+        let handler = handler.filter(|handler| !handler.is_empty()).unwrap_or(class);
+        Ok(Some(Subject {
+            template,
+            handler,
+            version: self.kubernetes_version(),
+            trusts_user_namespaces: self.is_strict(),
+        }))
     }
 
     /// Returns whether Pod Security admission concerns objects of this kind.
