@@ -11,7 +11,7 @@ pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
 use serde_json::{Map, Value};
 use std::fmt;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-pub use strict::{Written, empty_field_errors, strict_errors, token_without_account};
+pub use strict::{Written, empty_field_errors, strict_errors, strict_errors_in, token_without_account};
 pub(crate) use value::strip_line_breaks;
 
 /// A problem with one field of an object.

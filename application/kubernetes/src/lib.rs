@@ -46,7 +46,7 @@ mod yaml;
 
 pub use check::{
     FieldProblem, ProblemKind, Written, carried_fields, check_fields, duplicate_fields, empty_field_errors,
-    missing_fields, strict_errors, token_without_account, unsupported_values,
+    missing_fields, strict_errors, strict_errors_in, token_without_account, unsupported_values,
 };
 pub use complete::{complete, trim};
 pub use defaults::{apply_defaults, apply_defaults_over};

@@ -15,7 +15,7 @@ use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
 use steersman_kubernetes::custom::validate_definition;
-use steersman_kubernetes::{Written, admission, strict_errors, token_without_account};
+use steersman_kubernetes::{Written, admission, strict_errors_in, token_without_account};
 
 /// The written object as the client sees it, or the error of the write.
 pub type Committed = Result<Result<Arc<Stored>, ApiError>, Failure>;
@@ -43,7 +43,7 @@ impl WriteRequest<'_> {
             return Ok(());
         }
         let value = managed_fields::content(object, self.address.gvk(), self.address.representation());
-        let mut errors = strict_errors(self.address.gvk(), &value, written);
+        let mut errors = strict_errors_in(self.api().kubernetes_version(), self.address.gvk(), &value, written);
         if matches!(object, Object::Pod(_)) && written == Written::New && !self.api().admits_service_accounts() {
             errors.extend(token_without_account(&value["spec"]));
         }

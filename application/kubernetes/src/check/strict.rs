@@ -9,6 +9,7 @@ use super::{MAX_PROBLEMS, Path, VisitScope, visit};
 use crate::schema::{Gvk, schema};
 use serde_json::{Map, Value};
 use std::net::IpAddr;
+use steersman_domain::KubernetesVersion;
 use steersman_domain::validate::FieldError;
 use steersman_domain::validate::FieldErrorKind::{self, Invalid, Required};
 
@@ -33,9 +34,15 @@ fn violation(kind: FieldErrorKind, field: &str, detail: &str) -> Violation {
 /// Returns the errors for which kube-apiserver rejects an object that Steersman can store.
 #[must_use]
 pub fn strict_errors(gvk: Gvk<'_>, object: &Value, written: Written) -> Vec<FieldError> {
+    strict_errors_in(KubernetesVersion::LATEST, gvk, object, written)
+}
+
+/// Like [`strict_errors`], for a version of Kubernetes.
+#[must_use]
+pub fn strict_errors_in(version: KubernetesVersion, gvk: Gvk<'_>, object: &Value, written: Written) -> Vec<FieldError> {
     let mut found = match written {
         Written::Status => check_status(gvk, &object["status"]),
-        Written::New | Written::Main => check_all(gvk, object, check_type),
+        Written::New | Written::Main => check_all(gvk, object, |name, map| check_type(version, name, map)),
     };
     if written == Written::New && gvk == Gvk::new("events.k8s.io", "v1", "Event") {
         let required = ["eventTime", "type", "reportingController", "reportingInstance", "action", "reason"];
@@ -53,7 +60,11 @@ pub fn empty_field_errors(gvk: Gvk<'_>, body: &Value) -> Vec<FieldError> {
 }
 
 /// Applies the rules of each type to the objects within an object.
-fn check_all(gvk: Gvk<'_>, object: &Value, check: fn(&str, &Map<String, Value>) -> Vec<Violation>) -> Vec<Violation> {
+fn check_all(
+    gvk: Gvk<'_>,
+    object: &Value,
+    check: impl Fn(&str, &Map<String, Value>) -> Vec<Violation>,
+) -> Vec<Violation> {
     let mut found = Vec::new();
     let Some(id) = schema().of_kind(gvk) else { return found };
     visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
@@ -81,9 +92,9 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn check_type(name: &str, map: &Map<String, Value>) -> Vec<Violation> {
+fn check_type(version: KubernetesVersion, name: &str, map: &Map<String, Value>) -> Vec<Violation> {
     let field = |name: &str| map.get(name).unwrap_or(&Value::Null);
-    let mut found = fields::check(name, map);
+    let mut found = fields::check(version, name, map);
     found.extend(match name {
         "core.v1.EndpointAddress" => field("ip")
             .as_str()
@@ -176,6 +187,22 @@ mod tests {
         assert_eq!(paths(Gvk::new("", "v1", "Endpoints"), &endpoints, Written::New), ["subsets[0].addresses[1].ip"]);
         let event = Gvk::new("events.k8s.io", "v1", "Event");
         assert_eq!([Written::New, Written::Main].map(|written| paths(event, &json!({}), written).len()), [6, 0]);
+    }
+
+    #[test]
+    fn a_rule_holds_only_in_its_versions() {
+        let count = |version: &str, gvk: Gvk<'_>, object: &Value| {
+            strict_errors_in(version.parse().expect(version), gvk, object, Written::New).len()
+        };
+        let service = Gvk::new("", "v1", "Service");
+        for (range, refused) in [("10.0.0.1/8", 1), ("::ffff:10.0.0.0/104", 1), ("10.0.0.1/32", 0), ("::1/128", 0)] {
+            let object = json!({"spec": {"loadBalancerSourceRanges": ["0.0.0.0/0", range]}});
+            assert_eq!(["1.35", "1.36"].map(|version| count(version, service, &object)), [0, refused], "{range}");
+        }
+        let autoscaler = Gvk::new("autoscaling", "v2", "HorizontalPodAutoscaler");
+        let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"});
+        let object = json!({"spec": {"minReplicas": 0, "scaleTargetRef": target}});
+        assert_eq!(["1.36", "1.37"].map(|version| count(version, autoscaler, &object)), [1, 0]);
     }
 
     #[test]

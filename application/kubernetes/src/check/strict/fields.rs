@@ -3,9 +3,10 @@
 use super::{Violation, is_empty, items, violation};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::LazyLock;
-use steersman_domain::names;
 use steersman_domain::validate::FieldErrorKind::{Duplicate, Invalid, NotSupported, Required};
+use steersman_domain::{KubernetesVersion, names};
 
 /// The words of each rule, and its fields, by type.
 static RULES: LazyLock<BTreeMap<&str, Vec<[Vec<&str>; 2]>>> = LazyLock::new(|| {
@@ -19,10 +20,21 @@ static RULES: LazyLock<BTreeMap<&str, Vec<[Vec<&str>; 2]>>> = LazyLock::new(|| {
     rules
 });
 
-pub(super) fn check(type_name: &str, map: &Map<String, Value>) -> Vec<Violation> {
+/// Returns the words of a rule without `since MINOR` or `before MINOR`, if it holds in a version.
+fn in_version<'a>(rule: &'a [&'static str], version: KubernetesVersion) -> Option<&'a [&'static str]> {
+    let has_reached = |minor: &str| version.minor() >= minor.parse::<u16>().expect("a minor version");
+    match rule {
+        ["since", minor, rest @ ..] => has_reached(minor).then_some(rest),
+        ["before", minor, rest @ ..] => (!has_reached(minor)).then_some(rest),
+        _ => Some(rule),
+    }
+}
+
+pub(super) fn check(version: KubernetesVersion, type_name: &str, map: &Map<String, Value>) -> Vec<Violation> {
     let value = |field: &str| map.get(field).unwrap_or(&Value::Null);
     let mut found = Vec::new();
     for [rule, fields] in RULES.get(type_name).into_iter().flatten() {
+        let Some(rule) = in_version(rule, version) else { continue };
         if rule[0] != "either" {
             found.extend(fields.iter().filter_map(|field| check_field(rule, field, value(field))));
         } else if fields.iter().filter(|field| !is_empty(value(field))).count() != 1 {
@@ -61,6 +73,10 @@ fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
         ["among", supported @ ..] if !supported.contains(&text) => {
             Some(violation(NotSupported, field, &format!("supported values: \"{}\"", supported.join("\", \""))))
         }
+        ["network"] => {
+            let mut ranges = items(value).chain([value]).filter_map(Value::as_str);
+            invalid(ranges.find_map(ambiguity)?)
+        }
         ["unique", keys @ ..] => {
             let mut seen = BTreeSet::new();
             let index = items(value)
@@ -69,6 +85,20 @@ fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
         }
         _ => None,
     }
+}
+
+/// Returns why programs may read a CIDR range in different ways.
+fn ambiguity(range: &str) -> Option<&'static str> {
+    let (address, length) = range.trim().split_once('/')?;
+    let bits = match address.parse::<IpAddr>().ok()? {
+        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
+        IpAddr::V6(address) if address.to_ipv4_mapped().is_some() => {
+            return Some("must not have an IPv4-mapped IPv6 address");
+        }
+        IpAddr::V6(address) => address.to_bits(),
+    };
+    let beyond_prefix = bits.checked_shl(length.parse().ok()?).unwrap_or(0);
+    (beyond_prefix != 0).then_some("must not have bits set beyond the prefix length")
 }
 
 #[test]
