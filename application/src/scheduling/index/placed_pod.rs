@@ -35,6 +35,16 @@ pub(crate) enum PlacementState {
 }
 
 impl PlacedPod {
+    /// Returns whether this is the same pod on the same node, as the scheduler assumed it before the bind.
+    pub(crate) fn is_assumption_of(&self, pod: &Pod, node: u32) -> bool {
+        self.state == PlacementState::Bound
+            && self.node == node
+            && self.pod.spec.node_name.is_empty()
+            && self.pod.metadata.uid == pod.metadata.uid
+            && self.pod.has_same_requests(pod)
+            && !pod.metadata.is_deleting()
+    }
+
     /// Returns the hash by which the pod is looked up.
     pub(crate) fn hash(&self) -> u64 {
         hash_of(&self.pod.metadata.namespace, &self.pod.metadata.name)

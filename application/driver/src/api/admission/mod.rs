@@ -9,3 +9,4 @@ pub(crate) mod runtime;
 pub(crate) mod storage;
 pub(crate) mod switches;
 pub(crate) mod token_volume;
+mod topology;

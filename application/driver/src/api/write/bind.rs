@@ -35,6 +35,7 @@ impl WriteBatch<'_> {
         }
         self.mark_unique(&mut bound).await?;
         bound.spec.node_name = node.clone();
+        self.add_topology_labels(&mut bound).await?;
         // The pod no longer needs its nominated node.
         bound.status.nominated_node_name = Str::default();
         let ledger = match self.api.admits_to_nodes() {

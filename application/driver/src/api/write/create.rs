@@ -50,6 +50,9 @@ impl WriteBatch<'_> {
             return Err(ApiError::Conflict { key, message: MODIFIED.into() });
         }
         let old_ledger = self.release_pod(pod).await?;
+        if let Object::Pod(new) = &mut object {
+            self.remove_topology_labels(Arc::make_mut(new)).await?;
+        }
         let plan = self.plan_new(object, Some(&old)).await?;
         Ok(match plan {
             Plan::Change { op, preconditions, ledgers: [ledger, quota, _] } => {
@@ -75,6 +78,9 @@ impl WriteBatch<'_> {
                 self.check_references(pod).await?;
             }
             self.apply_default_limits(pod).await?;
+            if !pod.spec.node_name.is_empty() {
+                self.add_topology_labels(Arc::make_mut(pod)).await?;
+            }
         }
         admit(self.api, &mut object)?;
         self.admit_storage(&mut object).await?;

@@ -72,12 +72,18 @@ impl Nodes {
             }
             return false;
         }
+        let improved = self.improved;
         let old = self.take_pod(&pod.key());
         let at = self.entry(&pod.spec.node_name);
         let terms = !Terms::of(pod).is_empty();
         let demand = terms.then(|| Arc::new(Demand::new(pod, &RuntimeClasses::default())));
         let load = demand.as_ref().map_or_else(|| Arc::new(Load::of(pod)), |d| d.load.clone());
         self.place(pod.clone(), load, demand, at, old.as_ref().and_then(|old| old.device_for(pod, at)));
+        // A bind adds the zone and region of the node to the labels of an assumed pod, which frees nothing.
+        if old.as_ref().is_some_and(|old| old.is_assumption_of(pod, at)) {
+            self.improved = improved;
+            return false;
+        }
         old.is_some()
     }
 
