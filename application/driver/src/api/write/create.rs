@@ -23,7 +23,7 @@ use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create_in}
 use steersman_domain::{
     Condition, Lease, Namespace, Object, Pod, PodPhase, PodStatus, Secret, Shared, Stored, Str, Toleration, Uid, names,
 };
-use steersman_domain::{JOB_CONTROLLER_UID, JOB_NAME, Job, LabelSelector, Resource as _};
+use steersman_domain::{IntOrString, JOB_CONTROLLER_UID, JOB_NAME, Job, LabelSelector, Resource as _, StatefulSet};
 
 /// End of the message that forbids a new object in a terminating namespace.
 pub const NAMESPACE_TERMINATING: &str = "because it is being terminated";
@@ -237,6 +237,7 @@ fn admit(api: &Api, object: &mut Object) -> Result<(), ApiError> {
             namespace.metadata.labels.insert("kubernetes.io/metadata.name", name);
         }
         Object::Lease(lease) => set_lease_duration(api, Arc::make_mut(lease)),
+        Object::StatefulSet(set) if api.kubernetes_version().minor() >= 37 => set_max_unavailable(Arc::make_mut(set)),
         Object::PersistentVolume(volume) => {
             Arc::make_mut(volume).status.last_phase_transition_time = Some(api.now().truncated());
         }
@@ -257,6 +258,13 @@ fn admit(api: &Api, object: &mut Object) -> Result<(), ApiError> {
         _ => {}
     }
     Ok(())
+}
+
+/// Sets the default of a rolling update that Kubernetes has since 1.37. Without it, the controller also takes 1.
+pub(super) fn set_max_unavailable(set: &mut StatefulSet) {
+    if let Some(update) = &mut set.spec.update_strategy.rolling_update {
+        update.max_unavailable.get_or_insert(IntOrString::Int(1));
+    }
 }
 
 /// Sets the lease duration of a node that omits it, so that cluster and node use the same timeout.

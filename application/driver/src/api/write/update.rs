@@ -181,6 +181,12 @@ fn restore_defaults(new: &mut Object, old: &Object) {
                 Arc::make_mut(new).set_defaults();
             }
         }
+        (Object::StatefulSet(new), Object::StatefulSet(old)) if new.spec != old.spec => {
+            let before = old.spec.update_strategy.rolling_update.as_ref();
+            if before.is_some_and(|update| update.max_unavailable.is_some()) {
+                super::create::set_max_unavailable(Arc::make_mut(new));
+            }
+        }
         _ => {}
     }
 }
