@@ -11,11 +11,15 @@ mod tests;
 pub use board::MetricBoard;
 use calculator::{MetricQuery, MetricResult, Resource, Tolerances};
 use std::time::Duration;
+use steersman_domain::meta::condition;
 use steersman_domain::ports::{AutoScaler, ScaleDecision, ScaleHistory, ScaleInput};
 use steersman_domain::{
-    ContainerResourceMetricStatus, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, Quantity,
+    Condition, ContainerResourceMetricStatus, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, Quantity,
     ResourceMetricStatus, ScalingRules, Time,
 };
+
+/// The condition of an autoscaler that has itself scaled its target to zero.
+pub(crate) const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// The built-in autoscaler: the algorithm of `autoscaling/v2`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +46,10 @@ fn decide(input: &ScaleInput<'_>) -> ScaleDecision {
     let spec = &input.autoscaler.spec;
     let current = input.spec_replicas;
     let min = input.autoscaler.min_replicas();
-    if current == 0 && min != 0 {
+    // Only a target that a user has scaled to zero is left alone.
+    let has_scaled_to_zero =
+        condition(&input.autoscaler.status.conditions, SCALED_TO_ZERO).is_some_and(Condition::is_true);
+    if current == 0 && min != 0 && !has_scaled_to_zero {
         let message = "scaling is disabled since the replica count of the target is zero";
         let conditions = vec![("ScalingActive", false, "ScalingDisabled", message.to_owned())];
         return ScaleDecision { replicas: Some(0), conditions, ..no_change("") };

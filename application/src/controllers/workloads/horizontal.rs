@@ -2,7 +2,7 @@
 //! workload from the autoscaler, scales it, and records events. Usage comes from the heartbeats of
 //! nodes. Source of the rules: Kubernetes `pkg/controller/podautoscaler/horizontal.go`.
 
-use crate::autoscaling::{HorizontalAutoScaler, MetricBoard, remember};
+use crate::autoscaling::{HorizontalAutoScaler, MetricBoard, SCALED_TO_ZERO, remember};
 use crate::client::{Part, Write};
 use crate::controllers::nodes::heartbeats::Heartbeats;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::dynamic::{builtin::REPLICATION_CONTROLLER, replication};
-use steersman_domain::meta::set_condition;
+use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::ports::{AutoScaler, Change, ScaleDecision, ScaleHistory, ScaleInput};
 use steersman_domain::{
     AlwaysI32, Condition, CrossReference, Deployment, HorizontalPodAutoscaler, HorizontalPodAutoscalerStatus, Key,
@@ -274,6 +274,14 @@ fn apply_decision(
         conditions.push(("AbleToScale", true, "SucceededRescale", able));
         status.last_scale_time = Some(now);
     }
+    if desired == 0 && target.spec_replicas > 0 {
+        let message = "the HPA controller scaled the workload to zero";
+        conditions.push((SCALED_TO_ZERO, true, "ScaledToZero", message.to_owned()));
+    } else if target.spec_replicas > 0 && condition(&status.conditions, SCALED_TO_ZERO).is_some() {
+        // This waits for the replicas, since a write that scales up from zero may fail and must be repeated.
+        let message = "the HPA controller did not scale the workload to zero";
+        conditions.push((SCALED_TO_ZERO, false, "NotScaledToZero", message.to_owned()));
+    }
     for (reason, message) in decision.failures {
         outcome.why.push(format!("{reason}: {message}"));
         outcome.notes.push(note(autoscaler, true, reason, message));
@@ -376,6 +384,23 @@ mod tests {
         assert!(!scales(&snapshot, 22), "now it has two");
         put(&mut snapshot, Kind::Deployment, deployment(1));
         assert!(scales(&snapshot, 36), "an external revert is handled by the next sync");
+    }
+
+    #[test]
+    fn a_raised_minimum_wakes_only_a_target_that_the_autoscaler_scaled_to_zero() {
+        for (status, scales) in [("True", true), ("False", false)] {
+            let mut snapshot = Snapshot::default();
+            let meta = |uid: &str| json!({"name": "web", "namespace": "d", "uid": uid});
+            put(&mut snapshot, Kind::Deployment, json!({"metadata": meta("u"), "spec": {"replicas": 0}}));
+            let spec =
+                json!({"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 1, "maxReplicas": 3});
+            let conditions = json!([{"type": SCALED_TO_ZERO, "status": status}]);
+            let scaler = json!({"metadata": meta("h"), "spec": spec, "status": {"conditions": conditions}});
+            let key = put(&mut snapshot, Kind::HorizontalPodAutoscaler, scaler);
+            let now = Moment { time: Time::from_secs(1000), monotonic: Duration::ZERO };
+            let writes = Autoscalers::default().reconcile(&snapshot, &key, now).writes;
+            assert_eq!(writes.iter().any(|write| matches!(write, Write::Update(Object::Deployment(_), _))), scales);
+        }
     }
 
     #[test]
