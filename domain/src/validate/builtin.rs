@@ -5,10 +5,12 @@
 //! validates them.
 
 mod certificates;
+mod conditions;
 mod devices;
 mod field;
 mod flow_control;
 mod ingress;
+mod migration;
 mod networking;
 mod pod_certificates;
 mod rbac;
@@ -38,6 +40,7 @@ fn rules(kind: &str) -> Option<Rules> {
         "CSINode" => storage::node,
         "CSIStorageCapacity" => storage::capacity,
         "DeviceClass" => devices::class,
+        "DeviceTaintRule" => devices::taint_rule,
         "FlowSchema" => flow_control::schema,
         "Ingress" => ingress::ingress,
         "IngressClass" => ingress::class,
@@ -51,6 +54,7 @@ fn rules(kind: &str) -> Option<Rules> {
         "ResourceClaimTemplate" => devices::claim_template,
         "ResourceSlice" => devices::slice,
         "ServiceCIDR" => networking::service_cidr,
+        "StorageVersionMigration" => migration::migration,
         "VolumeAttachment" => storage::attachment,
         "VolumeAttributesClass" => storage::attributes_class,
         _ => return None,

@@ -105,3 +105,38 @@ async fn an_ingress_without_a_class_gets_the_default_one() {
         assert_eq!(created["spec"]["ingressClassName"], expected);
     }
 }
+
+#[tokio::test]
+async fn the_time_of_a_device_taint_follows_its_effect() {
+    const RULES: &str = "/apis/resource.k8s.io/v1/devicetaintrules";
+    const EARLIER: &str = "1960-01-01T00:00:00Z";
+    let env = TestEnv::new().await;
+    let rule = json!({"metadata": {"name": "a"}, "spec": {"taint": {"key": "k", "effect": "None"}}});
+    let created = env.post(RULES, &rule).await.expect(201);
+    let now = created["metadata"]["creationTimestamp"].as_str().expect("a time");
+    assert_eq!(created["spec"]["taint"]["timeAdded"], now);
+    for (taint, expected) in [
+        (json!({"effect": "NoSchedule", "timeAdded": EARLIER}), EARLIER),
+        (json!({"value": "v"}), EARLIER),
+        (json!({"effect": "NoExecute"}), now),
+    ] {
+        let patched = env.patch(&format!("{RULES}/a"), "merge", &json!({"spec": {"taint": taint}})).await.expect(200);
+        assert_eq!(patched["spec"]["taint"]["timeAdded"], expected, "{taint}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_migration_has_a_status_to_patch() {
+    const MIGRATIONS: &str = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
+    let env = TestEnv::new().await;
+    let migration = json!({"metadata": {"name": "a"}, "spec": {"resource": {"group": "", "resource": "foo"}}});
+    let created = env.post(MIGRATIONS, &migration).await;
+    assert!(created.warnings().is_empty(), "{:?}", created.warnings());
+    let mut labelled = created.expect(201);
+    labelled["metadata"]["labels"] = json!({"a": "b"});
+    env.put(&format!("{MIGRATIONS}/a"), &labelled).await.expect(200);
+    let condition = json!({"type": "A", "status": "True", "reason": "A", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+    let patch = json!([{"op": "add", "path": "/status/conditions", "value": [condition]}]);
+    let patched = env.patch(&format!("{MIGRATIONS}/a/status"), "json", &patch).await.expect(200);
+    assert_eq!(patched["status"]["conditions"][0]["type"], "A");
+}

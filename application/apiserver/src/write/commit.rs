@@ -3,6 +3,7 @@
 //!
 //! The inner error of a result is that of the write, which a retry may avoid.
 
+use super::device_taints::with_time_added;
 use super::{MAX_ATTEMPTS, WriteRequest};
 use crate::address::Address;
 use crate::status::Failure;
@@ -10,7 +11,9 @@ use crate::write::managed_fields;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
-use steersman_domain::dynamic::builtin::{CERTIFICATE_SIGNING_REQUEST, CUSTOM_RESOURCE_DEFINITION, INGRESS};
+use steersman_domain::dynamic::builtin::{
+    CERTIFICATE_SIGNING_REQUEST, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE, INGRESS,
+};
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
@@ -141,6 +144,8 @@ impl WriteRequest<'_> {
                 object = Dynamic::of(&object).map(|dynamic| dynamic.with_status(&status)).unwrap_or(object);
             }
             validate_definition(&content(&object), old.map(content).as_ref())
+        } else if self.address.wire.is(&DEVICE_TAINT_RULE) {
+            return with_time_added(object, old, self.api().now());
         } else if self.address.wire.is(&INGRESS) && old.is_none() {
             return self.server.with_default_class(object).await;
         } else if self.address.wire.is(&CERTIFICATE_SIGNING_REQUEST) {

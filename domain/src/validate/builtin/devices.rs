@@ -1,6 +1,7 @@
 //! Validation of the kinds of `resource.k8s.io`. Their CEL expressions are not compiled, since
 //! nothing evaluates them.
 
+use super::conditions;
 use super::field::{Field, unique};
 use crate::names::{self, CheckResult};
 use serde_json::Value;
@@ -136,8 +137,7 @@ pub(super) fn slice(slice: &Field<'_>, old: &Value) {
     const ONE: &str = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
     let spec = slice.get("spec");
     spec.get("driver").driver_name();
-    spec.get("pool.name").max_bytes(253);
-    spec.get("pool.name").required_name(|name| name.split('/').try_for_each(names::subdomain));
+    pool_name(&spec.get("pool.name"));
     spec.get("pool.resourceSliceCount").check_number(|count| count > 0, "must be greater than zero");
     spec.get("pool.generation").check_number(|number| number >= 0, "must be greater than or equal to zero");
     ["pool.name", "driver", "nodeName"].into_iter().for_each(|name| spec.get(name).immutable(old));
@@ -154,6 +154,11 @@ pub(super) fn slice(slice: &Field<'_>, old: &Value) {
     devices.max_items(128);
     devices.items().for_each(|each| device(&each));
     unique(devices.items().map(|device| device.get("name")));
+}
+
+fn pool_name(name: &Field<'_>) {
+    name.max_bytes(253);
+    name.required_name(|name| name.split('/').try_for_each(names::subdomain));
 }
 
 fn device(device: &Field<'_>) {
@@ -176,4 +181,29 @@ fn device(device: &Field<'_>) {
             _ => attribute.invalid("exactly one value must be specified"),
         }
     }
+}
+
+pub(super) fn taint_rule(rule: &Field<'_>, old: &Value) {
+    // An absent name selects all, so an empty one is a mistake.
+    let selector = rule.get("spec.deviceSelector");
+    if selector.value["driver"].is_string() {
+        selector.get("driver").driver_name();
+    }
+    if selector.value["pool"].is_string() {
+        pool_name(&selector.get("pool"));
+    }
+    if selector.value["device"].is_string() {
+        selector.get("device").required_name(names::label);
+    }
+    let taint = rule.get("spec.taint");
+    taint.get("key").required_name(names::qualified_name);
+    taint.get("value").name(names::label_value);
+    let effect = taint.get("effect");
+    // A later version of Kubernetes may have stored another effect.
+    if (old.is_null() || effect.differs(old)) && effect.require("") {
+        effect.one_of(&["NoExecute", "NoSchedule", "None"]);
+    }
+    let status = rule.get("status.conditions");
+    conditions::check(&status);
+    status.max_items(8);
 }
