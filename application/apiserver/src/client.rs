@@ -1,5 +1,7 @@
 //! The API server for writers in its process: controllers, the scheduler, host programs and simulations.
 
+mod rewrite;
+
 use crate::access::user::{Identity, User};
 use crate::address::{Address, Representation};
 use crate::admission::configurations::Snapshot;
@@ -78,6 +80,9 @@ impl Client for LocalClient {
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
         if self.applies_schemas && writes.iter().any(|write| dynamic(write).is_some()) {
             return Box::pin(self.write_with_schemas(writes, options)).await;
+        }
+        if !options.atomic && writes.iter().any(|write| rewrite::custom_update(write).is_some()) {
+            return Box::pin(self.write_with_rewrites(writes, options)).await;
         }
         self.write_batch(writes, options).await
     }

@@ -5,6 +5,8 @@ use crate::fixture::{TestEnv, TestResponse};
 use crate::tls_server::TlsServer;
 use http::Method;
 use serde_json::{Value, json};
+use steersman_application::client::{ApiError, Part, WriteOptions};
+use steersman_domain::dynamic::{Dynamic, DynamicKind};
 use steersman_kubernetes::apply::MEDIA_TYPE;
 
 const V2: &str = "/apis/example.com/v2/namespaces/default/widgets";
@@ -106,4 +108,38 @@ async fn fields_are_selected_in_the_version_of_the_request() {
         let frame = frames.next().await.expect("open");
         assert_eq!([&frame["type"], &frame["object"]["metadata"]["name"]], expected);
     }
+}
+
+#[tokio::test]
+async fn an_update_of_a_controller_without_a_change_converts_to_the_storage_version() {
+    let (env, _server) = converted_widgets().await;
+    let created = env.post(WIDGETS, &widget("a", "red")).await.expect(201);
+    env.post(WIDGETS, &widget("b", "none")).await.expect(201);
+    let storage = json!([
+        {"op": "add", "path": "/spec/versions/0/storage", "value": false},
+        {"op": "add", "path": "/spec/versions/1/storage", "value": true},
+    ]);
+    env.patch(DEFINITION, "json", &storage).await.expect(200);
+    let kind =
+        DynamicKind { group: "example.com".into(), kind: "Widget".into(), plural: "widgets".into(), namespaced: true };
+    let controllers = env.service.server().control_client("system:kube-controller-manager");
+    let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
+
+    let key = kind.key("default", "a");
+    let unchanged = controllers.get(&key).await.expect("it exists").object.clone();
+    controllers.update(unchanged, Part::Main, &options).await.expect("it is rewritten");
+    let stored = controllers.get(&key).await.expect("it exists");
+    let stored = Dynamic::of(&stored.object).expect("it is dynamic").value();
+    assert_eq!((&stored["apiVersion"], &stored["spec"]), (&json!("example.com/v2"), &json!({"color": "red"})));
+    let shown = env.get(&format!("{WIDGETS}/a")).await.expect(200);
+    for field in ["generation", "managedFields"] {
+        assert_eq!(shown["metadata"][field], created["metadata"][field]);
+    }
+
+    // The webhook fails for this one. A rewrite can be tried again, and a real change needs no webhook.
+    let mut object = controllers.get(&kind.key("default", "b")).await.expect("it exists").object.clone();
+    let failed = controllers.update(object.clone(), Part::Main, &options).await;
+    assert!(matches!(&failed, Err(ApiError::Unavailable(message)) if message.ends_with("no colour")), "{failed:?}");
+    object.meta_mut().finalizers.push("example.com/held".into());
+    controllers.update(object, Part::Main, &options).await.expect("it is updated");
 }
