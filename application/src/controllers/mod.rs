@@ -110,6 +110,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(LoopbackAddresses),
         Box::new(garbage::Garbage::new(garbage)),
         Box::new(DefinitionReconciler),
+        Box::new(cluster::migration::Migrations::default()),
         Box::new(cluster::role_aggregation::RoleAggregation),
         Box::new(cluster::token_secrets::TokenSecrets(api.clone())),
         Box::new(DefaultServiceCidr(api.clone())),

@@ -83,6 +83,12 @@ pub fn defined_kind(definition: &Object) -> Option<DynamicKind> {
     })
 }
 
+/// Returns the name of the version in which the objects of a definition are stored when they are written.
+pub fn storage_version(definition: &Object) -> Option<Str> {
+    let versions = spec(Dynamic::of(definition)?).versions;
+    versions.into_iter().find(|version| version.storage).map(|version| version.name)
+}
+
 /// Returns the status that a definition should have among `all` definitions.
 pub fn status(definition: &Object, all: &mut dyn Iterator<Item = &Object>, now: Time) -> Value {
     let Some(dynamic) = Dynamic::of(definition) else { return Value::Null };

@@ -18,6 +18,7 @@ mod gateway;
 mod history;
 mod jobs;
 mod leaders;
+mod migrations;
 mod nodes;
 mod plugins;
 mod previews;

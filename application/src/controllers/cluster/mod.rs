@@ -4,6 +4,7 @@ pub mod api_access;
 mod cleanup;
 pub mod definitions;
 pub mod housekeeping;
+pub(super) mod migration;
 pub mod namespace;
 pub(super) mod quota_status;
 pub mod role_aggregation;
