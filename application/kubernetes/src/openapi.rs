@@ -220,6 +220,16 @@ mod tests {
     }
 
     #[test]
+    fn nested_values_are_described_as_in_kubernetes() {
+        let document = v2();
+        let types = &document["definitions"];
+        let extra = &types["io.k8s.api.authentication.v1.UserInfo"]["properties"]["extra"];
+        assert_eq!(extra["additionalProperties"], json!({"type": "array", "items": {"type": "string"}}));
+        let owners = &types["io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"]["properties"]["ownerReferences"];
+        assert_eq!(owners["items"]["x-kubernetes-map-type"], "atomic");
+    }
+
+    #[test]
     fn patches_have_the_parameters_that_kubectl_expects() {
         let document = v3_document("apis/apps/v1").expect("apps/v1");
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];

@@ -122,6 +122,10 @@ fn property(field: &Field, dialect: Dialect) -> Value {
     let mut property = match field.shape {
         Shape::One => value(field.base, dialect),
         Shape::List(_) => json!({"type": "array", "items": value(field.base, dialect)}),
+        // The table marks a map of string lists, such as the extra attributes of a user, as raw.
+        Shape::Map if field.base == Base::Raw => {
+            json!({"type": "object", "additionalProperties": {"type": "array", "items": {"type": "string"}}})
+        }
         Shape::Map => json!({"type": "object", "additionalProperties": value(field.base, dialect)}),
     };
     if !field.values.is_empty() {
@@ -143,8 +147,9 @@ fn property(field: &Field, dialect: Dialect) -> Value {
             property["x-kubernetes-list-map-keys"] = json!(field.keys);
         }
     }
-    if field.atomic && !matches!(field.shape, Shape::List(_)) {
-        property["x-kubernetes-map-type"] = "atomic".into();
+    if field.atomic {
+        let object = if matches!(field.shape, Shape::List(_)) { &mut property["items"] } else { &mut property };
+        object["x-kubernetes-map-type"] = "atomic".into();
     }
     let merge = matches!(field.merge, ListMerge::By(_) | ListMerge::Union);
     let strategy = match (merge, field.retain_keys) {
