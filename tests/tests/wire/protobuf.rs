@@ -72,6 +72,37 @@ async fn events_are_frames_with_their_length() {
     assert_eq!(next("DELETED").await["data"], created["data"]);
 }
 
+/// A server built on Kubernetes' library `apiserver` is ready only when its informers have synced. Each informer waits for
+/// a bookmark of its own kind and version.
+#[tokio::test]
+async fn the_informers_of_an_aggregated_server_sync() {
+    const ADMISSION: &str = "admissionregistration.k8s.io/v1";
+    const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io/v1";
+    const QUERY: &str = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let env = TestEnv::new().await;
+    for (version, plural, kind) in [
+        ("v1", "namespaces", "Namespace"),
+        (ADMISSION, "mutatingadmissionpolicies", "MutatingAdmissionPolicy"),
+        (ADMISSION, "mutatingadmissionpolicybindings", "MutatingAdmissionPolicyBinding"),
+        (ADMISSION, "mutatingwebhookconfigurations", "MutatingWebhookConfiguration"),
+        (ADMISSION, "validatingadmissionpolicies", "ValidatingAdmissionPolicy"),
+        (ADMISSION, "validatingadmissionpolicybindings", "ValidatingAdmissionPolicyBinding"),
+        (ADMISSION, "validatingwebhookconfigurations", "ValidatingWebhookConfiguration"),
+        (FLOW_CONTROL, "flowschemas", "FlowSchema"),
+        (FLOW_CONTROL, "prioritylevelconfigurations", "PriorityLevelConfiguration"),
+    ] {
+        let root = if version == "v1" { "api" } else { "apis" };
+        // No object has the label, so the bookmark is the first event.
+        let path = format!("/{root}/{version}/{plural}?{QUERY}&labelSelector=absent");
+        let watch = env.request(Method::GET, &path).header(header::ACCEPT, ACCEPT).open().await;
+        assert_eq!(watch.status(), 200, "{path}");
+        let frame = watch.into_body().frame().await.expect("a frame").expect("no error").into_data().expect("data");
+        let bookmark = decode(field(&frame[4..], &[2, 1])).expect("an object");
+        assert_eq!((&bookmark["apiVersion"], &bookmark["kind"]), (&json!(version), &json!(kind)));
+        assert_eq!(bookmark["metadata"]["annotations"]["k8s.io/initial-events-end"], "true", "{path}");
+    }
+}
+
 #[tokio::test]
 async fn definitions_stay_json_with_items_that_have_no_kind() {
     let env = TestEnv::new().await;
