@@ -10,15 +10,19 @@
 //! body: {metadata: {labels: {tier: web}}}
 //! ```
 //!
-//! It also records the responses of Kubernetes to the scripts of [`steersman_tests::exchanges`], and to the
-//! [`steersman_tests::variations`].
+//! The argument `openapi` stands for the [`openapi`] documents.
+//!
+//! For the latest version of Kubernetes, it also records the responses to the scripts of
+//! [`steersman_tests::exchanges`], and to the [`steersman_tests::variations`].
 
 // The report is the output of this program.
 #![allow(clippy::print_stdout)]
 
 mod difference;
 mod exceptions;
+mod openapi;
 mod report;
+mod test_cluster;
 
 use report::Report;
 use serde_json::Value;
@@ -28,40 +32,73 @@ use steersman_tests::control_plane::ControlPlane;
 use steersman_tests::kubectl::{Kubectl, Output};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::tree;
+use test_cluster::TestCluster;
 
 fn main() -> ExitCode {
     let programs = std::env::var_os("STEERSMAN_KUBERNETES").map(PathBuf::from);
     let programs =
         programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask compare`");
-    let given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let files = if given.is_empty() { default_files() } else { given };
-    let (scripts, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| has_extension(file, "txt"));
-    for script in &scripts {
-        ControlPlane::start(&programs).record(script);
+    let older_version = std::env::var("STEERSMAN_OLDER_KUBERNETES").ok();
+    let mut given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    if given.is_empty() {
+        given = default_files();
+        given.retain(|file| older_version.is_none() || !is_recorded(file));
+        given.push(OPENAPI.into());
     }
-    let is_varied = |file: &PathBuf| file.parent().is_some_and(|dir| dir.ends_with("fields"));
-    let (varied, files): (Vec<_>, Vec<_>) = files.into_iter().partition(is_varied);
-    for manifests in &varied {
-        ControlPlane::start(&programs).record_variations(manifests);
+    let (recorded, parts): (Vec<_>, Vec<_>) = given.into_iter().partition(|file| is_recorded(file));
+    for file in &recorded {
+        assert!(older_version.is_none(), "{} is recorded from the latest version only", file.display());
+        if has_extension(file, "txt") {
+            ControlPlane::start(&programs).record(file);
+        } else {
+            ControlPlane::start(&programs).record_variations(file);
+        }
     }
-    if files.is_empty() {
+    if parts.is_empty() {
         return ExitCode::SUCCESS;
     }
-    let kubernetes = ControlPlane::start(&programs);
-    // No pod needs to run, since only the responses matter.
-    let steer = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
-    let servers =
-        [&kubernetes.kubeconfig, steer.kubeconfig()].map(|config| Kubectl::new(&programs.join("kubectl"), config));
-    // Kubernetes has no built-in runtime class, but the examples need one.
-    servers[0].ok_with(&["create", "-f", "-"], PROCESS_CLASS);
-    let mut report = Report::new(exceptions::read(include_str!("exceptions.txt")));
-    for file in &files {
-        compare(file, &servers, &mut report);
-    }
+    let report = if let Some(version) = &older_version {
+        let steer = TestCluster::start(version);
+        compare_parts(&parts, &programs, steer.kubeconfig())
+    } else {
+        // No pod needs to run, since only the responses matter.
+        let steer = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
+        compare_parts(&parts, &programs, steer.kubeconfig())
+    };
     report.print();
     if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+/// Starts Kubernetes, and compares it with the cluster of a kubeconfig.
+fn compare_parts(parts: &[PathBuf], programs: &Path, steer: &Path) -> Report {
+    let kubernetes = ControlPlane::start(programs);
+    let servers =
+        [kubernetes.kubeconfig.as_path(), steer].map(|config| Kubectl::new(&programs.join("kubectl"), config));
+    // The examples need a runtime class that only `steer up` has built in.
+    for server in &servers {
+        if server.ok(&["get", "runtimeclass", "process", "--ignore-not-found"]).is_empty() {
+            server.ok_with(&["create", "-f", "-"], PROCESS_CLASS);
+        }
+    }
+    let mut report = Report::new(exceptions::read(include_str!("exceptions.txt")));
+    let (documents, files): (Vec<&PathBuf>, Vec<&PathBuf>) = parts.iter().partition(|part| part.as_os_str() == OPENAPI);
+    // The documents come first, since the manifests define custom resources.
+    if !documents.is_empty() {
+        openapi::compare(&servers, &mut report);
+    }
+    for file in files {
+        compare(file, &servers, &mut report);
+    }
+    report
+}
+
+/// Returns whether the responses to a file are recorded for the tests: it is a script, or has objects to vary.
+fn is_recorded(file: &Path) -> bool {
+    let file = std::path::absolute(file).expect("the current directory exists");
+    has_extension(&file, "txt") || file.parent().is_some_and(|dir| dir.ends_with("fields"))
+}
+
+const OPENAPI: &str = "openapi";
 const PROCESS_CLASS: &str =
     "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: process}, handler: process}";
 

@@ -162,11 +162,11 @@ class Cluster:
 class SimulatedCluster:
     """`steer test-cluster` with three nodes."""
 
-    def __init__(self, stack: ExitStack, directory: Path, steer: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, steer: Path, version: str) -> None:
         self.directory = directory
         self.first = Host(stack, directory, "first")
         self.kubeconfig = self.first.directory / "kubeconfig"
-        command = self.first.command(steer, "test-cluster", "--nodes=3", "--runtime-handler=test-handler")
-        process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        flags = ("--nodes=3", "--runtime-handler=test-handler", f"--kubernetes-version={version}")
+        process = subprocess.Popen(self.first.command(steer, "test-cluster", *flags), stdout=subprocess.PIPE)
         stack.callback(stop, process)
         self.kubeconfig.write_bytes(process.stdout.read() if process.stdout else b"")

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+from collections import defaultdict
 from pathlib import Path
 
 from oci import Entry, Layer, Registry, layer
@@ -15,6 +16,8 @@ E2E = "e2e-test-images/"
 LIBRARIES = ("lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu")
 PASSWD = "root:x:0:0:root:/root:/bin/sh\nwww-data:x:33:33::/var/www:/bin/false\nnobody:x:65534:65534::/:/bin/false\n"
 GROUP = "root:x:0:\nwww-data:x:33:\nnogroup:x:65534:\n"
+# The test of image volumes looks for the name of the distribution.
+OS_RELEASE = 'NAME="Stand-in for Alpine Linux"\n'
 
 # Tests expect the messages of ash, and that `sh -c env` prints a variable such as `data-1`. Debian's ash drops those.
 SHELL = """
@@ -54,6 +57,23 @@ CustomLog /proc/self/fd/1 "%h %t %r %>s"
 """
 HTTPD_SCRIPT = b"#!/bin/sh\nexec /usr/local/apache2/bin/httpd -DFOREGROUND -f /usr/local/apache2/conf/httpd.conf\n"
 NGINX_SETTINGS = "user www-data;\nevents {}\nhttp { server { listen 80; root /usr/share/nginx/html; } }\n"
+
+
+class SuiteRegistry:
+    """A registry that gives each image the tags that a build of the suite asks for."""
+
+    def __init__(self, directory: Path, suite: Path) -> None:
+        self.registry = Registry(directory)
+        self.tags: defaultdict[str, set[str]] = defaultdict(set)
+        for reference in subprocess.check_output([suite, "-list-images"], text=True).split():
+            repository, _, tag = reference.removeprefix("registry.k8s.io/").rpartition(":")
+            self.tags[repository].add(tag)
+
+    def add(self, repository: str, layers: list[Layer], **config: object) -> None:
+        """Adds an image, unless this version of the suite does not use it."""
+        for tag in self.tags[repository]:
+            # The label gives each tag its own digest.
+            self.registry.add(f"{repository}:{tag}", layers, Labels={"version": tag}, **config)
 
 
 def text(content: str) -> Entry:
@@ -118,28 +138,27 @@ def base_layer(root: Path) -> Layer:
     )
 
 
-def write_agnhost(registry: Registry, tools: Path, alpine: list[Layer]) -> None:
+def write_agnhost(registry: SuiteRegistry, root: Path, built: Path, sources: Path, alpine: list[Layer]) -> None:
     """Writes the images with network tools."""
-    module = ["go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes"]
-    sources = Path(subprocess.check_output(module, cwd=Path(__file__).parent, text=True).strip(), "test/images")
     clients = (f"usr/bin/{name}" for name in ("curl", "wget", "iperf", "dig", "nslookup", "host", "getent"))
     renamed = ("usr/bin/nc=bin/nc.openbsd", "sbin/ip=bin/ip", "sbin/ss=bin/ss", "usr/local/bin/iperf=usr/bin/iperf")
-    network = [*alpine, layer(programs(tools / "sysroot", "bin/bash", *clients, *renamed))]
-    registry.add(E2E + "jessie-dnsutils:1.7", network, Cmd=["bash"])
+    network = [*alpine, layer(programs(root, "bin/bash", *clients, *renamed))]
+    for name in ("jessie-dnsutils", "glibc-dns-testing"):
+        registry.add(E2E + name, network, Cmd=["bash"])
     user = "user-defined-in-image"
     files = {
         **{name: file(sources / "agnhost/porter" / name, 0o644) for name in ("localhost.crt", "localhost.key")},
-        "agnhost": file(tools / "bin/agnhost"),
+        "agnhost": file(built / "agnhost"),
         "agnhost-2": Entry(link="agnhost"),
         "uploads": Entry(),
         "etc/passwd": text(f"{PASSWD}{user}:x:1000:1000::/home:/bin/sh\n"),
         "etc/group": text(f"{GROUP}{user}:x:1000:\ngroup-defined-in-image:x:50000:{user}\n"),
     }
     agnhost = [*network, layer(files)]
-    registry.add(E2E + "agnhost:2.56", agnhost, Entrypoint=["/agnhost"], Cmd=["pause"])
+    registry.add(E2E + "agnhost", agnhost, Entrypoint=["/agnhost"], Cmd=["pause"])
     for pet in ("kitten", "nautilus"):
         pages = layer({path.name: file(path, 0o644) for path in (sources / pet / "html").iterdir()})
-        registry.add(f"{E2E}{pet}:1.7", [*agnhost, pages], Entrypoint=["/agnhost"], Cmd=["test-webserver"])
+        registry.add(E2E + pet, [*agnhost, pages], Entrypoint=["/agnhost"], Cmd=["test-webserver"])
 
 
 def nginx_files(root: Path) -> dict[str, Entry]:
@@ -153,7 +172,7 @@ def nginx_files(root: Path) -> dict[str, Entry]:
     }
 
 
-def write_web_servers(registry: Registry, root: Path, alpine: list[Layer]) -> None:
+def write_web_servers(registry: SuiteRegistry, root: Path, alpine: list[Layer]) -> None:
     modules = "".join(f"LoadModule {name}_module /{path}\n" for name, path in HTTPD_MODULES.items())
     httpd = {
         **programs(root, "usr/local/apache2/bin/httpd=usr/sbin/apache2", f"{LIBRARIES[0]}/libgcc_s.so.1"),
@@ -162,31 +181,27 @@ def write_web_servers(registry: Registry, root: Path, alpine: list[Layer]) -> No
         "usr/local/apache2/conf/httpd.conf": text(modules + HTTPD_SETTINGS),
         "usr/local/bin/httpd-foreground": Entry(HTTPD_SCRIPT),
     }
-    # The label gives each tag its own digest.
-    for tag in ("2.4.38-4", "2.4.39-4"):
-        config = {"Cmd": ["httpd-foreground"], "WorkingDir": "/usr/local/apache2", "Labels": {"version": tag}}
-        registry.add(f"{E2E}httpd:{tag}", [*alpine, layer(httpd)], **config)
-    for tag in ("1.14-4", "1.15-4"):
-        config = {"Cmd": ["nginx", "-g", "daemon off;"], "Labels": {"version": tag}}
-        registry.add(f"{E2E}nginx:{tag}", [*alpine, layer(nginx_files(root))], **config)
+    registry.add(E2E + "httpd", [*alpine, layer(httpd)], Cmd=["httpd-foreground"], WorkingDir="/usr/local/apache2")
+    registry.add(E2E + "nginx", [*alpine, layer(nginx_files(root))], Cmd=["nginx", "-g", "daemon off;"])
 
 
-def write_all(tools: Path, directory: Path) -> None:
-    """Writes all images. `tools` has the suite's programs in `bin`, and Debian's packages in `sysroot`."""
-    registry = Registry(directory)
-    root = tools / "sysroot"
+def write_all(root: Path, built: Path, module: Path, directory: Path) -> None:
+    """Writes all images. `root` has Debian's packages, and `built` the programs of the Go module in `module`."""
+    registry = SuiteRegistry(directory, built / "e2e.test")
+    locate = ["go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes"]
+    sources = Path(subprocess.check_output(locate, cwd=module, text=True).strip(), "test/images")
     base = base_layer(root)
-    alpine = [base, layer({"run": Entry(), "var/run": Entry(link="../run"), "mnt": Entry(), "var/log": Entry()})]
-    write_agnhost(registry, tools, alpine)
+    directories = {"run": Entry(), "var/run": Entry(link="../run"), "mnt": Entry(), "var/log": Entry()}
+    alpine = [base, layer({**directories, "etc/os-release": text(OS_RELEASE)})]
+    write_agnhost(registry, root, built, sources, alpine)
     write_web_servers(registry, root, alpine)
     shell = layer({**programs(root, "bin/bash"), "bin/sh": compiled(SHELL)})
-    registry.add(E2E + "busybox:1.37.0-1", [base, shell], Cmd=["sh"])
-    registry.add(E2E + "ipc-utils:1.3", alpine, Cmd=["/bin/sh"])
-    registry.add(E2E + "nonroot:1.4", alpine, Cmd=["/bin/sh"], User="1234")
-    setuid = layer({"usr/local/bin/nnp": file(tools / "bin/nonewprivs", 0o6755)})
-    registry.add(E2E + "nonewprivs:1.3", [base, setuid], Cmd=["nnp"])
-    for name, tag in (("sample-apiserver", "1.29.2"), ("regression-issue-74839", "1.2")):
-        program = layer({name: file(tools / "bin" / name)})
-        registry.add(f"{E2E}{name}:{tag}", [*alpine, program], Entrypoint=[f"/{name}"])
-    registry.add("etcd:3.6.4-0", [base, layer(static_programs("etcd"))], Cmd=["etcd"])
-    registry.add("pause:3.10.1", [layer({"pause": compiled(PAUSE)})], Entrypoint=["/pause"], User="65535:65535")
+    registry.add(E2E + "busybox", [base, shell], Cmd=["sh"])
+    registry.add(E2E + "ipc-utils", alpine, Cmd=["/bin/sh"])
+    registry.add(E2E + "nonroot", alpine, Cmd=["/bin/sh"], User="1234")
+    setuid = layer({"usr/local/bin/nnp": file(built / "nonewprivs", 0o6755)})
+    registry.add(E2E + "nonewprivs", [base, setuid], Cmd=["nnp"])
+    for name in ("sample-apiserver", "regression-issue-74839"):
+        registry.add(E2E + name, [*alpine, layer({name: file(built / name)})], Entrypoint=[f"/{name}"])
+    registry.add("etcd", [base, layer({"usr/local/bin/etcd": file(built / "etcd")})], Cmd=["etcd"])
+    registry.add("pause", [layer({"pause": compiled(PAUSE)})], Entrypoint=["/pause"], User="65535:65535")

@@ -37,15 +37,16 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
     parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
     parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")
-    # Set by xtask: the directory with `bin` and `sysroot`, that for results, and the binary.
-    for name in ("--tools", "--output", "--steer"):
+    parser.add_argument("--kubernetes-version", required=True, help="of the suite; the default is the latest")
+    # Set by xtask: the directories with `sysroot`, with the programs of Kubernetes and for results, and the binary.
+    for name in ("--tools", "--programs", "--output", "--steer"):
         parser.add_argument(name, type=Path, required=True, help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
 def select(options: argparse.Namespace) -> list[str]:
     """Returns the names of the tests to run."""
-    lists = specs.lists(options.tools / "bin/e2e.test", options.output / "dry-run.json")
+    lists = specs.lists(options.programs / "e2e.test", options.output / "dry-run.json")
     names = []
     for name in options.list or ["simulated" if options.test_cluster else "conformance"]:
         if name not in lists:
@@ -56,18 +57,18 @@ def select(options: argparse.Namespace) -> list[str]:
 
 
 def start_tests(
-    cluster: Cluster | SimulatedCluster, names: list[str], processes: int, tools: Path
+    cluster: Cluster | SimulatedCluster, names: list[str], processes: int, programs: Path
 ) -> subprocess.Popen[bytes]:
     """Starts Ginkgo, which writes `report.json` to the directory of the cluster."""
     repositories = cluster.directory / "repositories.yaml"
     repositories.write_text(json.dumps({name: REGISTRY + path for name, path in REPOSITORIES.items()}))
     return cluster.first.start(
         "tests",
-        *("env", f"KUBE_TEST_REPO_LIST={repositories}", tools / "bin/ginkgo"),
+        *("env", f"KUBE_TEST_REPO_LIST={repositories}", programs / "ginkgo"),
         *(f"--procs={min(processes, len(names))}", "--no-color", "--silence-skips", "-v", "--timeout=3h"),
         *(f"--output-dir={cluster.directory}", "--json-report=report.json"),
         *(f"--focus={pattern}" for pattern in specs.patterns(names)),
-        *(tools / "bin/e2e.test", "--", f"-kubeconfig={cluster.kubeconfig}", "-provider=skeleton"),
+        *(programs / "e2e.test", "--", f"-kubeconfig={cluster.kubeconfig}", "-provider=skeleton"),
         *("-num-nodes=2", "-disable-log-dump"),
     )
 
@@ -98,7 +99,8 @@ def main() -> None:
     prepare(options.output)
     names = select(options)
     registry = options.output / "registry"
-    images.write_all(options.tools, registry)
+    module = Path(__file__).with_name("kubernetes") / options.kubernetes_version
+    images.write_all(options.tools / "sysroot", options.programs, module, registry)
 
     serial = [name for name in names if "[Serial]" in name]
     shares = {options.output / f"serial-{index}": serial[index::SERIAL_CLUSTERS] for index in range(SERIAL_CLUSTERS)}
@@ -109,12 +111,12 @@ def main() -> None:
         runs = []
         for directory, share in shares.items():
             cluster = (
-                SimulatedCluster(stack, directory, options.steer)
+                SimulatedCluster(stack, directory, options.steer, options.kubernetes_version)
                 if options.test_cluster
                 else Cluster(stack, directory, options, registry)
             )
             processes = 1 if share[0] in serial else options.processes
-            runs.append(start_tests(cluster, share, processes, options.tools))
+            runs.append(start_tests(cluster, share, processes, options.programs))
         for run in runs:
             run.wait()
     sys.exit(0 if report(shares) else 1)

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Enough for programs that are built without optimization, on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The bearer token of the administrator.
 pub const TOKEN: &str = "comparison";
@@ -19,7 +20,6 @@ pub const TOKEN: &str = "comparison";
 pub struct ControlPlane {
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
-    curl: PathBuf,
     kubectl: Kubectl,
     port: u16,
     servers: Vec<Child>,
@@ -27,7 +27,7 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts the programs in `bin` and waits until the API serves.
+    /// Starts the programs in `bin` and waits until the API serves. It also needs `curl` and `openssl` on `PATH`.
     #[must_use]
     pub fn start(bin: &Path) -> Self {
         let data = tempfile::tempdir().expect("a temporary folder");
@@ -49,7 +49,7 @@ impl ControlPlane {
                 ("initial-cluster", &format!("default={peer}")),
             ],
         )];
-        signing_key(bin, data.path());
+        signing_key(data.path());
         std::fs::write(data.path().join("tokens.csv"), format!("{TOKEN},admin,1,system:masters\n")).expect("written");
         servers.push(start(
             bin,
@@ -58,6 +58,8 @@ impl ControlPlane {
             &[
                 ("etcd-servers", &etcd),
                 ("bind-address", "127.0.0.1"),
+                // Nothing connects to it. Without the flag, the server needs a default route to start.
+                ("advertise-address", "192.0.2.1"),
                 ("secure-port", &port.to_string()),
                 ("cert-dir", "certificates"),
                 ("service-account-issuer", "https://kubernetes.default.svc"),
@@ -74,7 +76,7 @@ impl ControlPlane {
         let kubeconfig = data.path().join("kubeconfig");
         std::fs::write(&kubeconfig, kubeconfig_yaml(port)).expect("written");
         let kubectl = Kubectl::new(&bin.join("kubectl"), &kubeconfig);
-        let started = Self { kubeconfig, curl: bin.join("curl"), kubectl, port, servers, data };
+        let started = Self { kubeconfig, kubectl, port, servers, data };
         eventually(START_TIMEOUT, "kube-apiserver has the namespace default", || {
             let output = started.kubectl.run(&["get", "namespace", "default"]);
             if output.status == Some(0) { Ok(()) } else { Err(output.to_string()) }
@@ -157,7 +159,7 @@ impl ControlPlane {
     }
 
     fn exchange(&self, request: &Request) -> (u16, String) {
-        let mut curl = Command::new(&self.curl);
+        let mut curl = Command::new("curl");
         curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
         curl.args(["--oauth2-bearer", TOKEN, "--request", request.method, "--data-raw", &request.body]);
         curl.arg("--header").arg(format!("Content-Type: {}", request.media_type));
@@ -188,8 +190,8 @@ fn start(bin: &Path, dir: &Path, program: &str, flags: &[(&str, &str)]) -> Child
 }
 
 /// Creates the signing key for service account tokens, which the server needs to start.
-fn signing_key(bin: &Path, dir: &Path) {
-    let mut command = Command::new(bin.join("openssl"));
+fn signing_key(dir: &Path) {
+    let mut command = Command::new("openssl");
     command.args(["genrsa", "-out", "sa.key", "2048"]).current_dir(dir).stderr(Stdio::null());
     assert!(command.status().expect("openssl starts").success(), "openssl made no key");
 }

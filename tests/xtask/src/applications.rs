@@ -2,7 +2,6 @@
 //! network. This module provides the programs, and `tests/conformance/applications.py` does the rest.
 
 use crate::binaries::build_steer;
-use crate::compare::kubernetes;
 use crate::conda;
 use crate::conformance::unpack_packages;
 use crate::run::{root, run, target_dir};
@@ -46,8 +45,9 @@ pub(crate) fn applications(options: &[&str]) -> Result<()> {
     let seaweedfs = conda::programs("applications/seaweedfs", &["seaweedfs=4"])?;
     install_jupyter()?;
     let installed = std::env::var_os("PATH").unwrap_or_default();
-    let path =
-        std::env::join_paths([servers, seaweedfs, kubernetes()?].into_iter().chain(std::env::split_paths(&installed)))?;
+    let path = std::env::join_paths(
+        [servers, seaweedfs, conda::kubernetes()?].into_iter().chain(std::env::split_paths(&installed)),
+    )?;
     unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
     let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");

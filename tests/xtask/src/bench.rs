@@ -9,7 +9,7 @@ use anyhow::Result;
 /// # Errors
 /// When Kubernetes is not available, or a build or a measurement fails.
 pub(crate) fn bench(options: &[&str]) -> Result<()> {
-    let kubernetes = crate::compare::kubernetes()?;
+    let kubernetes = crate::conda::kubernetes()?;
     let (steer, parts) = if let ["--steer", file, parts @ ..] = options {
         (std::path::absolute(file)?, parts)
     } else {

@@ -105,7 +105,11 @@ pub(crate) fn programs() -> Result<PathBuf> {
     Ok(dir)
 }
 
-fn empty_dir(dir: PathBuf) -> Result<PathBuf> {
+/// Creates a directory, or empties it.
+///
+/// # Errors
+/// When it cannot be removed or created.
+pub(crate) fn empty_dir(dir: PathBuf) -> Result<PathBuf> {
     if dir.exists() {
         std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }

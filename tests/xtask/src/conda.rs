@@ -30,3 +30,12 @@ pub(crate) fn programs(name: &str, packages: &[&str]) -> Result<PathBuf> {
     std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")?;
     Ok(bin)
 }
+
+/// Returns the directory with an optimized control plane and kubectl, of the last version that conda-forge has.
+///
+/// # Errors
+/// When they are not available.
+pub(crate) fn kubernetes() -> Result<PathBuf> {
+    programs("control-plane", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl", "curl"])
+        .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")
+}

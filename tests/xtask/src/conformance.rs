@@ -4,7 +4,7 @@
 
 use crate::binaries::build_steer;
 use crate::clients::GO;
-use crate::compare::kubernetes;
+use crate::kubernetes_module::KubernetesModule;
 use crate::packages::download_with_dependencies;
 use crate::run::{root, run, target_dir};
 use crate::tools::tools_dir;
@@ -31,23 +31,28 @@ const PACKAGES: [&str; 15] = [
     "wget",
 ];
 
+/// The suite with the programs that it calls, and the programs of the test images.
+const PROGRAMS: [&str; 8] =
+    ["e2e.test", "ginkgo", "kubectl", "agnhost", "etcd", "nonewprivs", "regression-issue-74839", "sample-apiserver"];
+
 /// Runs the tests that the options of `run.py` select, and prints those that fail.
 ///
 /// # Errors
 /// When a tool is not available, or a build or a test fails.
 pub(crate) fn conformance(options: &[&str]) -> Result<()> {
-    let scripts = root()?.join("tests/conformance");
+    let (module, options) = KubernetesModule::from_options(options)?;
     let tools = tools_dir()?.join("conformance");
-    let installed = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([kubernetes()?, GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
     unpack_packages(&PACKAGES, &tools.join("sysroot"))?;
-    println!("-- building the tests of Kubernetes, which takes some minutes the first time");
-    run(Command::new(scripts.join("programs.sh")).arg(tools.join("bin")).env("PATH", &path))?;
+    let programs = module.build(&PROGRAMS)?;
     let steer = build_steer(&[])?;
+    let installed = std::env::var_os("PATH").unwrap_or_default();
+    let path =
+        std::env::join_paths([programs.clone(), GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
     let mut tests = Command::new("python3");
-    tests.arg(scripts.join("run.py")).arg("--tools").arg(&tools).args(options);
+    tests.arg(root()?.join("tests/conformance/run.py")).args(options);
+    tests.args(["--kubernetes-version", module.version()]).arg("--tools").arg(tools).arg("--programs").arg(programs);
     tests.arg("--output").arg(target_dir()?.join("conformance")).arg("--steer").arg(steer);
-    run(tests.env("PATH", &path).stdin(Stdio::null()))
+    run(tests.env("PATH", path).stdin(Stdio::null()))
 }
 
 /// Unpacks the packages and all their dependencies once.

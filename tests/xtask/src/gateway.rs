@@ -3,7 +3,7 @@
 
 use crate::binaries::build_steer;
 use crate::clients::GO;
-use crate::compare::kubernetes;
+use crate::conda;
 use crate::conformance::unpack_packages;
 use crate::run::{root, run, target_dir};
 use crate::tools::tools_dir;
@@ -17,7 +17,8 @@ use std::process::{Command, Stdio};
 pub(crate) fn gateway(options: &[&str]) -> Result<()> {
     let tools = tools_dir()?.join("gateway");
     let installed = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([kubernetes()?, GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
+    let path =
+        std::env::join_paths([conda::kubernetes()?, GO.dir()?].into_iter().chain(std::env::split_paths(&installed)))?;
     unpack_packages(&["docker-registry"], &tools.join("sysroot"))?;
     let steer = build_steer(&[])?;
     let mut tests = Command::new("python3");

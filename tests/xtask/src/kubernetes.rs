@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 /// When a tool is not available, or a build or a test fails.
 pub(crate) fn kubernetes(options: &[&str]) -> Result<()> {
     let installed = std::env::var_os("PATH").unwrap_or_default();
-    let path = [crate::compare::kubernetes()?].into_iter().chain(std::env::split_paths(&installed));
+    let path = [crate::conda::kubernetes()?].into_iter().chain(std::env::split_paths(&installed));
     let steer = build_steer(&[])?;
     let library =
         Profile::Suite.build_tests(&["--test", "embedding"])?.pop().context("cargo built no tests of the library")?;

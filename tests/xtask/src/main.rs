@@ -12,6 +12,7 @@ mod clients;
 mod compare;
 mod conda;
 mod conformance;
+mod controller_runtime;
 mod crates;
 mod dist;
 mod features;
@@ -22,6 +23,7 @@ mod go;
 mod guides;
 mod kubectl;
 mod kubernetes;
+mod kubernetes_module;
 mod layers;
 mod machine;
 mod npm;
@@ -66,16 +68,21 @@ usage: cargo xtask TASK
                     --install-packages
   build             only build `steer` and the tests of both tiers, with optimised libraries
   clients           run the example operators in Go and Java against `steer envtest-assets`
+  controller-runtime [PACKAGE...]
+                    run controller-runtime's own suites, or those of packages such as `cache`, against `steer envtest-assets`
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
-  compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
+  compare [--kubernetes-version VERSION] [openapi] [FILE...]
+                    send the same requests to steer and to a real kube-apiserver, and list by field where the responses and
+                    the OpenAPI schemas differ
   bench [--steer FILE] [PART...]
                     measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
   fuzz [--seconds N]
                     give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
                     as root, compare the files that containers see with those of containerd, for generated layers
-  conformance [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]... [--processes N]
+  conformance [--kubernetes-version VERSION] [--hosts 1|2] [--pod-network KIND] [--list NAME]... [--filter TEXT]...
+              [--processes N]
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
                     as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts
@@ -112,8 +119,9 @@ fn main() -> ExitCode {
         ["test", options @ ..] => test::test(options),
         ["build"] => binaries::build_steer(&["--tests"]).map(drop),
         ["clients"] => clients::clients(),
+        ["controller-runtime", packages @ ..] => controller_runtime::controller_runtime(packages),
         ["simulate", options @ ..] => simulate::simulate(options),
-        ["compare", files @ ..] => compare::compare(files),
+        ["compare", options @ ..] => compare::compare(options),
         ["bench", options @ ..] => bench::bench(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),

@@ -11,8 +11,8 @@ const TESTS: &str = env!("CARGO_MANIFEST_DIR");
 
 fn informer(kubeconfig: &Path, server: Option<u32>) -> String {
     let mut go = Command::new("go");
-    go.args(["run", "./informer"]).arg(kubeconfig).args(server.map(|pid| pid.to_string()));
-    go.current_dir(Path::new(TESTS).join("conformance")).env("CGO_ENABLED", "0").env("GOWORK", "off");
+    go.args(["run", "."]).arg(kubeconfig).args(server.map(|pid| pid.to_string()));
+    go.current_dir(Path::new(TESTS).join("conformance/informer")).env("CGO_ENABLED", "0").env("GOWORK", "off");
     let output = go.stderr(Stdio::inherit()).output().expect("go starts");
     assert!(output.status.success(), "the informer failed");
     String::from_utf8(output.stdout).expect("text")
