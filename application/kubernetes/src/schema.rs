@@ -1,17 +1,22 @@
 //! The field table: for every field of every served type, its JSON type, list type, merge keys,
 //! default, protobuf number, description, and whether it has an effect in Steersman.
 //!
-//! The table is embedded text, parsed on first use (about 2,500 lines). It has eight files.
+//! It has the types and fields of all [versions](KubernetesVersion), and knows which of them have each.
+//!
+//! The table is embedded text, parsed on first use (about 2,700 lines). It has eight files.
 //! `cargo xtask schema` generates `types.tsv`. `defaults.tsv`, `neutral.tsv`, `values.tsv`,
 //! `acted.txt`, `quiet.txt`, `pointers.txt` and `always.txt` are maintained by hand. The table
 //! drives everything else in this crate. It contains no rules for values beyond their type.
 
 mod kinds;
 mod load;
+mod minors;
 
 pub use kinds::{KINDS, Kind, Subresource, kind_of, selectable_fields};
+use minors::{Lifetime, Minors};
 use serde_json::Value;
 use std::sync::LazyLock;
+use steersman_domain::KubernetesVersion;
 
 /// A borrowed group, version and kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,7 +130,7 @@ pub struct Field {
     pub base: Base,
     /// One value, a list, or a map.
     pub shape: Shape,
-    /// True if Kubernetes requires the field.
+    /// True if some version of Kubernetes requires the field.
     pub required: bool,
     /// True if it is on the wire even if it is empty, as are required fields and objects
     /// that are not pointers in Go.
@@ -174,6 +179,10 @@ pub struct Type {
     pub fields: Vec<Field>,
     /// Ordered by field number.
     pub(crate) wire: Vec<(u32, Wire)>,
+    /// The versions of Kubernetes that have the type.
+    pub(crate) minors: Minors,
+    /// One for each of the `fields`.
+    pub(crate) lifetimes: Vec<Lifetime>,
 }
 
 impl Type {
@@ -186,6 +195,17 @@ impl Type {
     /// Returns the index of the field with a JSON name.
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.fields.binary_search_by(|f| f.name.cmp(name)).ok()
+    }
+
+    /// Returns the fields that a version of Kubernetes has.
+    pub(crate) fn fields_in(&self, version: KubernetesVersion) -> impl Iterator<Item = &Field> {
+        let all = self.fields.iter().zip(&self.lifetimes);
+        all.filter(move |(_, lifetime)| lifetime.present.contains(version)).map(|(field, _)| field)
+    }
+
+    /// Returns whether a version of Kubernetes requires a field that it has.
+    pub(crate) fn requires(&self, name: &str, version: KubernetesVersion) -> bool {
+        self.position(name).is_some_and(|at| self.lifetimes[at].required.contains(version))
     }
 
     /// Returns the OpenAPI name, such as `io.k8s.api.core.v1.PodSpec`.
@@ -302,6 +322,12 @@ mod tests {
         assert!(field("core.v1.PodSpec", "nodeName").acted);
         assert!(!field("core.v1.PodSpec", "hostUsers").acted);
         assert!(field("core.v1.Pod", "apiVersion").acted);
+    }
+
+    #[test]
+    fn a_field_that_a_type_gains_has_no_effect_until_it_is_listed() {
+        assert!(field("core.v1.HTTPGetAction", "path").acted);
+        assert!(!field("core.v1.HTTPGetAction", "protocol").acted);
     }
 
     #[test]

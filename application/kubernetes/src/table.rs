@@ -5,6 +5,7 @@
 mod access;
 mod autoscaling;
 mod batch;
+mod certificates;
 mod custom;
 mod drivers;
 mod events;
@@ -148,9 +149,11 @@ fn dynamic_printer(kind: &str) -> &'static Printer {
         "APIService" => &extensions::API_SERVICE,
         "CertificateSigningRequest" => &access::SIGNING_REQUEST,
         "ClusterRoleBinding" | "RoleBinding" => &access::BINDING,
+        "ClusterTrustBundle" => &certificates::TRUST_BUNDLE,
         "CSIDriver" => &drivers::CSI_DRIVER,
         "CSINode" => &drivers::CSI_NODE,
         "DeviceClass" | "ResourceClaimTemplate" => &drivers::NAME_AND_AGE,
+        "DeviceTaintRule" => &drivers::TAINT_RULE,
         "FlowSchema" => &access::FLOW_SCHEMA,
         "Ingress" => &networking::INGRESS,
         "IngressClass" => &networking::INGRESS_CLASS,
@@ -159,12 +162,14 @@ fn dynamic_printer(kind: &str) -> &'static Printer {
         "MutatingAdmissionPolicyBinding" | "ValidatingAdmissionPolicyBinding" => &extensions::POLICY_BINDING,
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => &extensions::WEBHOOKS,
         "NetworkPolicy" => &networking::POLICY,
+        "PodCertificateRequest" => &certificates::POD_REQUEST,
         "PodTemplate" => &workloads::POD_TEMPLATE,
         "PriorityLevelConfiguration" => &access::PRIORITY_LEVEL,
         "ReplicationController" => &workloads::REPLICATION_CONTROLLER,
         "ResourceClaim" => &drivers::RESOURCE_CLAIM,
         "ResourceSlice" => &drivers::RESOURCE_SLICE,
         "ServiceCIDR" => &networking::SERVICE_CIDR,
+        "StorageVersionMigration" => &extensions::MIGRATION,
         "ValidatingAdmissionPolicy" => &extensions::VALIDATING_POLICY,
         "VolumeAttachment" => &drivers::ATTACHMENT,
         "VolumeAttributesClass" => &drivers::ATTRIBUTES_CLASS,

@@ -80,7 +80,7 @@ pub fn of(key: &Key) -> Option<&'static DynamicKind> {
     find(names.group, names.kind).filter(|kind| kind.plural == names.plural)
 }
 
-/// Returns the `apiVersion` in which a built-in kind is stored, whether it has a Rust type or not.
+/// Returns the `apiVersion` in which clients read a built-in kind, whether it has a Rust type or not.
 #[doc(hidden)]
 pub fn api_version(key: &Key) -> Option<Str> {
     match of(key) {

@@ -97,6 +97,11 @@ impl<'a> Dynamic<'a> {
         self.with_field(STATUS, status.map(|(_, status)| status.to_owned()))
     }
 
+    /// Returns the object in another `apiVersion` that has the same fields.
+    pub fn with_api_version(self, api_version: &str) -> Object {
+        self.with_field(API_VERSION, Some(raw(&api_version.into())))
+    }
+
     /// Returns the object as one of a kind without a status subresource.
     pub fn with_status_as_content(self) -> Object {
         self.with_field(STATUS_IS_CONTENT, Some(raw(&Value::Bool(true))))

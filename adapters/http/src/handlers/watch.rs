@@ -287,9 +287,9 @@ impl Watcher {
         }
     }
 
-    /// Converts the pending changes of a custom resource to the version of the request.
+    /// Converts the pending changes to the version of the request.
     async fn present_changes(&mut self) -> Result<(), Failure> {
-        if self.definition.is_none() {
+        if self.definition.is_none() && !self.renderer.resource.is_mutating_policy() {
             return Ok(());
         }
         let mut sent = Vec::new();

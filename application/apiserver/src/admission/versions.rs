@@ -58,7 +58,7 @@ pub(super) fn decode(address: &Address, mut value: Value) -> Result<Object, Fail
 impl ApiServer {
     /// Returns an object of any version as the clients of an address see it.
     pub(crate) async fn view(&self, address: &Address, object: Object) -> Result<Value, Failure> {
-        if address.wire.custom().is_none() {
+        if address.wire.custom().is_none() && !address.wire.is_mutating_policy() {
             return Ok(encode(address, &object));
         }
         let revision = object.meta().resource_version;

@@ -5,6 +5,7 @@ use crate::custom::definitions::CustomKind;
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::status::Failure;
+use crate::versions::admission_policies;
 use crate::webhook::{ClientConfig, WebhookClient};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -29,8 +30,11 @@ impl Resource {
 
 impl ApiServer {
     /// Returns stored objects as the clients of a resource see them: in its version, and coerced to
-    /// its current schema. Objects of built-in kinds are unchanged.
+    /// its current schema. Of the built-in kinds, only mutating admission policies change.
     pub async fn present_all(&self, resource: &Resource, items: &mut [Arc<Stored>]) -> Result<(), Failure> {
+        if resource.is_mutating_policy() {
+            admission_policies::present(resource, items);
+        }
         let Some((kind, version)) = resource.custom() else { return Ok(()) };
         let api_version = resource.gvk().api_version();
         // A write after the last change of the definition has coerced the object already.
@@ -62,6 +66,9 @@ impl ApiServer {
 
     /// Converts an object of a resource to the storage version.
     pub(crate) async fn for_storage(&self, resource: &Resource, object: Object) -> Result<Object, Failure> {
+        if resource.is_mutating_policy() {
+            return Ok(admission_policies::for_storage(object));
+        }
         let Some((kind, _)) = resource.custom().filter(|(_, version)| !version.storage) else { return Ok(object) };
         let (Some(storage), Some(dynamic)) = (kind.spec.storage_version(), Dynamic::of(&object)) else {
             return Ok(object);

@@ -1,5 +1,6 @@
 //! Stored objects in the API version of a request.
 
+pub(crate) mod admission_policies;
 pub mod autoscaling;
 pub mod events;
 

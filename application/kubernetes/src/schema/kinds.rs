@@ -24,7 +24,7 @@ const COUNT: usize = {
     count
 };
 
-/// All served kinds.
+/// All kinds that the latest version of Kubernetes serves; see [`Kind::served_in`].
 pub const KINDS: &[Kind] = &{
     let mut all = [kind::CORE; COUNT];
     let mut filled = 0;
@@ -53,8 +53,9 @@ pub fn kind_of(gvk: Gvk<'_>) -> Option<&'static Kind> {
 pub fn selectable_fields(gvk: Gvk<'_>) -> &'static [&'static str] {
     match (gvk.group, gvk.kind) {
         ("", "ReplicationController") => &["status.replicas"],
-        ("certificates.k8s.io", "CertificateSigningRequest") => &["spec.signerName"],
-        ("resource.k8s.io", "ResourceSlice") => &["spec.driver", "spec.nodeName"],
+        ("certificates.k8s.io", "CertificateSigningRequest" | "ClusterTrustBundle") => &["spec.signerName"],
+        ("certificates.k8s.io", "PodCertificateRequest") => &["spec.nodeName", "spec.podName", "spec.signerName"],
+        ("resource.k8s.io", "ResourceSlice") => &["spec.driver", "spec.nodeName", "spec.pool.name"],
         _ => &[],
     }
 }

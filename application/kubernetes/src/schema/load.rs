@@ -1,8 +1,10 @@
 //! Parser of the field table.
 
+use super::minors::{Lifetime, Minors};
 use super::{Base, Field, KINDS, ListKind, ListMerge, Schema, Shape, Type, TypeId, Wire};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use steersman_domain::KubernetesVersion;
 
 /// Source texts of the table.
 pub(super) struct Sources {
@@ -22,7 +24,6 @@ pub(super) struct Sources {
 /// The invalid line or type.
 pub(super) fn load(sources: &Sources) -> Result<Schema, String> {
     let mut types = read_types(sources.types)?;
-    make_reference_name_optional(&mut types);
     flatten(&mut types);
     add_type_meta(&mut types);
     for parsed in &mut types {
@@ -35,6 +36,8 @@ pub(super) fn load(sources: &Sources) -> Result<Schema, String> {
     let finish = |p: TypeBuilder| Type {
         name: p.name,
         docs: p.docs,
+        minors: p.minors,
+        lifetimes: p.fields.iter().map(|f| f.lifetime).collect(),
         fields: p.fields.into_iter().map(|f| f.field).collect(),
         wire: p.wire,
     };
@@ -69,15 +72,17 @@ pub(super) fn load(sources: &Sources) -> Result<Schema, String> {
 struct TypeBuilder {
     name: &'static str,
     docs: &'static str,
+    minors: Minors,
     fields: Vec<TaggedField>,
     inlined: Vec<(u32, TypeId)>,
     wire: Vec<(u32, Wire)>,
 }
 
-/// A field with its protobuf number; 0 if it is inlined from another message.
+/// A field with its protobuf number; 0 if it is inlined from another message, or has lost its number.
 #[derive(Clone)]
 struct TaggedField {
     tag: u32,
+    lifetime: Lifetime,
     field: Field,
 }
 
@@ -110,18 +115,22 @@ fn read_types(text: &'static str) -> Result<Vec<TypeBuilder>, String> {
     for line in lines(text) {
         let parts: Vec<&'static str> = line.split('\t').collect();
         match parts.as_slice() {
-            ["T", name, docs] => {
-                all.push(TypeBuilder { name, docs, fields: Vec::new(), inlined: Vec::new(), wire: Vec::new() });
+            ["T", name, flags, docs] => {
+                let minors = Lifetime::from_flags(flags).ok_or_else(|| format!("versions in {line:?}"))?.present;
+                all.push(TypeBuilder { name, docs, minors, fields: Vec::new(), inlined: Vec::new(), wire: Vec::new() });
             }
             ["F", name, tag, kind, flags, docs] => {
                 let parsed = all.last_mut().ok_or("field without a type")?;
                 let tag: u32 = tag.parse().map_err(|_| format!("field number in {line:?}"))?;
+                let lifetime = Lifetime::from_flags(flags).ok_or_else(|| format!("versions in {line:?}"))?;
                 let (shape, base_name) = split_shape(kind);
                 let base = base(base_name, &ids).ok_or_else(|| format!("unknown type in {line:?}"))?;
                 match (*name, base) {
                     ("-", Base::Object(id)) => parsed.inlined.push((tag, id)),
                     ("-", _) => return Err(format!("only messages can be inlined: {line:?}")),
-                    _ => parsed.fields.push(TaggedField { tag, field: field(name, base, shape, flags, docs) }),
+                    _ => {
+                        parsed.fields.push(TaggedField { tag, lifetime, field: field(name, base, shape, flags, docs) })
+                    }
                 }
             }
             _ => return Err(format!("cannot read {line:?}")),
@@ -177,6 +186,7 @@ fn field(name: &'static str, base: Base, shape: Shape, flags: &'static str, docs
     for flag in flags.split(' ') {
         match flag.split_once('=').unwrap_or((flag, "")) {
             ("required", _) => (field.required, field.always) = (true, true),
+            ("pointer", _) => field.pointer = true,
             ("set", _) => field.shape = Shape::List(ListKind::Set),
             ("map", _) => field.shape = Shape::List(ListKind::Map),
             ("keys", keys) => field.keys = keys.split(',').collect(),
@@ -190,21 +200,12 @@ fn field(name: &'static str, base: Base, shape: Shape, flags: &'static str, docs
     field
 }
 
-/// Corrects the one field that the bindings mark as required only because its default is the empty
-/// string.
-fn make_reference_name_optional(types: &mut [TypeBuilder]) {
-    let references = types.iter_mut().filter(|ty| ty.name == "core.v1.LocalObjectReference");
-    for field in references.flat_map(|ty| &mut ty.fields) {
-        (field.field.required, field.field.always) = (false, false);
-    }
-}
-
 /// Adds the fields of inlined messages to their parent types.
 fn flatten(types: &mut [TypeBuilder]) {
     fn inlined(types: &[TypeBuilder], at: usize) -> Vec<TaggedField> {
         let mut fields = Vec::new();
         for inner in types[at].inlined.iter().map(|(_, id)| usize::from(id.0)) {
-            fields.extend(types[inner].fields.iter().map(|own| TaggedField { tag: 0, field: own.field.clone() }));
+            fields.extend(types[inner].fields.iter().map(|own| TaggedField { tag: 0, ..own.clone() }));
             fields.extend(inlined(types, inner));
         }
         fields
@@ -224,7 +225,7 @@ fn add_type_meta(types: &mut [TypeBuilder]) {
             for (name, docs) in [("apiVersion", API_VERSION), ("kind", KIND)] {
                 let mut field = field(name, Base::String, Shape::One, "-", docs);
                 field.acted = true;
-                parsed.fields.push(TaggedField { tag: 0, field });
+                parsed.fields.push(TaggedField { tag: 0, lifetime: Lifetime::ALWAYS_OPTIONAL, field });
             }
         }
     }
@@ -236,15 +237,20 @@ fn find<'a>(schema: &'a mut Schema, type_name: &str, name: &str) -> Result<&'a m
     fields.iter_mut().find(|f| f.name == name).ok_or_else(|| format!("{type_name} has no field {name}"))
 }
 
-/// Applies `set` to the named field, or to all fields for `*`. A type name that ends with `*` is a
-/// prefix, and selects all fields of those types.
+/// Applies `set` to the named field, or for `*` to all fields that the type has had from its start. A type
+/// name that ends with `*` is a prefix, and selects all fields of those types.
 fn mark(schema: &mut Schema, type_name: &str, name: &str, set: impl Fn(&mut Field)) -> Result<(), String> {
     if let Some(prefix) = type_name.strip_suffix('*') {
         let types = schema.types.iter_mut().filter(|ty| ty.name.starts_with(prefix));
         types.flat_map(|ty| &mut ty.fields).for_each(set);
     } else if name == "*" {
         let id = schema.named(type_name).ok_or_else(|| format!("no type {type_name}"))?;
-        schema.types[usize::from(id.0)].fields.iter_mut().for_each(set);
+        let ty = &mut schema.types[usize::from(id.0)];
+        for (field, lifetime) in ty.fields.iter_mut().zip(&ty.lifetimes) {
+            if lifetime.present.has_begun(KubernetesVersion::OLDEST) {
+                set(field);
+            }
+        }
     } else {
         set(find(schema, type_name, name)?);
     }
@@ -258,7 +264,7 @@ mod tests {
     #[test]
     fn a_row_for_an_unknown_field_is_rejected() {
         let sources = Sources {
-            types: "T\tcore.v1.Thing\tA thing.\nF\tname\t1\tstring\t-\tIts name.\n",
+            types: "T\tcore.v1.Thing\t-\tA thing.\nF\tname\t1\tstring\t-\tIts name.\n",
             defaults: "core.v1.Thing\tnmae\t\"x\"\n",
             neutral: "",
             values: "",
@@ -272,7 +278,7 @@ mod tests {
 
     #[test]
     fn a_reference_to_an_unknown_type_is_refused() {
-        let types = "T\ta\tb\nF\tname\t1\tnowhere\t-\tx\n";
+        let types = "T\ta\t-\tb\nF\tname\t1\tnowhere\t-\tx\n";
         let sources =
             Sources { types, defaults: "", neutral: "", values: "", acted: "", quiet: "", pointers: "", always: "" };
         assert!(load(&sources).err().is_some_and(|e| e.contains("unknown type")));

@@ -1,6 +1,7 @@
 //! Tables of the kinds for storage and device drivers.
 
 use super::{AGE, Column, NAME, NONE, Printer, age, column, count, elements, joined, name, text};
+use crate::duration::since;
 use serde_json::Value;
 
 const fn flag(name: &'static str, description: &'static str) -> Column {
@@ -98,5 +99,27 @@ pub(super) const RESOURCE_SLICE: Printer = Printer {
         let driver = text(spec, "driver");
         let pool = text(&spec["pool"], "name");
         vec![name(slice), node.into(), driver.into(), pool.into(), age(slice, now)]
+    },
+};
+
+pub(super) const TAINT_RULE: Printer = Printer {
+    columns: &[
+        NAME,
+        column("Key", "Key of the taint."),
+        column("Value", "Value of the taint."),
+        column("Effect", "Effect on claims that do not tolerate the taint."),
+        column("TimeAdded", "Time since the taint got its effect."),
+        AGE,
+    ],
+    cells: |rule, now| {
+        let taint = &rule["spec"]["taint"];
+        vec![
+            name(rule),
+            text(taint, "key").into(),
+            text(taint, "value").into(),
+            text(taint, "effect").into(),
+            since(&taint["timeAdded"], now).into(),
+            age(rule, now),
+        ]
     },
 };

@@ -64,3 +64,19 @@ pub(super) const API_SERVICE: Printer = Printer {
         vec![name(object), service.into(), available.into(), age(object, now)]
     },
 };
+
+pub(super) const MIGRATION: Printer = Printer {
+    columns: &[
+        NAME,
+        column("Resource", "Resource whose objects are rewritten."),
+        column("Status", "State of the migration."),
+    ],
+    cells: |migration, _| {
+        let target = &migration["spec"]["resource"];
+        let resource = format!("{}.{}", text(target, "resource"), text(target, "group"));
+        let holding = elements(&migration["status"], "conditions").iter().filter(|it| it["status"] == "True");
+        let state =
+            holding.map(|it| text(it, "type")).rfind(|kind| matches!(*kind, "Running" | "Failed" | "Succeeded"));
+        vec![name(migration), resource.trim_end_matches('.').into(), state.unwrap_or("Unknown").into()]
+    },
+};

@@ -233,6 +233,23 @@ fn volumes_claims_and_classes() {
 }
 
 #[test]
+fn certificates_taints_and_migrations() {
+    let bundle = json!({"metadata": {"name": "a"}, "spec": {}});
+    assert_eq!(row("certificates.k8s.io", "ClusterTrustBundle", bundle), ["a", "<none>"]);
+    let spec = json!({"podName": "p", "serviceAccountName": "s", "nodeName": "n", "signerName": "a.io/b"});
+    let request = json!({"metadata": {"name": "a"}, "spec": spec, "status": {"conditions": [{"type": "Denied"}]}});
+    let cells = row("certificates.k8s.io", "PodCertificateRequest", request);
+    assert_eq!(cells, ["a", "p", "s", "n", "a.io/b", "Denied", "<none>"]);
+    let taint = json!({"key": "k", "effect": "None", "timeAdded": "2026-01-01T00:03:00Z"});
+    let rule = json!({"metadata": {"name": "a"}, "spec": {"taint": taint}});
+    assert_eq!(row("resource.k8s.io", "DeviceTaintRule", rule), ["a", "k", "", "None", "20s", "3m20s"]);
+    let conditions = json!([{"type": "Succeeded", "status": "True"}, {"type": "Running", "status": "False"}]);
+    let spec = json!({"resource": {"resource": "secrets"}});
+    let migration = json!({"metadata": {"name": "a"}, "spec": spec, "status": {"conditions": conditions}});
+    assert_eq!(row("storagemigration.k8s.io", "StorageVersionMigration", migration), ["a", "secrets", "Succeeded"]);
+}
+
+#[test]
 fn rows_follow_include_object() {
     let gvk = Gvk::new("", "v1", "Namespace");
     let object = json!({"metadata": {"name": "x"}, "status": {}});

@@ -65,6 +65,12 @@ pub(super) const KINDS: &[Kind] = &[
         subresources: &[Subresource { name: "approval", ..REQUEST_STATUS }, REQUEST_STATUS],
         ..stored("certificates.v1.CertificateSigningRequest")
     },
+    Kind { singular: "clustertrustbundle", ..stored("certificates.v1.ClusterTrustBundle") },
+    Kind {
+        singular: "podcertificaterequest",
+        subresources: &[status("certificates.k8s.io", "v1", "PodCertificateRequest")],
+        ..stored("certificates.v1.PodCertificateRequest")
+    },
     Kind {
         singular: "flowschema",
         subresources: &[status("flowcontrol.apiserver.k8s.io", "v1", "FlowSchema")],

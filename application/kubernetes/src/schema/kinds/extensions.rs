@@ -17,6 +17,16 @@ pub(super) const KINDS: &[Kind] = &[
         ..stored("apiextensions.v1.CustomResourceDefinition")
     },
     Kind {
+        singular: "mutatingadmissionpolicy",
+        categories: &["api-extensions"],
+        ..stored("admissionregistration.v1.MutatingAdmissionPolicy")
+    },
+    Kind {
+        singular: "mutatingadmissionpolicybinding",
+        categories: &["api-extensions"],
+        ..stored("admissionregistration.v1.MutatingAdmissionPolicyBinding")
+    },
+    Kind {
         singular: "mutatingwebhookconfiguration",
         categories: &["api-extensions"],
         ..stored("admissionregistration.v1.MutatingWebhookConfiguration")

@@ -25,6 +25,11 @@ pub(super) const KINDS: &[Kind] = &[
     },
     Kind { singular: "deviceclass", ..stored("resource.v1.DeviceClass") },
     Kind {
+        singular: "devicetaintrule",
+        subresources: &[status("resource.k8s.io", "v1", "DeviceTaintRule")],
+        ..stored("resource.v1.DeviceTaintRule")
+    },
+    Kind {
         singular: "resourceclaim",
         subresources: &[status("resource.k8s.io", "v1", "ResourceClaim")],
         ..stored("resource.v1.ResourceClaim")
@@ -32,7 +37,11 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { singular: "resourceclaimtemplate", ..stored("resource.v1.ResourceClaimTemplate") },
     Kind { singular: "resourceslice", ..stored("resource.v1.ResourceSlice") },
     Kind { singular: "csidriver", ..stored("storage.v1.CSIDriver") },
-    Kind { singular: "csinode", ..stored("storage.v1.CSINode") },
+    Kind {
+        singular: "csinode",
+        subresources: &[status("storage.k8s.io", "v1", "CSINode")],
+        ..stored("storage.v1.CSINode")
+    },
     Kind { singular: "csistoragecapacity", ..stored("storage.v1.CSIStorageCapacity") },
     Kind {
         singular: "volumeattachment",
@@ -40,4 +49,9 @@ pub(super) const KINDS: &[Kind] = &[
         ..stored("storage.v1.VolumeAttachment")
     },
     Kind { singular: "volumeattributesclass", short_names: &["vac"], ..stored("storage.v1.VolumeAttributesClass") },
+    Kind {
+        singular: "storageversionmigration",
+        subresources: &[status("storagemigration.k8s.io", "v1", "StorageVersionMigration")],
+        ..stored("storagemigration.v1.StorageVersionMigration")
+    },
 ];

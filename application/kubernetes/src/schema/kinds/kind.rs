@@ -1,8 +1,8 @@
 //! The description of a served kind.
 
-use crate::schema::Gvk;
-use steersman_domain::KindInfo;
+use crate::schema::{Gvk, schema};
 use steersman_domain::dynamic::builtin;
+use steersman_domain::{KindInfo, KubernetesVersion};
 
 /// A kind that the API serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +31,23 @@ pub struct Kind {
 }
 
 impl Kind {
+    /// Returns the kind as a version of Kubernetes serves it, or `None` if a later one has added it. A kind stays when
+    /// Kubernetes removes it.
+    #[must_use]
+    pub fn served_in(&self, version: KubernetesVersion) -> Option<Kind> {
+        if version == KubernetesVersion::LATEST {
+            return Some(*self);
+        }
+        let ty = schema().get(schema().named(self.type_name)?);
+        let has_status = ty.fields_in(version).any(|field| field.name == "status");
+        // The subresource `status` comes with the field, and is the last in every list.
+        let subresources = match self.subresources.split_last() {
+            Some((last, others)) if last.name == "status" && !has_status => others,
+            _ => self.subresources,
+        };
+        ty.minors.has_begun(version).then_some(Kind { subresources, ..*self })
+    }
+
     /// Returns the verbs of the resource in discovery, or none for kinds without a resource.
     #[must_use]
     pub fn verbs(&self) -> &'static [&'static str] {
@@ -87,7 +104,7 @@ impl Kind {
                 | "PodTemplate"
                 | "VolumeAttachment"
                 | "VolumeAttributesClass"
-        ) || self.group == "resource.k8s.io"
+        ) || (self.group == "resource.k8s.io" && self.kind != "DeviceTaintRule")
     }
 
     /// Returns `v1` or `GROUP/VERSION`.
