@@ -62,6 +62,7 @@ impl ApiService {
         }
         let route = match route(parts.uri.path()) {
             None => Box::pin(self.custom_address(parts.uri.path())).await.map(Route::Object),
+            Some(Route::Object(address)) if !address.is_served_in(self.api().kubernetes_version()) => None,
             builtin => builtin,
         };
         // The query and the response of such a request are the pod's.

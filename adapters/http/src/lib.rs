@@ -27,6 +27,7 @@ pub mod k4s;
 mod mirror;
 mod mount;
 pub(crate) mod node;
+mod older_servers;
 mod permits;
 pub(crate) mod routing;
 pub mod serve;

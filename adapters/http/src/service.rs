@@ -17,6 +17,7 @@ use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
 use crate::node::node_metrics::NodeMetrics;
+use crate::older_servers::CommonVersion;
 use crate::routing::requests::Requests;
 use crate::shares::Shares;
 use crate::webhook::Webhooks;
@@ -24,7 +25,7 @@ use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -102,6 +103,7 @@ pub(crate) struct Shared {
     supervisor: Option<Supervisor>,
     stop: watch::Sender<bool>,
     tokens: Arc<Tokens>,
+    common_version: CommonVersion,
     outdated_clients: OutdatedClients,
     queues: FairQueues,
     shares: Shares,
@@ -131,6 +133,7 @@ impl Shared {
             supervisor: None,
             stop,
             tokens,
+            common_version: CommonVersion::default(),
             outdated_clients: OutdatedClients::default(),
             queues: FairQueues::default(),
             shares: Shares::default(),
@@ -213,16 +216,22 @@ impl ApiService {
         &self.0.tokens
     }
 
-    /// Asks the other servers which signatures they accept, and signs accordingly from now on.
+    /// Asks the other servers which signatures they accept and which fields they know, and keeps to that from now on.
     #[doc(hidden)]
     pub async fn agree_on_signatures(&self) {
         let Some(peers) = &self.0.config.peers else { return };
         let others = peers.others().await;
-        let answers = join_all(others.iter().map(RemoteClient::knows_only_eddsa)).await;
+        let answers = join_all(others.iter().map(RemoteClient::knows_only_eddsa));
+        let (answers, minors) = join(answers, join_all(others.iter().map(RemoteClient::kubernetes_minor))).await;
+        self.0.common_version.record(&minors);
         // Without any answer nothing is new. One silent server does not hold back the others.
         if answers.is_empty() || answers.iter().any(Option::is_some) {
             self.0.tokens.has_older_servers.store(answers.contains(&Some(true)), Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn common_version(&self) -> &CommonVersion {
+        &self.0.common_version
     }
 
     pub(crate) fn outdated_clients(&self) -> &OutdatedClients {

@@ -3,7 +3,7 @@
 use crate::resource::Resource;
 use std::sync::Arc;
 use steersman_application::client::Part;
-use steersman_domain::{Key, Kind, Str};
+use steersman_domain::{Key, Kind, KubernetesVersion, Str};
 use steersman_kubernetes::Gvk;
 
 /// API version in which objects are represented.
@@ -41,6 +41,13 @@ impl Address {
     /// Returns the group, version and kind on the wire.
     pub fn gvk(&self) -> Gvk<'_> {
         self.wire.gvk()
+    }
+
+    /// Returns whether a version of Kubernetes has the resource, and its status if that is addressed.
+    pub fn is_served_in(&self, version: KubernetesVersion) -> bool {
+        let Some(latest) = self.wire.builtin() else { return true };
+        let Some(served) = latest.served_in(version) else { return false };
+        self.subresource != "status" || served.subresources.len() == latest.subresources.len()
     }
 
     /// Returns whether events are represented in `events.k8s.io/v1`.

@@ -43,10 +43,10 @@ impl ApiServer {
     /// Returns the resource of an object in a preferred version, else in its storage version, or in a served one.
     async fn resource_of(&self, key: &Key, version: &str) -> Result<Option<Arc<Resource>>, ApiError> {
         let names = key.kind_names();
-        let mut builtin = BUILTIN.iter().filter(|it| it.plural == names.plural && it.group == names.group);
+        let builtin = BUILTIN.iter().filter(|it| it.plural == names.plural && it.group == names.group);
         let is_stored =
             |wire: &&Arc<Resource>| Address::of(Arc::clone(wire), key, "").representation() == Representation::Stored;
-        if let Some(builtin) = builtin.find(is_stored) {
+        if let Some(builtin) = builtin.filter(is_stored).min_by_key(|wire| wire.version != version) {
             return Ok(Some(builtin.clone()));
         }
         let definitions = self.definitions().await?;
@@ -148,13 +148,15 @@ impl LocalClient {
 
     /// Performs a write as a request over the network is, if its kind has a schema.
     async fn request(&self, write: &Write, options: &WriteOptions) -> Option<WriteResult> {
-        let value = dynamic(write)?.value();
+        let mut value = dynamic(write)?.value();
         let address = match self.address(write).await {
             Ok(address) => address?,
             Err(error) => return Some(Err(error)),
         };
         let key = address.partial_key();
-        let mut warnings: Vec<String> = address.wire.check_fields(&value).into_iter().map(|it| it.message).collect();
+        let mut problems = self.server.remove_absent_fields(address.gvk(), &mut value);
+        problems.extend(address.wire.check_fields(&value));
+        let mut warnings: Vec<String> = problems.into_iter().map(|it| it.message).collect();
         let mut request = WriteRequest {
             server: &self.server,
             identity: &self.identity,

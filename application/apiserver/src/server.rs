@@ -9,10 +9,13 @@ use crate::webhook::WebhookClient;
 use crate::write::CertificateSigner;
 use crate::write::managed_fields::UpdateTracker;
 use dashmap::DashSet;
+use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_domain::KubernetesVersion;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_driver::api::Api;
+use steersman_kubernetes::{FieldProblem, Gvk, remove_absent_fields};
 
 /// Maximum names of webhooks that are remembered as skipped: more than a report can show.
 const MAX_SKIPPED: usize = 1000;
@@ -57,6 +60,16 @@ impl ApiServer {
     /// Returns the operations on the store. Their writes pass neither admission nor schemas.
     pub fn api(&self) -> &Arc<Api> {
         &self.0.api
+    }
+
+    /// Removes the fields of a written object that the served version of Kubernetes lacks, and reports them. Only test
+    /// clusters do that: the others serve the latest version, and keep accepting the fields that it has removed.
+    pub fn remove_absent_fields(&self, gvk: Gvk<'_>, object: &mut Value) -> Vec<FieldProblem> {
+        let version = self.api().kubernetes_version();
+        if version == KubernetesVersion::LATEST && !self.api().is_strict() {
+            return Vec::new();
+        }
+        remove_absent_fields(gvk, object, version)
     }
 
     /// Returns the roles and bindings.

@@ -42,7 +42,7 @@ impl fmt::Display for FieldProblem {
 }
 
 /// Maximum problems to collect, so that an invalid body cannot cause an even larger response.
-const MAX_PROBLEMS: usize = 100;
+pub(crate) const MAX_PROBLEMS: usize = 100;
 
 /// Returns unknown fields and values of the wrong type. For kinds outside the field table only
 /// `metadata` is checked, since their content is arbitrary.

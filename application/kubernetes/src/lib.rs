@@ -24,6 +24,7 @@
 
 #![warn(missing_docs)]
 
+mod absent_fields;
 pub mod admission;
 pub mod apply;
 #[doc(hidden)]
@@ -44,6 +45,7 @@ pub mod schema;
 pub mod table;
 mod yaml;
 
+pub use absent_fields::remove_absent_fields;
 pub use check::{
     FieldProblem, ProblemKind, Written, carried_fields, check_fields, duplicate_fields, empty_field_errors,
     missing_fields, strict_errors, strict_errors_in, token_without_account, unsupported_values,

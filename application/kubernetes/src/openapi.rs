@@ -14,6 +14,7 @@ use crate::custom::{Definition, Version};
 use crate::schema::{Base, KINDS, Kind, Type, TypeId, schema};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
+use steersman_domain::KubernetesVersion;
 
 /// Media type of version 2 as protobuf in responses. Clients request it with `@` instead of the dot
 /// before `v1.0`, which is not a valid media type.
@@ -40,16 +41,80 @@ fn info() -> Value {
     json!({"title": "Steersman", "version": concat!("v", env!("CARGO_PKG_VERSION"))})
 }
 
+/// The documents of one version of Kubernetes. The functions of this module return those of the latest.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Documents {
+    version: KubernetesVersion,
+    kinds: Vec<Kind>,
+}
+
+impl Documents {
+    /// Selects the kinds of a version.
+    #[must_use]
+    pub fn of(version: KubernetesVersion) -> Self {
+        Documents { version, kinds: KINDS.iter().filter_map(|kind| kind.served_in(version)).collect() }
+    }
+
+    fn v2(&self) -> Value {
+        let kinds: Vec<&Kind> = self.kinds.iter().collect();
+        json!({
+            "swagger": "2.0",
+            "info": info(),
+            "paths": paths::paths(&kinds, Dialect::V2),
+            "definitions": definitions(&kinds, Dialect::V2, self.version),
+        })
+    }
+
+    /// See [`v2_with`].
+    #[must_use]
+    pub fn v2_with(&self, resources: &[(&Definition, &Version)], as_protobuf: bool) -> Vec<u8> {
+        let mut document = self.v2();
+        resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V2));
+        if as_protobuf { gnostic::document(&document) } else { document.to_string().into_bytes() }
+    }
+
+    /// See [`v3_document_with`].
+    #[must_use]
+    pub fn v3_document_with(&self, path: &str, resources: &[(&Definition, &Version)]) -> Value {
+        let mut document = self.v3_document(path).unwrap_or_else(|| {
+            let scale: Vec<&Kind> = self.kinds.iter().filter(|kind| kind.kind == "Scale").collect();
+            let schemas = definitions(&scale, Dialect::V3, self.version);
+            json!({"openapi": "3.0.0", "info": info(), "paths": {}, "components": {"schemas": schemas}})
+        });
+        resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V3));
+        document
+    }
+
+    /// See [`v3_index`].
+    #[must_use]
+    pub fn v3_index(&self) -> Value {
+        let hash = table_hash(self.version);
+        let entry =
+            |path: &String| (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash}")}));
+        let paths: Map<String, Value> = group_paths(&self.kinds).iter().map(entry).collect();
+        json!({"paths": paths})
+    }
+
+    /// See [`v3_document`].
+    #[must_use]
+    pub fn v3_document(&self, path: &str) -> Option<Value> {
+        let kinds: Vec<&Kind> = self.kinds.iter().filter(|k| !k.plural.is_empty() && group_path(k) == path).collect();
+        (!kinds.is_empty()).then(|| {
+            json!({
+                "openapi": "3.0.0",
+                "info": info(),
+                "paths": paths::paths(&kinds, Dialect::V3),
+                "components": {"schemas": definitions(&kinds, Dialect::V3, self.version)},
+            })
+        })
+    }
+}
+
 /// Returns `/openapi/v2` as JSON.
 #[must_use]
 pub fn v2() -> Value {
-    let kinds: Vec<&Kind> = KINDS.iter().collect();
-    json!({
-        "swagger": "2.0",
-        "info": info(),
-        "paths": paths::paths(&kinds, Dialect::V2),
-        "definitions": definitions(&kinds, Dialect::V2),
-    })
+    Documents::of(KubernetesVersion::LATEST).v2()
 }
 
 /// Returns `/openapi/v2` as protobuf (`openapi.v2.Document` of gnostic), for clients that accept
@@ -62,44 +127,25 @@ pub fn v2_protobuf() -> Vec<u8> {
 /// Returns `/openapi/v2` with custom resources, as JSON or as protobuf.
 #[must_use]
 pub fn v2_with(resources: &[(&Definition, &Version)], as_protobuf: bool) -> Vec<u8> {
-    let mut document = v2();
-    resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V2));
-    if as_protobuf { gnostic::document(&document) } else { document.to_string().into_bytes() }
+    Documents::of(KubernetesVersion::LATEST).v2_with(resources, as_protobuf)
 }
 
 /// Like [`v3_document`], with the custom resources of that group and version.
 #[must_use]
 pub fn v3_document_with(path: &str, resources: &[(&Definition, &Version)]) -> Value {
-    let mut document = v3_document(path).unwrap_or_else(|| {
-        let scale: Vec<&Kind> = KINDS.iter().filter(|kind| kind.kind == "Scale").collect();
-        let schemas = definitions(&scale, Dialect::V3);
-        json!({"openapi": "3.0.0", "info": info(), "paths": {}, "components": {"schemas": schemas}})
-    });
-    resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V3));
-    document
+    Documents::of(KubernetesVersion::LATEST).v3_document_with(path, resources)
 }
 
 /// Returns `/openapi/v3`: the index of the documents of all groups and versions.
 #[must_use]
 pub fn v3_index() -> Value {
-    let hash = table_hash();
-    let entry = |path: &String| (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash}")}));
-    let paths: Map<String, Value> = group_paths().iter().map(entry).collect();
-    json!({"paths": paths})
+    Documents::of(KubernetesVersion::LATEST).v3_index()
 }
 
 /// Returns `/openapi/v3/PATH` for a path in the index, such as `api/v1` or `apis/apps/v1`.
 #[must_use]
 pub fn v3_document(path: &str) -> Option<Value> {
-    let kinds: Vec<&Kind> = KINDS.iter().filter(|k| !k.plural.is_empty() && group_path(k) == path).collect();
-    (!kinds.is_empty()).then(|| {
-        json!({
-            "openapi": "3.0.0",
-            "info": info(),
-            "paths": paths::paths(&kinds, Dialect::V3),
-            "components": {"schemas": definitions(&kinds, Dialect::V3)},
-        })
-    })
+    Documents::of(KubernetesVersion::LATEST).v3_document(path)
 }
 
 /// Returns `api/v1` or `apis/GROUP/VERSION`.
@@ -111,13 +157,13 @@ fn group_path(kind: &Kind) -> String {
     }
 }
 
-fn group_paths() -> BTreeSet<String> {
-    KINDS.iter().filter(|k| !k.plural.is_empty()).map(group_path).collect()
+fn group_paths(kinds: &[Kind]) -> BTreeSet<String> {
+    kinds.iter().filter(|k| !k.plural.is_empty()).map(group_path).collect()
 }
 
 /// Returns a hash of the table (FNV-1a over names, types and descriptions), so that clients can
 /// cache documents.
-fn table_hash() -> String {
+fn table_hash(version: KubernetesVersion) -> String {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut mix = |text: &str| {
         for byte in text.bytes().chain([0]) {
@@ -125,6 +171,7 @@ fn table_hash() -> String {
         }
     };
     mix(env!("CARGO_PKG_VERSION"));
+    mix(&version.to_string());
     for ty in &schema().types {
         mix(ty.name);
         for field in &ty.fields {
@@ -137,7 +184,7 @@ fn table_hash() -> String {
 }
 
 /// Returns the types of these kinds and their subresources, and all types that they refer to.
-fn definitions(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
+fn definitions(kinds: &[&Kind], dialect: Dialect, version: KubernetesVersion) -> Map<String, Value> {
     let mut all = definitions::scalars(dialect);
     let mut pending: Vec<TypeId> = Vec::new();
     let mut enqueue = |name: &str| pending.extend(schema().named(name));
@@ -152,8 +199,8 @@ fn definitions(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
     while let Some(id) = pending.pop() {
         if seen.insert(id.0) {
             let ty: &Type = schema().get(id);
-            all.insert(ty.openapi_name(), definitions::definition(ty, dialect));
-            pending.extend(ty.fields.iter().filter_map(|f| match f.base {
+            all.insert(ty.openapi_name(), definitions::definition(ty, dialect, version));
+            pending.extend(ty.fields_in(version).filter_map(|f| match f.base {
                 Base::Object(inner) => Some(inner),
                 _ => None,
             }));
@@ -197,9 +244,11 @@ mod tests {
 
     #[test]
     fn all_references_resolve() {
-        no_dangling_reference(&v2());
-        for path in group_paths() {
-            no_dangling_reference(&v3_document(&path).expect(&path));
+        for documents in [KubernetesVersion::OLDEST, KubernetesVersion::LATEST].map(Documents::of) {
+            no_dangling_reference(&documents.v2());
+            for path in group_paths(&documents.kinds) {
+                no_dangling_reference(&documents.v3_document(&path).expect(&path));
+            }
         }
     }
 

@@ -69,7 +69,7 @@ impl EndpointPublisher {
         ApiAccess { servers, cluster_ip: Some(self.cluster_ip), ..ApiAccess::default() }
     }
 
-    /// Keeps the published endpoints and the signatures of tokens in line with the current set of servers.
+    /// Keeps the published endpoints, the signatures of tokens and the accepted fields in line with the current set of servers.
     pub(super) fn run(self, core: &Core, service: ApiService) -> Task {
         let consensus = core.consensus.clone();
         let clock = core.clock.clone();

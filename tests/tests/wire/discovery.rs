@@ -136,14 +136,6 @@ async fn ports_and_quantities_may_be_numbers_in_version_3() {
 }
 
 #[tokio::test]
-async fn the_version_can_be_parsed() {
-    let env = TestEnv::new().await;
-    let version = env.get("/version").await.expect(200);
-    assert_eq!((&version["major"], &version["minor"]), (&json!("1"), &json!("34")));
-    assert!(version["gitVersion"].as_str().is_some_and(|v| v.starts_with("v1.34.0")), "{version}");
-}
-
-#[tokio::test]
 async fn unknown_methods_and_paths_are_refused() {
     let env = TestEnv::new().await;
     for path in ["/nowhere", "/api/v2", "/api/v1/gadgets", "/apis/apps/v1/pods", "/api/v1/nodes/n/shape"] {

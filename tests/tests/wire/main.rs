@@ -30,4 +30,5 @@ mod strict;
 mod support;
 mod tls_server;
 mod variations;
+mod versions;
 mod watches;

@@ -137,6 +137,14 @@ impl RemoteClient {
         Some(*document["id_token_signing_alg_values_supported"].as_array()? == ["EdDSA"])
     }
 
+    /// Returns the minor version of Kubernetes that the server reports, or `None` if it does not tell.
+    pub(crate) async fn kubernetes_minor(&self) -> Option<u16> {
+        let request = self.request(Method::GET, "/version", Body::empty()).ok()?;
+        let (_, document) = self.round_trip(request, Duration::from_secs(3)).await.ok()?;
+        let document: Value = serde_json::from_slice(&document).ok()?;
+        document["minor"].as_str()?.parse().ok()
+    }
+
     /// Sends a request and returns the response body, or an error for a failure status.
     async fn exchange(&self, method: Method, path: &str, body: Bytes, key: &Key) -> Result<Bytes, ApiError> {
         let (code, bytes) = self.round_trip(self.request(method, path, Body::whole(body))?, REQUEST_TIMEOUT).await?;

@@ -94,7 +94,8 @@ impl Call<'_> {
             return Err(Failure::bad_request("metadata.managedFields must be nil"));
         }
         let problems = if gvk == SCALE { check_fields(gvk, &config) } else { address.wire.check_fields(&config) };
-        if let Some(problem) = problems.into_iter().next() {
+        let absent = self.server().remove_absent_fields(gvk, &mut config);
+        if let Some(problem) = problems.into_iter().chain(absent).next() {
             let fault = match problem.kind {
                 ProblemKind::Unknown => format!(".{}: field not declared in schema", problem.path),
                 ProblemKind::WrongType => problem.message,

@@ -10,11 +10,8 @@ use catalog::{Catalog, Group, Listed};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use steersman_apiserver::status::Failure;
+use steersman_domain::KubernetesVersion;
 use steersman_kubernetes::Gvk;
-
-/// Kubernetes version whose API rules this server follows. Clients compare it with their own.
-const MAJOR: &str = "1";
-const MINOR: &str = "34";
 
 impl Call<'_> {
     pub(super) fn accepted_format(&self) -> Result<Format, Failure> {
@@ -25,7 +22,7 @@ impl Call<'_> {
     async fn groups(&self, wanted: &(dyn Fn(&str) -> bool + Sync)) -> Result<Vec<Group>, Failure> {
         self.accepted_format()?;
         let definitions = self.server().definitions().await?;
-        let mut catalog = Catalog::new(&definitions, wanted);
+        let mut catalog = Catalog::new(self.api().kubernetes_version(), &definitions, wanted);
         for api in self.service.remote_apis().await?.values() {
             if wanted(&api.group) && !catalog.contains(&api.group, &api.version) {
                 catalog.add_remote(&api.group, &api.version, self.service.remote_resources(api).await.as_deref());
@@ -76,7 +73,8 @@ impl Call<'_> {
     /// Returns the resources of a version of a group.
     pub(crate) async fn api_resources(&self, group: &str, version: &str) -> Result<Response<Body>, Failure> {
         self.accepted_format()?;
-        let groups = Catalog::new(&*self.server().definitions().await?, &|other| other == group).into_groups();
+        let definitions = self.server().definitions().await?;
+        let groups = Catalog::new(self.api().kubernetes_version(), &definitions, &|other| other == group).into_groups();
         let mut versions = groups.iter().flat_map(|group| &group.versions);
         let Some((_, resources)) = versions.find(|(name, _)| name == version) else {
             return Box::pin(self.aggregate(Body::empty())).await;
@@ -89,12 +87,12 @@ impl Call<'_> {
     /// Returns the version of the server.
     pub(crate) fn version(&self) -> Result<Response<Body>, Failure> {
         self.accepted_format()?;
-        Ok(self.json(StatusCode::OK, &version()))
+        Ok(self.json(StatusCode::OK, &version(self.api().kubernetes_version())))
     }
 }
 
-fn version() -> Value {
-    json!({"major": MAJOR, "minor": MINOR, "gitVersion": format!("v{MAJOR}.{MINOR}.0+steersman-{}", env!("CARGO_PKG_VERSION")),
+fn version(served: KubernetesVersion) -> Value {
+    json!({"major": "1", "minor": served.minor().to_string(), "gitVersion": format!("v{served}.0+steersman-{}", env!("CARGO_PKG_VERSION")),
     "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none", "compiler": "rustc",
     "platform": format!("{}/{}", std::env::consts::OS, match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -119,7 +117,7 @@ mod tests {
     use steersman_kubernetes::schema::KINDS;
 
     fn entries(group: &str, version: &str) -> Vec<Value> {
-        let groups = Catalog::new(&Default::default(), &|name| name == group).into_groups();
+        let groups = Catalog::new(KubernetesVersion::LATEST, &Default::default(), &|name| name == group).into_groups();
         let versions = groups.iter().flat_map(|group| &group.versions).filter(|(name, _)| name == version);
         versions.flat_map(|(_, resources)| resources).flat_map(Listed::entries).collect()
     }

@@ -11,11 +11,12 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use steersman_apiserver::custom::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::status::Failure;
+use steersman_domain::KubernetesVersion;
 use steersman_kubernetes::custom::{Definition, Version};
-use steersman_kubernetes::openapi;
+use steersman_kubernetes::openapi::{self, Documents};
 
-/// Serialized documents by name, each with the hash of the definitions in it. They are built at the
-/// first request. They depend on nothing else, so all clusters of a process share them.
+/// Serialized documents by version of Kubernetes and name, each with the hash of the definitions in it. They are built
+/// at the first request. They depend on nothing else, so all clusters of a process share them.
 static DOCUMENTS: LazyLock<Mutex<BTreeMap<String, (u64, Bytes)>>> = LazyLock::new(Mutex::default);
 
 /// The custom resources of one document.
@@ -54,7 +55,8 @@ impl Call<'_> {
         for kind in definitions.values() {
             kind.served().for_each(|(_, version)| custom.add(kind, version));
         }
-        let bytes = cached_document(name, custom.hash, || Some(openapi::v2_with(&custom.resources, protobuf)));
+        let served = self.api().kubernetes_version();
+        let bytes = cached_document(served, name, custom.hash, |all| Some(all.v2_with(&custom.resources, protobuf)));
         Ok(etag_response(self.headers, media_type, bytes.unwrap_or_default()))
     }
 
@@ -63,34 +65,43 @@ impl Call<'_> {
         self.accepted_format()?;
         let definitions = self.server().definitions().await?;
         let custom = by_path(&definitions);
+        let served = self.api().kubernetes_version();
         let bytes = match custom.get(path) {
             // Clients cache these by their URL, and a copy here would outlive its definition.
-            Some(custom) => Some(openapi::v3_document_with(path, &custom.resources).to_string().into()),
+            Some(custom) => Some(Documents::of(served).v3_document_with(path, &custom.resources).to_string().into()),
             None if path.is_empty() => {
                 let hash = custom.values().fold(0, |hash: u64, custom| hash.rotate_left(1) ^ custom.hash);
-                cached_document("v3", hash, || Some(index(&custom)))
+                cached_document(served, "v3", hash, |all| Some(index(all, &custom)))
             }
-            None => cached_document(&format!("v3/{path}"), 0, || Some(openapi::v3_document(path)?.to_string().into())),
+            None => {
+                cached_document(served, &format!("v3/{path}"), 0, |all| Some(all.v3_document(path)?.to_string().into()))
+            }
         };
         Ok(etag_response(self.headers, "application/json", bytes.ok_or_else(Failure::no_such_path)?))
     }
 }
 
-fn index(custom: &BTreeMap<String, Published<'_>>) -> Vec<u8> {
-    let mut index = openapi::v3_index();
+fn index(documents: &Documents, custom: &BTreeMap<String, Published<'_>>) -> Vec<u8> {
+    let mut index = documents.v3_index();
     for (path, Published { hash, .. }) in custom {
         index["paths"][path] = json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash:016X}")});
     }
     index.to_string().into_bytes()
 }
 
-fn cached_document(name: &str, hash: u64, build: impl FnOnce() -> Option<Vec<u8>>) -> Option<Bytes> {
+fn cached_document(
+    served: KubernetesVersion,
+    name: &str,
+    hash: u64,
+    build: impl FnOnce(&Documents) -> Option<Vec<u8>>,
+) -> Option<Bytes> {
+    let key = format!("{served}/{name}");
     let mut documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, bytes)) = documents.get(name).filter(|(cached, _)| *cached == hash) {
+    if let Some((_, bytes)) = documents.get(&key).filter(|(cached, _)| *cached == hash) {
         return Some(bytes.clone());
     }
-    let bytes = Bytes::from(build()?);
-    documents.insert(name.to_owned(), (hash, bytes.clone()));
+    let bytes = Bytes::from(build(&Documents::of(served))?);
+    documents.insert(key, (hash, bytes.clone()));
     Some(bytes)
 }
 

@@ -13,7 +13,8 @@ use steersman_apiserver::write::managed_fields::UpdateTracker;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{
-    Gvk, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge, yaml_documents,
+    FieldProblem, Gvk, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge,
+    yaml_documents,
 };
 
 /// Applies a patch to an object.
@@ -26,18 +27,22 @@ pub(crate) fn apply(patch_type: PatchType, gvk: Gvk<'_>, original: &Value, patch
 }
 
 impl Call<'_> {
-    /// Validates only what a patch changes. Problems in the stored object are ignored.
+    /// Validates only what a patch changes. Problems in the stored object are ignored. `absent` are the
+    /// fields that have been removed from the result, since the served version of Kubernetes lacks them.
     fn validate_change(
         &mut self,
         address: &Address,
         original: &Value,
         patched: &Value,
+        absent: Vec<FieldProblem>,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
         let gvk = address.gvk();
         let mut added = address.wire.check_fields(patched);
+        added.extend(absent);
         if !added.is_empty() {
-            let existing = address.wire.check_fields(original);
+            let mut existing = address.wire.check_fields(original);
+            existing.extend(self.server().remove_absent_fields(gvk, &mut original.clone()));
             added.retain(|problem| !existing.contains(problem));
         }
         self.enforce_field_validation(gvk, added, duplicates)?;
@@ -83,7 +88,8 @@ impl Call<'_> {
         for attempt in 1.. {
             let stored = self.current(address, &key).await?;
             let original = renderer.value(&stored);
-            let patched = apply(patch_type, address.gvk(), &original, &patch)?;
+            let mut patched = apply(patch_type, address.gvk(), &original, &patch)?;
+            let absent = self.server().remove_absent_fields(address.gvk(), &mut patched);
             let uid = &patched["metadata"]["uid"];
             if uid.as_str().is_some_and(|uid| !uid.is_empty()) && *uid != original["metadata"]["uid"] {
                 let error = FieldError::new(FieldErrorKind::Invalid, "metadata.uid", "field is immutable")
@@ -94,7 +100,7 @@ impl Call<'_> {
             let pinned = patched["metadata"]["resourceVersion"] != original["metadata"]["resourceVersion"]
                 || patch["metadata"].get("resourceVersion").is_some();
             if attempt == 1 {
-                self.validate_change(address, &original, &patched, duplicates.clone())?;
+                self.validate_change(address, &original, &patched, absent, duplicates.clone())?;
             }
             let mut object = self.decode_object(address, patched, Some(&stored))?;
             if attempt == 1 {

@@ -141,7 +141,13 @@ impl Call<'_> {
         }
         let (mut value, duplicates) = parse(media_type(self.headers), &bytes)?;
         ensure_type_meta(&mut value, gvk)?;
-        let problems = unite_problems(&bytes, check(&value), duplicates);
+        let mut problems = self.server().remove_absent_fields(gvk, &mut value);
+        if protobuf::is_protobuf(&bytes) {
+            // Kubernetes skips unknown field numbers without a warning.
+            problems.clear();
+        }
+        problems.extend(check(&value));
+        let problems = unite_problems(&bytes, problems, duplicates);
         self.enforce_field_validation(gvk, problems, Vec::new())?;
         Ok(value)
     }
@@ -245,7 +251,12 @@ impl Call<'_> {
         stored: Option<&Stored>,
     ) -> Result<Object, Failure> {
         let is_strict = self.api().is_strict();
-        let errors = if is_strict { empty_field_errors(address.gvk(), &value) } else { Vec::new() };
+        let mut errors = if is_strict { empty_field_errors(address.gvk(), &value) } else { Vec::new() };
+        // An agent must be able to report, and repeats what gets lost.
+        if self.user.node().is_none() {
+            let current = || stored.map(|stored| self.renderer(address).value(stored)).unwrap_or_default();
+            errors.extend(self.service.common_version().check(address.gvk(), &value, current));
+        }
         let lacks_phase = is_strict
             && (address.kind, address.subresource.as_str()) == (Kind::Pod, "status")
             && value["status"]["phase"].as_str().is_none_or(str::is_empty);

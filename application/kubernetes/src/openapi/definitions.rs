@@ -3,6 +3,7 @@
 use super::Dialect;
 use crate::schema::{Base, Field, Gvk, KINDS, Kind, ListKind, ListMerge, Shape, Type, schema};
 use serde_json::{Map, Value, json};
+use steersman_domain::KubernetesVersion;
 
 const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
@@ -40,18 +41,19 @@ pub(super) fn scalars(dialect: Dialect) -> Map<String, Value> {
     ])
 }
 
-/// Returns the definition of a type.
-pub(super) fn definition(ty: &Type, dialect: Dialect) -> Value {
-    let properties: Map<String, Value> = ty.fields.iter().map(|f| (f.name.to_owned(), property(f, dialect))).collect();
+/// Returns the definition of a type in a version of Kubernetes.
+pub(super) fn definition(ty: &Type, dialect: Dialect, version: KubernetesVersion) -> Value {
+    let properties: Map<String, Value> =
+        ty.fields_in(version).map(|f| (f.name.to_owned(), property(f, dialect))).collect();
     let mut definition = json!({"type": "object", "description": ty.docs});
     if !properties.is_empty() {
         definition["properties"] = properties.into();
     }
-    let required: Vec<&str> = ty.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
+    let required: Vec<&str> = ty.fields_in(version).map(|f| f.name).filter(|name| ty.requires(name, version)).collect();
     if !required.is_empty() {
         definition["required"] = json!(required);
     }
-    let kinds = kinds_of(ty);
+    let kinds = kinds_of(ty, version);
     if !kinds.is_empty() {
         definition["x-kubernetes-group-version-kind"] = Value::Array(kinds);
     }
@@ -59,14 +61,14 @@ pub(super) fn definition(ty: &Type, dialect: Dialect) -> Value {
 }
 
 /// Returns the kinds that have this type. Delete options belong to every group.
-fn kinds_of(ty: &Type) -> Vec<Value> {
+fn kinds_of(ty: &Type, served: KubernetesVersion) -> Vec<Value> {
     let gvk = |group: &str, version: &str, kind: &str| json!({"group": group, "version": version, "kind": kind});
     match ty.name {
         "meta.v1.Status" => vec![gvk("", "v1", "Status")],
         "meta.v1.DeleteOptions" => {
             let mut groups: Vec<Value> = KINDS
                 .iter()
-                .filter(|k| !k.plural.is_empty())
+                .filter(|k| !k.plural.is_empty() && k.served_in(served).is_some())
                 .map(|k| gvk(k.group, k.version, "DeleteOptions"))
                 .collect();
             groups.dedup();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use steersman_apiserver::custom::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::resource::{BUILTIN, Resource};
-use steersman_domain::Str;
+use steersman_domain::{KubernetesVersion, Str};
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::custom::version_priority;
 
@@ -63,12 +63,14 @@ impl Listed {
         Listed { name: name.into(), kind, verbs: texts(verbs), ..Listed::default() }
     }
 
-    fn of(resource: &Resource) -> Listed {
+    /// Returns `None` for a built-in resource that the `served` version of Kubernetes lacks.
+    fn of(resource: &Resource, served: KubernetesVersion) -> Option<Listed> {
         let mut listed = Listed {
             namespaced: resource.namespaced,
             ..Listed::new(&resource.plural, resource.gvk(), resource.verbs())
         };
         if let Some(wire) = resource.builtin() {
+            let wire = wire.served_in(served)?;
             listed.singular = wire.singular.into();
             (listed.short_names, listed.categories) = (texts(wire.short_names), texts(wire.categories));
             let all = wire.subresources.iter();
@@ -87,7 +89,7 @@ impl Listed {
             let present = all.filter(|(name, _)| resource.has_subresource(name));
             listed.subresources = present.map(|(name, gvk)| Listed::new(name, gvk, GET_PUT_PATCH)).collect();
         }
-        listed
+        Some(listed)
     }
 
     fn with_aliases(&self, mut entry: Value) -> Value {
@@ -156,7 +158,11 @@ pub(super) struct Catalog(Vec<Group>);
 
 impl Catalog {
     /// Collects the built-in and custom resources of the groups that are `wanted`.
-    pub(super) fn new(definitions: &Objects<CustomKind>, wanted: &dyn Fn(&str) -> bool) -> Catalog {
+    pub(super) fn new(
+        served: KubernetesVersion,
+        definitions: &Objects<CustomKind>,
+        wanted: &dyn Fn(&str) -> bool,
+    ) -> Catalog {
         let mut catalog = Catalog::default();
         for (group, versions) in FIRST_GROUPS.iter().filter(|(group, _)| wanted(group)) {
             for version in *versions {
@@ -175,7 +181,9 @@ impl Catalog {
         custom.sort_by_key(|kind| &kind.spec.group);
         let custom = custom.into_iter().flat_map(Resource::of_definition).map(Arc::new);
         for resource in BUILTIN.iter().filter(|resource| wanted(&resource.group)).cloned().chain(custom) {
-            catalog.resources(&resource.group, &resource.version).push(Listed::of(&resource));
+            if let Some(listed) = Listed::of(&resource, served) {
+                catalog.resources(&resource.group, &resource.version).push(listed);
+            }
         }
         catalog
     }
