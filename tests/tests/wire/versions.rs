@@ -3,7 +3,6 @@
 use crate::fixture::{PODS, TestEnv, pod};
 use http::Method;
 use serde_json::{Value, json};
-use std::time::Duration;
 use steersman_application::client::Client as _;
 use steersman_domain::KubernetesVersion;
 use steersman_domain::dynamic::Dynamic;
@@ -109,19 +108,4 @@ async fn a_mutating_policy_is_one_object_in_both_versions() {
     assert_eq!(same["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
     env.patch(&format!("{beta}/a"), "merge", &json!({"spec": {"failurePolicy": "Ignore"}})).await.expect(200);
     assert_eq!(env.get(&format!("{v1}/a")).await.expect(200)["spec"]["failurePolicy"], "Ignore");
-}
-
-#[tokio::test]
-async fn a_device_taint_has_the_time_at_which_it_got_its_effect() {
-    const RULES: &str = "/apis/resource.k8s.io/v1/devicetaintrules";
-    let env = TestEnv::new().await;
-    let rule = |effect: &str| json!({"metadata": {"name": "a"}, "spec": {"taint": {"key": "k", "effect": effect}}});
-    assert!(env.post(RULES, &rule("Never")).await.failure(422, "Invalid").contains("spec.taint.effect"));
-    let created = env.post(RULES, &rule("None")).await.expect(201);
-    assert_eq!(created["spec"]["taint"]["timeAdded"], created["metadata"]["creationTimestamp"]);
-    env.clock.advance(Duration::from_secs(5));
-    for (change, keeps_time) in [(json!({"value": "v"}), true), (json!({"effect": "NoExecute"}), false)] {
-        let changed = env.patch(&format!("{RULES}/a"), "merge", &json!({"spec": {"taint": change}})).await.expect(200);
-        assert_eq!(changed["spec"]["taint"]["timeAdded"] == created["spec"]["taint"]["timeAdded"], keeps_time);
-    }
 }

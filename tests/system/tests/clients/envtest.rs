@@ -250,3 +250,25 @@ fn assets_replace_their_own_links_but_no_other_program() {
     has(&again().stderr, "etcd exists and is not a link to steer");
     assert_eq!(std::fs::read_to_string(bin.join("etcd")).expect("kept"), "real");
 }
+
+#[test]
+fn assets_serve_the_version_of_their_flag_or_of_their_directory() {
+    let assets = Assets::new();
+    let fill = |args: &[&str]| {
+        let mut command = steer(&["envtest-assets"]);
+        command.args(args).current_dir(assets.0.path());
+        run(command)
+    };
+    let served = |program: &str| ok(assets.program(program, "--version"));
+    has(&served("kube-apiserver"), &format!("v{}.0", steersman::KubernetesVersion::LATEST));
+    assert_eq!(fill(&["bin/1.34.1-linux-amd64"]).status, Some(0));
+    has(&served("1.34.1-linux-amd64/kube-apiserver"), "v1.34.0");
+    has(&fill(&["bin", "--kubernetes-version", "1.20"]).stderr, "choose a version from 1.34");
+
+    assert_eq!(fill(&["bin", "--kubernetes-version", "1.35.x"]).status, Some(0));
+    assets.certificate("admin", RSA, "/O=system:masters/CN=admin", "");
+    for (flag, expected) in [("", "v1.35.0"), ("--emulated-version=kube=1.36", "v1.36.0")] {
+        let server = assets.start(&format!("--cert-dir . --client-ca-file admin.crt {flag}"), "");
+        has(&server.kubectl_as("admin", "version").stdout, expected);
+    }
+}

@@ -1,6 +1,5 @@
 //! `kube-apiserver`: a cluster in memory, configured by the flags of kube-apiserver.
 
-use super::assets::KUBERNETES_VERSION;
 use super::flags::Flags;
 use crate::server::authentication_flags::AuthenticationLine;
 use crate::server::parent::Parent;
@@ -14,7 +13,7 @@ use std::time::Duration;
 use steersman::application::api::ServiceCidr;
 use steersman::http::AuditOptions;
 use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
-use steersman::{ClusterBuilder, Healing};
+use steersman::{ClusterBuilder, Healing, KubernetesVersion};
 use steersman_cli::out;
 
 /// The variable that turns on controllers, the scheduler and a simulated node.
@@ -39,6 +38,7 @@ Flags:
   --default-not-ready-toleration-seconds N     Default: 300
   --default-unreachable-toleration-seconds N   Default: 300
   --disable-admission-plugins NAMES            Only ServiceAccount can be disabled
+  --emulated-version VERSION                   Default: that of `steer envtest-assets`
   --enable-admission-plugins NAMES             Only plugins that are always enabled
   --etcd-servers URLS                          Not contacted
   --secure-port PORT                           Default: 6443
@@ -90,12 +90,12 @@ const ENABLED_PLUGINS: [&str; 15] = [
 ///
 /// # Errors
 /// When a flag or one of its files is invalid, or the address is in use.
-pub(super) fn run(mut flags: Flags) -> anyhow::Result<()> {
+pub(super) fn run(mut flags: Flags, version: KubernetesVersion) -> anyhow::Result<()> {
     if flags.take_help() {
         return out::println(HELP);
     }
     if flags.take("version").is_some() {
-        return out::println(format!("Kubernetes v{KUBERNETES_VERSION}+steersman-{}", env!("CARGO_PKG_VERSION")));
+        return out::println(format!("Kubernetes v{version}.0+steersman-{}", env!("CARGO_PKG_VERSION")));
     }
     let parent = Parent::current();
     let builder = match std::env::var(CONTROLLERS).unwrap_or_default().as_str() {
@@ -103,6 +103,7 @@ pub(super) fn run(mut flags: Flags) -> anyhow::Result<()> {
         "" | "0" | "false" => like_kubernetes().api_server_only(),
         other => bail!("invalid value {other:?} for {CONTROLLERS}: write 1 or 0"),
     };
+    let builder = builder.kubernetes_version(emulated_version(&mut flags).unwrap_or(version));
     let builder = network(builder, &mut flags)?;
     let builder = admission(builder, &mut flags)?;
     let builder = access(builder, &mut flags)?;
@@ -121,6 +122,14 @@ pub(super) fn run(mut flags: Flags) -> anyhow::Result<()> {
 
 fn warn(flag: &str, reason: &str) {
     out::eprintln(format!("warning: --{flag} is ignored: {reason}"));
+}
+
+/// Returns the version in `--emulated-version`, which is written as `1.35` or `kube=1.35`.
+fn emulated_version(flags: &mut Flags) -> Option<KubernetesVersion> {
+    let text = flags.take("emulated-version")?;
+    // Earlier releases ignored this flag, so it must not stop the start.
+    let parsed = text.trim_start_matches("kube=").parse::<KubernetesVersion>();
+    parsed.inspect_err(|error| warn("emulated-version", &error.to_string())).ok()
 }
 
 /// Applies the flags for addresses and the serving certificate.

@@ -24,7 +24,10 @@ pub(crate) fn run_by_name(
     let Some((program, args)) = line.split_first() else { return steer(line) };
     match Path::new(program).file_name().and_then(|name| name.to_str()) {
         Some("etcd") => etcd::run(flags::Flags::parse(args)?).map(|()| ExitCode::SUCCESS),
-        Some("kube-apiserver") => api_server::run(flags::Flags::parse(args)?).map(|()| ExitCode::SUCCESS),
+        Some("kube-apiserver") => {
+            let version = assets::version_of(Path::new(program));
+            api_server::run(flags::Flags::parse(args)?, version).map(|()| ExitCode::SUCCESS)
+        }
         Some("kubectl") => kubectl::run(args, steer),
         _ => steer(line),
     }

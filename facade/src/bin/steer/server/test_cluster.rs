@@ -15,7 +15,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 use steersman::domain::{Node, Service, ServiceAccount};
-use steersman::{Cluster, ClusterBuilder, Retention, Snapshot};
+use steersman::{Cluster, ClusterBuilder, KubernetesVersion, Retention, Snapshot};
 use steersman_cli::out;
 
 /// Maximum wait for the initial objects. Only an overloaded machine needs more than milliseconds.
@@ -34,11 +34,14 @@ pub(crate) struct TestCluster {
     /// Run only the API server, as envtest does: no nodes, controllers or garbage collection
     #[arg(long, conflicts_with = "nodes")]
     api_only: bool,
+    /// Serve the API of this version of Kubernetes, such as 1.35. Default: the latest
+    #[arg(long, value_name = "VERSION")]
+    kubernetes_version: Option<KubernetesVersion>,
     /// Run in the background, beyond the end of the parent process: print the kubeconfig and return
     #[arg(long)]
     detach: bool,
     /// Stop the cluster that `--detach` has started
-    #[arg(long, conflicts_with_all = ["nodes", "runtime_handler", "api_only"])]
+    #[arg(long, conflicts_with_all = ["nodes", "runtime_handler", "api_only", "kubernetes_version"])]
     stop: bool,
     /// Name for `--detach` and `--stop`, so that one user can run several clusters. Default: `default`
     #[arg(long, value_name = "NAME", requires = "background", value_parser = detached::name)]
@@ -61,6 +64,7 @@ impl TestCluster {
     /// Starts the cluster, and waits for the objects that tests expect.
     async fn start(&self) -> anyhow::Result<Cluster> {
         let builder = like_kubernetes().listen((Ipv4Addr::LOCALHOST, 0).into());
+        let builder = builder.kubernetes_version(self.kubernetes_version.unwrap_or_default());
         let builder = match self.api_only {
             true => builder.api_server_only().without_service_account_admission(),
             false => builder.nodes(0).simulated_nodes(self.nodes).default_runtime("simulated"),
