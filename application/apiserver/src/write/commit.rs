@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
 use steersman_domain::dynamic::builtin::{
-    CERTIFICATE_SIGNING_REQUEST, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE, INGRESS,
+    CERTIFICATE_SIGNING_REQUEST, CSI_DRIVER, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE, INGRESS,
 };
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Object, Revision, Stored, names};
@@ -146,6 +146,11 @@ impl WriteRequest<'_> {
             validate_definition(&content(&object), old.map(content).as_ref())
         } else if self.address.wire.is(&DEVICE_TAINT_RULE) {
             return with_time_added(object, old, self.api().now());
+        } else if self.address.wire.is(&CSI_DRIVER)
+            && self.api().kubernetes_version().minor() >= 37
+            && self.api().is_strict()
+        {
+            return with_driver_default(self.address, object);
         } else if self.address.wire.is(&INGRESS) && old.is_none() {
             return self.server.with_default_class(object).await;
         } else if self.address.wire.is(&CERTIFICATE_SIGNING_REQUEST) {
@@ -172,6 +177,16 @@ fn without_status(address: &Address, object: Dynamic<'_>) -> Result<Object, Fail
     };
     let mut value = dynamic.value();
     version.coerce(&mut value);
+    address.wire.object(value).map_err(|error| Failure::bad_request(error.to_string()))
+}
+
+/// Returns a CSIDriver with the default that Kubernetes has since 1.37. Only test clusters set it: in other clusters,
+/// a server of an earlier release would refuse the object that a client has read and writes back.
+fn with_driver_default(address: &Address, driver: Object) -> Result<Object, Failure> {
+    let Some(mut value) = Dynamic::of(&driver).map(Dynamic::value) else { return Ok(driver) };
+    if let Some(spec) = value["spec"].as_object_mut() {
+        spec.entry("preventPodSchedulingIfMissing").or_insert(Value::Bool(false));
+    }
     address.wire.object(value).map_err(|error| Failure::bad_request(error.to_string()))
 }
 
