@@ -1,6 +1,6 @@
 //! Replays the scripts of `tests/compare/exchanges`, and compares with the responses of Kubernetes.
 
-use crate::fixture::TestEnv;
+use crate::fixture::{RECORDED, TestEnv};
 use serde_json::Value;
 use std::path::Path;
 use steersman_kubernetes::differences;
@@ -9,7 +9,7 @@ use steersman_tests::tree::root;
 
 /// Returns the responses to a script that differ from its recording.
 async fn replay(script: &Path) -> Vec<String> {
-    let env = TestEnv::new().await;
+    let env = TestEnv::with_api("process", |api| api.kubernetes_version(RECORDED)).await;
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let requests = exchanges::parse(&read(script));
     let recorded = read(&script.with_extension("jsonl"));

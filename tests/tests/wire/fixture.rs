@@ -9,13 +9,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use steersman_application::client::ApiError;
-use steersman_domain::Key;
 use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
 use steersman_domain::testing::{ManualClock, SeededEntropy};
+use steersman_domain::{Key, KubernetesVersion};
 use steersman_driver::api::logs::LogSource;
 use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, EvictionTimeouts, ServiceCidr};
 use steersman_http::{ApiService, ApiServiceBuilder, Body, ServiceConfig, TokenTable, User};
 use steersman_store::MemoryStore;
+
+/// The version of Kubernetes whose responses `tests/compare` has recorded.
+pub(crate) const RECORDED: KubernetesVersion = KubernetesVersion::OLDEST;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -3,7 +3,7 @@
 //!
 //! A line of the recording lists the fields that differ from the previous object, or from the previous review.
 
-use crate::fixture::{TOKEN, TestEnv};
+use crate::fixture::{RECORDED, TOKEN, TestEnv};
 use crate::tls_server::TlsServer;
 use http::header;
 use serde_json::{Value, json};
@@ -243,8 +243,10 @@ async fn webhooks_and_watches_see_what_they_see_in_kubernetes() {
         let server = Server::Kubernetes(ControlPlane::start(Path::new(&programs)));
         std::fs::write(&recording, lives(&server, &objects).await).expect("the recording is writable");
     }
-    let env =
-        TestEnv::with_api("", |api| api.strict(true).node_admission(false).service_account_admission(false)).await;
+    let env = TestEnv::with_api("", |api| {
+        api.kubernetes_version(RECORDED).strict(true).node_admission(false).service_account_admission(false)
+    })
+    .await;
     let found = lives(&Server::Steersman(env), &objects).await;
     let expected = std::fs::read_to_string(recording).expect("the recording");
     let mut report = String::new();

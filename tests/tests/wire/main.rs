@@ -30,5 +30,6 @@ mod strict;
 mod support;
 mod tls_server;
 mod variations;
+mod version_rules;
 mod versions;
 mod watches;

@@ -1,6 +1,6 @@
 //! A test cluster and Kubernetes reject the same variations of pods and workloads.
 
-use crate::fixture::TestEnv;
+use crate::fixture::{RECORDED, TestEnv};
 use std::collections::BTreeSet;
 use steersman_tests::tree::root;
 use steersman_tests::variations::requests;
@@ -8,8 +8,10 @@ use steersman_tests::variations::requests;
 #[tokio::test]
 #[cfg_attr(not(optimised), ignore = "slow")]
 async fn verdicts_differ_only_where_that_is_known() {
-    let env =
-        TestEnv::with_api("", |api| api.strict(true).node_admission(false).service_account_admission(false)).await;
+    let env = TestEnv::with_api("", |api| {
+        api.kubernetes_version(RECORDED).strict(true).node_admission(false).service_account_admission(false)
+    })
+    .await;
     let read = |name: &str| std::fs::read_to_string(root().join("tests/compare/fields").join(name)).expect(name);
     let mut found = BTreeSet::new();
     for name in ["pod", "workloads"] {
