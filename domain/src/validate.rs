@@ -229,8 +229,10 @@ pub fn validate_update_in(version: KubernetesVersion, new: &Object, old: &Object
     }
     let Errors { strict: mut violations, ratcheting, .. } = errors;
     if !ratcheting.is_empty() {
-        let before = tolerated_in(version, old);
-        violations.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
+        let mut before = Errors::of(version);
+        validate_object(old, &mut before);
+        builtin::check(old, None, &mut before);
+        violations.extend(ratcheting.into_iter().filter(|error| !before.ratcheting.contains(error)));
     }
     violations.truncate(path::MAX_ERRORS);
     wording::reword(version, new, &mut violations);

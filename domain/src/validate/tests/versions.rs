@@ -116,3 +116,13 @@ fn a_stored_pod_keeps_what_a_later_version_refuses() {
         assert_eq!(validate_update(&labelled, &old), [], "{stored}");
     }
 }
+
+#[test]
+fn a_stored_pod_template_keeps_what_a_later_version_refuses() {
+    let spec = json!({"hostnameOverride": "a b", "containers": [{"name": "c", "image": "i"}]});
+    let value = json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a", "namespace": "d"},
+        "template": {"spec": spec}});
+    let stored = crate::dynamic::builtin::POD_TEMPLATE.object(value).expect("decodes");
+    assert_ne!(validate_create(&stored), []);
+    assert_eq!(validate_update(&stored, &stored), []);
+}
