@@ -21,7 +21,8 @@ use node::Verdict;
 use rbac::Permission;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::gateway::NO_GATEWAY;
-use steersman_domain::{Key, Kind, PersistentVolume, Pod};
+use steersman_domain::certificates::PodRequest;
+use steersman_domain::{Key, Kind, PersistentVolume, Pod, Stored};
 
 /// Reason of a decision by RBAC. Reviews replace it with the binding.
 pub const BY_RBAC: &str = "a role allows it";
@@ -113,7 +114,7 @@ impl ApiServer {
                 Err(error) => return Err(error.into()),
             },
             Verdict::IfBound(key) => match self.api().get(&key).await {
-                Ok(stored) if stored.typed::<Pod>().is_none_or(|pod| pod.spec.node_name != node) => {
+                Ok(stored) if !is_bound_to(&stored, node) => {
                     Decision::Denied(format!("the pod is not bound to node {node}"))
                 }
                 Ok(_) => Decision::Allowed("the pod is bound to the node"),
@@ -122,5 +123,13 @@ impl ApiServer {
                 Err(error) => return Err(error.into()),
             },
         })
+    }
+}
+
+/// Returns whether a pod, or the pod of a PodCertificateRequest, is on a node.
+fn is_bound_to(stored: &Stored, node: &str) -> bool {
+    match stored.typed::<Pod>() {
+        Some(pod) => pod.spec.node_name == node,
+        None => PodRequest::of(&stored.object).is_some_and(|request| request.spec.node_name == node),
     }
 }

@@ -1,12 +1,13 @@
 //! Authorization of node agents. An agent may read what its pods need, and write its node, its
-//! lease, the status of its pods, and events. The rules follow Kubernetes' node authorizer and the
-//! admission plugin NodeRestriction, for the kinds that are served here.
+//! lease, the status of its pods, requests for their certificates, and events. The rules follow
+//! Kubernetes' node authorizer and the admission plugin NodeRestriction, for the kinds that are served here.
 
 use crate::access::attributes::Attributes;
 use std::collections::BTreeSet;
 use steersman_application::gateway::{ENTRY_NAMESPACE, ENTRY_TYPE, METRICS};
 use steersman_application::network::services::DNS_SETTINGS;
-use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::dynamic::builtin::{CLUSTER_TRUST_BUNDLE, NETWORK_POLICY, POD_CERTIFICATE_REQUEST};
 use steersman_domain::recovery::{INSTANCE, RECOVERY};
 use steersman_domain::{DIRECTORY, Key, Kind, Node, Object, PersistentVolume, Service, VOLUME_NODE};
 
@@ -38,7 +39,7 @@ pub enum Verdict {
     Denied(String),
     /// Allowed if a pod on the node refers to the object.
     IfReferenced(Key),
-    /// Allowed if the pod is bound to the node.
+    /// Allowed if the pod, or the PodCertificateRequest, names the node.
     IfBound(Key),
     /// Allowed if the node created the volume, or if a pod on the node refers to its claim.
     IfVolume(Key),
@@ -54,7 +55,7 @@ fn denied(reason: impl Into<String>) -> Verdict {
 pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
     let is_read = matches!(attrs.verb, "get" | "list" | "watch");
     let is_self = attrs.name == node;
-    let is_network_policy = NETWORK_POLICY.group == attrs.group && NETWORK_POLICY.plural == attrs.resource;
+    let is_for_all_nodes = is_of_kind(attrs, &NETWORK_POLICY) || is_of_kind(attrs, &CLUSTER_TRUST_BUNDLE);
     let is_of_entries = matches!(attrs.verb, "list" | "watch")
         && attrs.namespace == ENTRY_NAMESPACE
         && attrs.required_field("type") == Some(ENTRY_TYPE);
@@ -102,7 +103,8 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if is_read && attrs.subresource.is_empty() => {
             Verdict::Allowed
         }
-        None if is_read && attrs.subresource.is_empty() && is_network_policy => Verdict::Allowed,
+        None if is_read && attrs.subresource.is_empty() && is_for_all_nodes => Verdict::Allowed,
+        None if is_of_kind(attrs, &POD_CERTIFICATE_REQUEST) => authorize_pod_request(node, attrs),
         // A node's proxy reports ports that it cannot bind.
         Some(Kind::Service) if attrs.subresource == "status" && matches!(attrs.verb, "update" | "patch") => {
             Verdict::Allowed
@@ -132,6 +134,23 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
             | Kind::AddressLedger,
         )
         | None => denied("node agents may not do this: use a user in the group system:masters"),
+    }
+}
+
+fn is_of_kind(attrs: &Attributes<'_>, kind: &DynamicKind) -> bool {
+    kind.group == attrs.group && kind.plural == attrs.resource
+}
+
+/// The content of a new PodCertificateRequest is checked with its write.
+fn authorize_pod_request(node: &str, attrs: &Attributes<'_>) -> Verdict {
+    match (attrs.verb, attrs.subresource) {
+        ("create", "") => Verdict::Allowed,
+        ("get", "") => Verdict::IfBound(POD_CERTIFICATE_REQUEST.key(attrs.namespace, attrs.name)),
+        ("list" | "watch", "") if attrs.required_field("spec.nodeName") == Some(node) => Verdict::Allowed,
+        ("list" | "watch", "") => denied(format!(
+            "a node may read only its own requests: select them with fieldSelector=spec.nodeName={node}"
+        )),
+        _ => denied("a node agent may only create and read the requests for the certificates of its pods"),
     }
 }
 

@@ -13,7 +13,7 @@ use steersman_application::client::ApiError;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CERTIFICATE_SIGNING_REQUEST as REQUESTS;
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create};
-use steersman_domain::{Key, Object};
+use steersman_domain::{Key, Object, Time};
 
 /// The signer that the server implements.
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
@@ -29,6 +29,47 @@ pub trait CertificateSigner: Send + Sync {
 
     /// Returns a client certificate (PEM) for a request, valid for at most so many seconds.
     fn sign(&self, request: &[u8], seconds: Option<i64>) -> Result<String, String>;
+
+    /// Parses a certificate (DER). Returns `None` if it is malformed.
+    fn inspect(&self, _certificate: &[u8]) -> Option<CertificateFacts> {
+        None
+    }
+
+    /// Verifies the request (DER) in a PodCertificateRequest, and returns its `SubjectPublicKeyInfo` (DER).
+    fn requested_key(&self, _stub: &[u8]) -> Result<Vec<u8>, StubError> {
+        Err(StubError::KeyType)
+    }
+}
+
+/// The fields of a certificate that the API checks.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CertificateFacts {
+    /// True if it may sign others.
+    pub is_authority: bool,
+    /// Its `SubjectPublicKeyInfo` as DER.
+    pub public_key: Vec<u8>,
+    /// The DNS names among its alternative names.
+    pub dns_names: Vec<String>,
+    /// Start of its validity.
+    pub not_before: Time,
+    /// End of its validity.
+    pub not_after: Time,
+}
+
+/// The fault of the request in a PodCertificateRequest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StubError {
+    /// It cannot be parsed.
+    #[error("must be a valid PKCS#10 CSR")]
+    Malformed,
+    /// Its key has another algorithm, curve or size.
+    #[error("the key must be Ed25519, ECDSA on P256 or P384, or RSA with 3072 or 4096 bits")]
+    KeyType,
+    /// Its key has not signed it.
+    #[error("invalid signature")]
+    Signature,
 }
 
 impl WriteRequest<'_> {
@@ -115,15 +156,22 @@ impl WriteRequest<'_> {
         Ok(if status.is_empty() { Value::Null } else { status.into() })
     }
 
-    /// Requires a verb on a signer, or on all signers of its domain.
-    async fn require_verb(&self, verb: &str, signer: &str, key: &Key) -> Result<(), Failure> {
+    /// Returns whether the user has a verb on a signer, or on all signers of its domain.
+    pub(super) async fn may_for_signer(&self, verb: &str, signer: &str) -> Result<bool, Failure> {
         let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
         for name in [signer, &domain] {
             let attributes =
                 Attributes { verb, group: &REQUESTS.group, resource: "signers", name, ..Attributes::default() };
             if let Decision::Allowed(_) = self.server.decide(&self.identity.user, &attributes).await? {
-                return Ok(());
+                return Ok(true);
             }
+        }
+        Ok(false)
+    }
+
+    async fn require_verb(&self, verb: &str, signer: &str, key: &Key) -> Result<(), Failure> {
+        if self.may_for_signer(verb, signer).await? {
+            return Ok(());
         }
         let message = format!("user not permitted to {verb} requests with signerName {signer:?}");
         Err(ApiError::Forbidden { key: key.clone(), message }.into())

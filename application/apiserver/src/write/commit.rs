@@ -12,7 +12,8 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
 use steersman_domain::dynamic::builtin::{
-    CERTIFICATE_SIGNING_REQUEST, CSI_DRIVER, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE, INGRESS,
+    CERTIFICATE_SIGNING_REQUEST, CLUSTER_TRUST_BUNDLE, CSI_DRIVER, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE,
+    INGRESS, POD_CERTIFICATE_REQUEST,
 };
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Object, Revision, Stored, names};
@@ -155,6 +156,11 @@ impl WriteRequest<'_> {
             return self.server.with_default_class(object).await;
         } else if self.address.wire.is(&CERTIFICATE_SIGNING_REQUEST) {
             return self.admit_signing_request(&object, old).await;
+        } else if self.address.wire.is(&POD_CERTIFICATE_REQUEST) {
+            return Box::pin(self.admit_pod_request(object, old)).await;
+        } else if self.address.wire.is(&CLUSTER_TRUST_BUNDLE) {
+            Box::pin(self.admit_trust_bundle(&object, old)).await?;
+            Vec::new()
         } else if self.address.wire.group == admission::GROUP && self.address.part() == Part::Main {
             admission::validate(&content(&object))
         } else {

@@ -8,13 +8,14 @@ pub mod decode;
 mod device_taints;
 mod ingress;
 pub mod managed_fields;
+mod pod_certificates;
 pub mod scale;
 
 use crate::access::user::Identity;
 use crate::address::Address;
 use crate::server::ApiServer;
 pub(crate) use admit::Place;
-pub use certificates::CertificateSigner;
+pub use certificates::{CertificateFacts, CertificateSigner, StubError};
 pub use commit::{Committed, MODIFIED};
 use std::sync::Arc;
 use steersman_application::client::WriteOptions;

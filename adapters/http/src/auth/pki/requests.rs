@@ -1,14 +1,18 @@
-//! Certificate requests of users (PKCS #10), and their client certificates.
+//! Certificate requests of users (PKCS #10) with their client certificates, and the requests of pods.
 
 use super::{Authority, CERT_VALIDITY_DAYS, issued_params};
 use rcgen::{DnType, ExtendedKeyUsagePurpose, SubjectPublicKeyInfo};
 use std::sync::Arc;
 use steersman_apiserver::access::user::User;
-use steersman_apiserver::write::CertificateSigner;
+use steersman_apiserver::write::{CertificateFacts, CertificateSigner, StubError};
+use steersman_domain::Time;
 use time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::error::X509Error;
+use x509_parser::extensions::GeneralName;
 use x509_parser::pem::{Pem, parse_x509_pem};
 use x509_parser::prelude::FromDer as _;
+use x509_parser::public_key::PublicKey;
 
 /// Object identifier of an organization in a name.
 const ORGANIZATION: [u64; 4] = [2, 5, 4, 10];
@@ -54,6 +58,41 @@ impl CertificateSigner for Signer {
 
     fn sign(&self, request: &[u8], seconds: Option<i64>) -> Result<String, String> {
         self.0.as_ref().ok_or("this server has no CA key")?.sign_client(&SigningRequest::parse(request)?, seconds)
+    }
+
+    fn inspect(&self, certificate: &[u8]) -> Option<CertificateFacts> {
+        let (rest, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+        let mut facts = CertificateFacts::default();
+        facts.is_authority = certificate.is_ca();
+        facts.public_key = certificate.public_key().raw.to_vec();
+        facts.not_before = Time::from_secs(certificate.validity().not_before.timestamp());
+        facts.not_after = Time::from_secs(certificate.validity().not_after.timestamp());
+        if let Some(names) = certificate.subject_alternative_name().ok()? {
+            for name in &names.value.general_names {
+                if let GeneralName::DNSName(name) = name {
+                    facts.dns_names.push((*name).to_owned());
+                }
+            }
+        }
+        rest.is_empty().then_some(facts)
+    }
+
+    fn requested_key(&self, stub: &[u8]) -> Result<Vec<u8>, StubError> {
+        requested_key(stub)
+    }
+}
+
+/// Verifies the request (DER) of a pod, and returns its `SubjectPublicKeyInfo` (DER).
+pub(super) fn requested_key(stub: &[u8]) -> Result<Vec<u8>, StubError> {
+    let (_, request) = X509CertificationRequest::from_der(stub).map_err(|_| StubError::Malformed)?;
+    let key = &request.certification_request_info.subject_pki;
+    if matches!(key.parsed(), Ok(PublicKey::RSA(rsa)) if !matches!(rsa.key_size(), 3072 | 4096)) {
+        return Err(StubError::KeyType);
+    }
+    match request.verify_signature() {
+        Ok(()) => Ok(key.raw.to_vec()),
+        Err(X509Error::SignatureUnsupportedAlgorithm) => Err(StubError::KeyType),
+        Err(_) => Err(StubError::Signature),
     }
 }
 
