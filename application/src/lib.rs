@@ -46,6 +46,8 @@ pub mod network;
 #[doc(hidden)]
 pub mod pod;
 #[doc(hidden)]
+#[doc(hidden)]
+pub mod pod_certificates;
 pub mod pod_security;
 #[doc(hidden)]
 pub mod sandbox;

@@ -43,6 +43,8 @@ pub use crate::audit::RotatingFile;
 pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
 #[doc(hidden)]
+pub use crate::auth::pki::pods::{PodAuthority, PodKeys};
+#[doc(hidden)]
 pub use crate::auth::registration::claim_for_server;
 pub use crate::auth::settings::{Authentication, InvalidAuthentication};
 pub use crate::auth::user::TokenTable;

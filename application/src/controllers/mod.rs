@@ -114,6 +114,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(cluster::role_aggregation::RoleAggregation),
         Box::new(cluster::token_secrets::TokenSecrets(api.clone())),
         Box::new(DefaultServiceCidr(api.clone())),
+        Box::new(cluster::pod_certificates::PodCertificates(api.clone())),
         Box::new(cluster::quota_status::QuotaStatus),
         Box::new(SetAside),
         Box::new(JoinTokens),

@@ -18,6 +18,7 @@ use steersman_application::client::Client;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::cluster::housekeeping::Retention;
 use steersman_application::controllers::{Reconciler, Settings};
+use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_application::scheduling::SchedulingContext;
 use steersman_domain::Key;
 use steersman_domain::meter::Meters;
@@ -31,8 +32,8 @@ use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use steersman_gateway::acme;
-use steersman_http::User;
 use steersman_http::auth::pki::Authority;
+use steersman_http::{PodAuthority, User};
 use tokio::sync::Semaphore;
 
 /// The users whose writes are those of the controllers and of the scheduler.
@@ -67,7 +68,7 @@ pub(crate) struct CorePorts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) consensus: Arc<dyn Consensus>,
-    /// Signs the approved CertificateSigningRequests.
+    /// Signs the approved CertificateSigningRequests. The authority for pods follows from it.
     pub(crate) authority: Option<Arc<Authority>>,
     /// False in virtual time, where no webhook can be called.
     pub(crate) has_network: bool,
@@ -147,6 +148,13 @@ impl Core {
         meters.add(scheduler_meter.clone());
         let api_access = Arc::new(ApiBoard::default());
         api_access.set_certificates(Arc::new(GatewayCertificates { authority: authority.clone(), acme: acme.clone() }));
+        match &authority {
+            // Earlier versions have no kind for the trust bundle of the signer.
+            _ if api.kubernetes_version().minor() < 37 => {}
+            Some(authority) => api_access.set_pod_signer(Arc::new(PodAuthority::new(authority.clone()))),
+            None if !has_network => api_access.set_pod_signer(Arc::new(SimulatedCryptography)),
+            None => {}
+        }
         Core {
             server: steersman_http::api_server(api.clone(), authority, has_network),
             api,

@@ -1,5 +1,6 @@
 //! Signatures of JSON Web Tokens (RFC 7515) and their keys (RFC 7517), on the primitives of `ring`.
 
+use super::pki::pods::ED25519_PREFIX;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
@@ -141,8 +142,7 @@ impl SigningKey {
 
     /// Returns the key for EdDSA that follows from a secret.
     pub(crate) fn ed25519(secret: [u8; 32]) -> Self {
-        const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-        Self::new(&PrivateKeyDer::Pkcs8([PKCS8_PREFIX, &secret].concat().into())).expect("any 32 bytes are a seed")
+        Self::new(&PrivateKeyDer::Pkcs8([ED25519_PREFIX, &secret].concat().into())).expect("any 32 bytes are a seed")
     }
 
     /// Returns the token with these claims.

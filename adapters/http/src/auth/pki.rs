@@ -5,6 +5,7 @@
 
 pub(crate) mod key_set;
 pub(crate) mod node;
+pub(crate) mod pods;
 pub(crate) mod requests;
 pub(crate) mod rotation;
 mod sec1;

@@ -10,6 +10,7 @@ use crate::controllers::endpoints::SERVICE_NAME;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::fencing::Servers;
 use crate::gateway::Certificates;
+use crate::pod_certificates::PodSigner;
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,7 @@ pub struct ApiBoard {
     access: Mutex<Arc<ApiAccess>>,
     signer: OnceLock<Arc<dyn TokenSigner>>,
     certificates: OnceLock<Arc<dyn Certificates>>,
+    pod_signer: OnceLock<Arc<dyn PodSigner>>,
     service_cidr: OnceLock<String>,
     servers: Mutex<Option<Servers>>,
 }
@@ -80,6 +82,16 @@ impl ApiBoard {
 
     pub(crate) fn certificates(&self) -> Option<Arc<dyn Certificates>> {
         self.certificates.get().cloned()
+    }
+
+    /// Sets the authority for the certificates of pods. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn set_pod_signer(&self, signer: Arc<dyn PodSigner>) {
+        self.pod_signer.get_or_init(|| signer);
+    }
+
+    pub(super) fn pod_signer(&self) -> Option<&dyn PodSigner> {
+        Some(self.pod_signer.get()?.as_ref())
     }
 
     /// Sets the range of cluster IPs. Later calls have no effect.

@@ -6,6 +6,7 @@ pub mod definitions;
 pub mod housekeeping;
 pub(super) mod migration;
 pub mod namespace;
+pub(super) mod pod_certificates;
 pub(super) mod quota_status;
 pub mod role_aggregation;
 pub(super) mod service_cidr;
