@@ -25,8 +25,9 @@ const UNTYPED_FIELDS: [&str; 14] = [
     "tty",
 ];
 
-/// Those of them whose inner fields no domain type reads either.
-const UNTYPED_OBJECTS: [&str; 3] = ["imagePullSecrets", "seccompProfile", "sysctls"];
+/// Active fields in raw JSON whose inner fields no domain type reads either.
+const UNTYPED_OBJECTS: [&str; 5] =
+    ["clusterTrustBundle", "imagePullSecrets", "podCertificate", "seccompProfile", "sysctls"];
 
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 /// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.

@@ -31,6 +31,7 @@ use steersman_driver::node_agent::{
 };
 use steersman_driver::supervision::Supervisor;
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
+use steersman_http::PodKeys;
 use steersman_network::AddressRange;
 use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics};
 use tokio::sync::watch;
@@ -368,6 +369,7 @@ impl NodePorts {
             Agent::supervised(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in), supervisor.clone())
                 .with_eviction(eviction.clone())
                 .with_unsafe_sysctls(sysctls.clone())
+                .with_key_generator(Arc::new(PodKeys))
         };
         let first = new_agent();
         let first_logs: Arc<dyn LogSource> = log_source(&first);

@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::client::Client;
+use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_domain::ports::{
     Clock, ContainerSpec, Entropy, Fleet, MetricsSource, ProvisionError, ProvisionedNode, Runtime, RuntimeError,
     SandboxRecord,
@@ -254,7 +255,8 @@ impl Nodes {
         };
         let name = machine.config.node_name.clone();
         let agent =
-            Agent::with_monitors(machine.config.clone(), ports, &|monitor| self.shared.adapters.monitor(monitor));
+            Agent::with_monitors(machine.config.clone(), ports, &|monitor| self.shared.adapters.monitor(monitor))
+                .with_key_generator(Arc::new(SimulatedCryptography));
         let source: Arc<dyn LogSource> = Arc::new(agent.logs());
         // A later agent of the same node replaces this entry.
         self.shared.logs.register(&name, source);

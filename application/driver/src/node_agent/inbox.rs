@@ -1,7 +1,8 @@
 //! Inbox of a pod worker. Its size is bounded: only the newest version of the object is kept, and
 //! each observation is the result of a step or concerns the only running attempt of a container. It
-//! also stores the last configuration of each container, and the failed pulls of each image.
+//! also stores the last configuration of each container, the failed pulls of each image, and the pod's certificates.
 
+use super::certificate_state::CertificateState;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::config::Sources;
@@ -25,6 +26,8 @@ pub(super) struct Inbox {
     /// Last start configuration by container.
     cached_sources: Mutex<Map<Sources>>,
     pull_failures: Mutex<BTreeMap<ImageReference, PullFailures>>,
+    /// By the volume and the position of their source.
+    certificates: Mutex<Map<CertificateState>>,
     is_terminating: watch::Sender<bool>,
     /// False while a sandbox without containers may lack its link to the router. It is locked during an attempt.
     pub(super) is_attached: tokio::sync::Mutex<bool>,
@@ -38,6 +41,7 @@ impl Inbox {
             notify: Notify::new(),
             cached_sources: Mutex::default(),
             pull_failures: Mutex::default(),
+            certificates: Mutex::default(),
             is_terminating: watch::Sender::new(false),
             is_attached: tokio::sync::Mutex::new(is_attached),
         }
@@ -51,6 +55,14 @@ impl Inbox {
         let mut all = self.pull_failures.lock().unwrap_or_else(PoisonError::into_inner);
         all.remove(image);
         all.extend(failures.map(|failures| (image.clone(), failures)));
+    }
+
+    pub(super) fn certificate(&self, source: &str) -> CertificateState {
+        self.certificates.lock().unwrap_or_else(PoisonError::into_inner).get(source).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_certificate(&self, source: &str, state: CertificateState) {
+        self.certificates.lock().unwrap_or_else(PoisonError::into_inner).insert(source, state);
     }
 
     /// Ends the pulls of the pod, which would delay its termination.

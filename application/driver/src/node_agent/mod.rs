@@ -7,6 +7,7 @@
 //! containers. Without a readiness probe, the declared ports must accept connections, with a time
 //! limit. If a runtime has images, the agent pulls them and has unused ones collected.
 
+mod certificate_state;
 mod claim_directories;
 mod config;
 mod context;
@@ -69,6 +70,7 @@ use steersman_application::client::Client;
 use steersman_application::eviction::EvictionSettings;
 pub use steersman_application::pod::config::expand;
 use steersman_application::pod::{Observation, deletion_grace, grace};
+use steersman_application::pod_certificates::KeyGenerator;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::Uid;
 use steersman_domain::ports::HealthMonitor;
@@ -192,6 +194,7 @@ impl Agent {
         });
         let shared = Shared {
             config,
+            keys: std::sync::OnceLock::new(),
             unsafe_sysctls: std::sync::Mutex::default(),
             monitors: runtimes.iter().map(|(handler, runtime)| (*handler, wrap(runtime.clone()))).collect(),
             runtimes,
@@ -226,6 +229,14 @@ impl Agent {
     #[must_use]
     pub fn with_unsafe_sysctls(self, allowed: Vec<AllowedSysctl>) -> Self {
         *self.shared.unsafe_sysctls.lock().unwrap_or_else(PoisonError::into_inner) = allowed;
+        self
+    }
+
+    /// Sets the generator of the keys for `podCertificate` sources. Without one, pods with such a source wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_key_generator(self, keys: Arc<dyn KeyGenerator>) -> Self {
+        self.shared.keys.get_or_init(|| keys);
         self
     }
 

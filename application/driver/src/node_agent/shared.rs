@@ -14,9 +14,10 @@ use super::write_queue::WriteQueue;
 use crate::spawner::Spawner;
 use crate::supervision::Supervisor;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use steersman_application::client::Client;
 use steersman_application::eviction::Pressure;
+use steersman_application::pod_certificates::KeyGenerator;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::ports::{Clock, Entropy, HealthMonitor, MetricsSource, Runtime};
 use steersman_domain::usage::NodeUsage;
@@ -28,6 +29,8 @@ pub(super) type Runtimes = BTreeMap<&'static str, Arc<dyn Runtime>>;
 
 pub(super) struct Shared {
     pub(super) config: AgentConfig,
+    /// Generates the keys for the certificates of pods.
+    pub(super) keys: OnceLock<Arc<dyn KeyGenerator>>,
     /// The unsafe sysctls that pods may set.
     pub(super) unsafe_sysctls: Mutex<Vec<AllowedSysctl>>,
     pub(super) client: Arc<dyn Client>,

@@ -3,12 +3,15 @@
 
 use super::inbox::Inbox;
 use crate::spawner::{SpawnHandle, Spawner};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::pod::Observation;
 use steersman_application::pod::config::Sources;
+use steersman_domain::certificates::BundleProjection;
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::dynamic::builtin::CLUSTER_TRUST_BUNDLE;
 use steersman_domain::ports::{Clock, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Key, Kind, PersistentVolume, PersistentVolumeClaim, Pod, Service, Str, Uid};
@@ -42,6 +45,45 @@ pub(super) async fn fetch_volumes(
         sources.objects.extend(fetch(client, vec![Key::cluster(Kind::Node, node)]).await?.objects);
     }
     Ok(keys)
+}
+
+/// Adds the ClusterTrustBundles with the names and the signers that the volumes of a pod ask for. They are listed, since
+/// a server without this kind would answer a `get` as if an optional bundle did not exist.
+pub(super) async fn fetch_trust_bundles(client: &dyn Client, pod: &Pod, sources: &mut Sources) -> Result<(), ApiError> {
+    let mut wanted = BTreeSet::new();
+    for projection in BundleProjection::of_pod(pod) {
+        wanted.extend(projection.name.map(|name| ("metadata.name", name)));
+        wanted.extend(projection.signer_name.map(|signer| ("spec.signerName", signer)));
+    }
+    for (path, value) in wanted {
+        let fields = FieldSelector(vec![field_is(path, &value)]);
+        let page =
+            client.list(&Selection { scope: CLUSTER_TRUST_BUNDLE.scope(), fields, ..Selection::default() }).await?;
+        sources.objects.extend(page.items.into_iter().map(|stored| (stored.key.clone(), Some(stored))));
+    }
+    Ok(())
+}
+
+pub(super) fn field_is(path: &str, value: &str) -> FieldRequirement {
+    FieldRequirement { path: path.into(), value: value.into(), equal: true }
+}
+
+/// Selects the object with a key, or all objects of a dynamic kind if the key has no name.
+pub(super) fn selection_of(key: &Key) -> Selection {
+    let mut fields = Vec::new();
+    if !key.is_dynamic() || !key.object_name().is_empty() {
+        fields.push(field_is("metadata.name", key.object_name()));
+    }
+    let scope = match DynamicKind::of(key) {
+        Some(kind) if kind.namespaced => {
+            fields.push(field_is("metadata.namespace", key.object_namespace()));
+            kind.scope()
+        }
+        Some(kind) => kind.scope(),
+        None if key.kind.info().namespaced => Scope::namespaced(key.kind, &key.namespace),
+        None => Scope::kind(key.kind),
+    };
+    Selection { scope, fields: FieldSelector(fields), ..Selection::default() }
 }
 
 /// Reads everything that the environment of a container needs: the objects of these keys, and
@@ -116,15 +158,7 @@ impl SourceWatches {
 
 /// Watches one object. Restarts a failed watch after a second. Never returns.
 async fn watch(watches: Arc<SourceWatches>, key: Key) {
-    let name = FieldRequirement { path: "metadata.name".into(), value: key.name.clone(), equal: true };
-    let selection = Selection {
-        scope: match key.kind.info().namespaced {
-            true => Scope::namespaced(key.kind, &key.namespace),
-            false => Scope::kind(key.kind),
-        },
-        fields: FieldSelector(vec![name]),
-        ..Selection::default()
-    };
+    let selection = selection_of(&key);
     loop {
         if let Ok(page) = watches.client.list(&selection).await {
             watches.notify(&key);

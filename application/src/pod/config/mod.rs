@@ -2,6 +2,7 @@
 //! environment, volumes, DNS, identity and limits. Pure: the node agent reads the objects and
 //! passes them as [`Sources`].
 
+mod certificates;
 mod container;
 mod credentials;
 mod dns;
@@ -14,8 +15,11 @@ mod isolation;
 mod oom_score;
 mod service_env;
 mod sources;
+mod trust_bundles;
 mod volumes;
 
+#[doc(hidden)]
+pub use certificates::certificate_files;
 pub(super) use container::limits;
 pub use container::{container_spec, pod_start_options, start_options};
 pub use credentials::{

@@ -2,12 +2,14 @@
 
 use super::credentials::PROJECTION;
 use super::error::ConfigError;
-use super::files::{FileProjection, config_map_files, downward_api_files, secret_files};
+use super::files::{FileProjection, config_map_files, confined_path, downward_api_files, mode_bits, secret_files};
 use super::sources::Sources;
+use super::trust_bundles::trust_anchors;
 use crate::sandbox::{Budget, memory_volume_size};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use steersman_domain::certificates::{BUNDLE_SOURCE, BundleProjection, CERTIFICATE_SOURCE, CertificateProjection};
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{
@@ -168,7 +170,7 @@ fn projection<'a>(
     FileProjection { name, items, mode, optional: optional == Some(true) }
 }
 
-/// Combines all sources in one directory. The agent adds the tokens.
+/// Combines all sources in one directory. The agent adds the tokens, and the keys with their certificates.
 fn projected(
     pod: &Pod,
     volume: &ProjectedVolumeSource,
@@ -190,12 +192,16 @@ fn projected(
             files.extend(secret_files(namespace, &from, sources, budget)?);
         } else if let Some(downward) = &source.downward_api {
             files.extend(downward_api_files(pod, &downward.items, mode, context.allocatable, budget)?);
-        } else if source.extra.get(PROJECTION).is_some() {
+        } else if let Some(bundles) = BundleProjection::of(source) {
+            let anchors = trust_anchors(&bundles, sources)?;
+            budget.take_file(anchors.len())?;
+            files.push((confined_path(&bundles.path)?, anchors.into_bytes(), mode_bits(mode)));
+        } else if source.extra.get(PROJECTION).is_some() || CertificateProjection::of(source).is_some() {
             has_secret = true;
         } else if let Some((kind, _)) = source.extra.iter().next() {
             return Err(ConfigError(format!(
-                "a projected volume has the unsupported source {kind}: use configMap, secret, downwardAPI or \
-                    {PROJECTION}"
+                "a projected volume has the unsupported source {kind}: use configMap, secret, downwardAPI, \
+                    {PROJECTION}, {BUNDLE_SOURCE} or {CERTIFICATE_SOURCE}"
             )));
         }
     }
@@ -330,8 +336,10 @@ b="2""#
             ("memory".into(), b"64".to_vec(), 0o444),
         ];
         assert_eq!(made(all), Ok(VolumeContent::Files { files, secret: true }));
-        let error = made(json!([{"clusterTrustBundle": {"path": "ca"}}])).expect_err("there are no such bundles");
-        assert!(error.0.contains("clusterTrustBundle"), "{error}");
+        let empty = VolumeContent::Files { files: vec![("ca".into(), Vec::new(), 0o400)], secret: false };
+        assert_eq!(made(json!([{"clusterTrustBundle": {"name": "a", "path": "ca", "optional": true}}])), Ok(empty));
+        let error = made(json!([{"futureSource": {"path": "ca"}}])).expect_err("no node knows it");
+        assert!(error.0.contains("futureSource"), "{error}");
     }
 
     /// Returns the volume content for a pod on n1 whose claim is bound to this volume.

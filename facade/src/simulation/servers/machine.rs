@@ -15,6 +15,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
+use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_domain::ports::{Clock, Runtime, Spawner};
 use steersman_driver::api::ServiceCidr;
 use steersman_driver::leadership::Leading;
@@ -192,7 +193,8 @@ impl SimulatedServers {
             traffic: Arc::new(NoTraffic),
             directories: None,
         };
-        let agent = Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor));
+        let agent = Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor))
+            .with_key_generator(Arc::new(SimulatedCryptography));
         let run = async move {
             let stop = watch::Sender::new(Stop::Run);
             agent.run(stop.subscribe()).await;

@@ -1,6 +1,7 @@
 //! Side effects of the steps of a pod worker. Each effect is a task that reports its result to the
 //! worker's inbox.
 
+mod certificates;
 mod credentials;
 mod drain;
 mod image;

@@ -1,5 +1,6 @@
 //! The volumes of a pod.
 
+use super::certificates::Certificates;
 use super::credentials::provides_credentials;
 use super::token_renewal::TokenRenewal;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
@@ -7,17 +8,23 @@ use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
 use crate::node_agent::source_watches;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    NodeContext, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options, volume_content,
+    NodeContext, Sources, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options,
+    volume_content,
 };
 use steersman_application::pod::{Block, Observation};
 use steersman_application::sandbox::{Budget, needed_volumes};
+use steersman_domain::certificates::BundleProjection;
+use steersman_domain::dynamic::builtin::CLUSTER_TRUST_BUNDLE;
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
 use steersman_domain::{Key, Shared, Volume};
 
+const REASON: &str = "ContainerCreating";
+
 /// Prepares or updates the volumes that the pod uses, and watches the objects from which they are built. If they
-/// hold tokens, the task stays until the first is due for renewal.
+/// hold tokens or certificates, the task stays until the first is due for renewal, or until a signer answers.
 pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Arc<dyn Runtime>) {
     let mut pod = context.pod.clone();
     let mut needed = needed_volumes(&context.pod, runtime.handler());
@@ -38,16 +45,49 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
         context.shared.sources.subscribe(key.clone(), &context.inbox);
     }
     let authorities = context.shared.authorities.subscribe();
-    let outcome = try_volumes(&context, &runtime, keys).await;
-    if let Err(block) = &outcome {
+    let mut certificates = Certificates::gather(&context).await;
+    let outcome = try_volumes(&context, &runtime, keys, certificates.as_deref_mut()).await;
+    if let Err(block) = &outcome
+        && !certificates.as_deref().is_some_and(Certificates::is_usual_wait)
+    {
         context.record_event(EventRecord::warning("FailedMount", "", block.message.to_string()));
     }
     let renewal = outcome.as_ref().ok().copied().flatten();
     context.inbox.push(Observation::Volumes(outcome.map(drop)));
-    if let Some(renewal) = renewal {
-        renewal.due(&context.shared, authorities).await;
-        context.inbox.push(Observation::SourcesChanged);
+    let shared = &context.shared;
+    match (renewal, &mut certificates) {
+        (None, None) => return,
+        (Some(renewal), None) => renewal.due(shared, authorities).await,
+        (None, Some(certificates)) => Box::pin(certificates.changed(shared)).await,
+        (Some(renewal), Some(certificates)) => tokio::select! {
+            biased;
+            () = renewal.due(shared, authorities) => {}
+            () = Box::pin(certificates.changed(shared)) => {}
+        },
     }
+    context.inbox.push(Observation::SourcesChanged);
+}
+
+fn mount_failure(context: &Context, volume: &str, message: &str, wait: Duration) -> Block {
+    context.block(REASON, format!("MountVolume.SetUp failed for volume \"{volume}\" : {message}"), wait)
+}
+
+/// Reads the objects of these keys, the volumes of the claims among them, and the trust bundles of the pod.
+async fn read_sources(context: &Context, keys: Vec<Key>) -> Result<Sources, ApiError> {
+    let shared = &context.shared;
+    let pod = &context.pod;
+    let mut sources = source_watches::fetch(&*shared.client, keys).await?;
+    if pod.claims().next().is_some() {
+        for key in source_watches::fetch_volumes(&*shared.client, &shared.config.node_name, &mut sources).await? {
+            shared.sources.subscribe(key, &context.inbox);
+        }
+    }
+    if BundleProjection::of_pod(pod).next().is_some() {
+        // One watch for all bundles, since a pod may name hundreds.
+        shared.sources.subscribe(CLUSTER_TRUST_BUNDLE.key("", ""), &context.inbox);
+        Box::pin(source_watches::fetch_trust_bundles(&*shared.client, pod, &mut sources)).await?;
+    }
+    Ok(sources)
 }
 
 /// Returns the renewal of the token that is due first.
@@ -55,19 +95,16 @@ async fn try_volumes(
     context: &Context,
     runtime: &Arc<dyn Runtime>,
     keys: Vec<Key>,
+    mut certificates: Option<&mut Certificates>,
 ) -> Result<Option<TokenRenewal>, Block> {
-    const REASON: &str = "ContainerCreating";
     let shared = &context.shared;
     let pod = &context.pod;
-    let sources = source_watches::fetch(&*shared.client, keys).await;
-    let mut sources = sources.map_err(|error| context.unreachable(REASON, &error))?;
-    if pod.claims().next().is_some() {
-        let node = &shared.config.node_name;
-        let volumes = source_watches::fetch_volumes(&*shared.client, node, &mut sources).await;
-        for key in volumes.map_err(|error| context.unreachable(REASON, &error))? {
-            shared.sources.subscribe(key, &context.inbox);
-        }
+    if let Some(certificates) = &certificates
+        && let Some((volume, reason)) = certificates.missing()
+    {
+        return Err(mount_failure(context, volume, &reason, certificates.retry_interval()));
     }
+    let sources = read_sources(context, keys).await.map_err(|error| context.unreachable(REASON, &error))?;
     let root = shared.directories.as_ref().map(|directories| directories.root());
     let allocatable = &shared.config.allocatable();
     let content_of = if runtime.images().is_some() { container_volume_content } else { volume_content };
@@ -76,13 +113,18 @@ async fn try_volumes(
     // Each volume is built within the budget, and all of them together must fit too.
     let budget = Budget::for_files();
     for volume in &context.pod.spec.volumes {
-        let failed = |message: String, wait| {
-            context.block(REASON, format!("MountVolume.SetUp failed for volume \"{}\" : {message}", volume.name), wait)
-        };
+        let failed = |message: String, wait| mount_failure(context, &volume.name, &message, wait);
         let mut content =
             content_of(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
         let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;
-        let options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
+        let mut options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
+        if let Some(certificates) = &mut certificates
+            && let VolumeContent::Files { files, .. } = &mut content
+        {
+            let own = certificates.take_files(&volume.name);
+            options.private_files.extend(own.iter().map(|(path, ..)| path.clone()));
+            files.extend(own);
+        }
         for file in tokens {
             let token = shared.client.request_token(&file.request).await.map_err(|error| match error {
                 ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::NotFound(_) => {
