@@ -10,6 +10,7 @@ mod batch;
 mod blame;
 mod budgets;
 mod capacity;
+mod certificates;
 mod conditions;
 mod configuration;
 mod connections;

@@ -70,7 +70,7 @@ impl View<'_> {
         if !containers.is_empty() {
             return containers;
         }
-        if let Some(finding) = self.slow_start(pod) {
+        if let Some(finding) = self.certificate(pod).or_else(|| self.slow_start(pod)) {
             return vec![finding];
         }
         if pod.is_ready() {
