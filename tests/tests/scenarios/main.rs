@@ -4,6 +4,7 @@
 mod admission;
 mod autoscaling;
 mod balancers;
+mod certificates;
 mod clocks;
 mod crashes;
 mod cron;

@@ -19,6 +19,7 @@ mod lives;
 mod objects;
 mod operators;
 mod patches;
+mod pod_certificates;
 mod pod_security;
 mod pods;
 mod protobuf;

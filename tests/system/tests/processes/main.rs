@@ -17,6 +17,7 @@ mod identity;
 mod leave_pods;
 mod missing_server;
 mod node_pages;
+mod pod_certificates;
 mod postgres;
 mod power;
 mod prometheus;
