@@ -3,6 +3,7 @@
 use super::{Excesses, Limit, PULL_SECRETS};
 use serde::Serialize;
 use std::io;
+use steersman_domain::certificates::CERTIFICATE_SOURCE;
 use steersman_domain::{
     IMAGE_PULL_SECRETS, JobSpec, LabelSelector, ObjectMeta, PodAffinityTerm, PodSpec, PodTemplateSpec, StatefulSet,
 };
@@ -11,6 +12,11 @@ use steersman_domain::{
 const CONTAINERS: Limit = Limit { max: 250, unit: "containers", remedy: "Split the pod" };
 /// Each mount is looked up among the volumes, and each source may be a request for a token.
 const VOLUMES: Limit = Limit { max: 1000, unit: "volumes and projected sources", remedy: "Join or remove some" };
+/// Each is a key and a request for each pod, and the node reads all open requests whenever one is answered.
+const CERTIFICATES: Limit =
+    Limit { max: 20, unit: "podCertificate sources", remedy: "Mount one volume in several containers" };
+/// Each is a mount for each container, and an open file for each of its layers.
+const IMAGES: Limit = Limit { max: 100, unit: "volumes of the type image", remedy: "Join the files in fewer images" };
 /// Each of them is another object for each pod.
 const CLAIMS: Limit = Limit { max: 100, unit: "templates of claims", remedy: "Use fewer claims, each with subPath" };
 /// An update compares each of them with each earlier one.
@@ -51,11 +57,7 @@ impl Excesses {
     pub(super) fn check_pod(&mut self, prefix: &str, meta: &ObjectMeta, spec: &PodSpec) {
         self.check_metadata(prefix, meta);
         self.check(prefix, "spec.containers", spec.containers.len() + spec.init_containers.len(), &CONTAINERS);
-        let projected = spec.volumes.iter().filter_map(|volume| volume.projected.as_ref());
-        let sources: usize = projected.map(|volume| volume.sources.len()).sum();
-        self.check(prefix, "spec.volumes", spec.volumes.len() + sources, &VOLUMES);
-        let claims = spec.volumes.iter().filter(|volume| volume.ephemeral.is_some()).count();
-        self.check(prefix, "spec.volumes", claims, &CLAIMS);
+        self.check_volumes(prefix, spec);
         self.check(prefix, "spec.tolerations", spec.tolerations.len(), &TOLERATIONS);
         self.check(prefix, "spec.schedulingGates", spec.scheduling_gates.len(), &GATES);
         let groups = spec.security_context.as_ref().map_or(0, |context| context.supplemental_groups.len());
@@ -63,6 +65,18 @@ impl Excesses {
         self.check(prefix, "spec", count_terms(spec), &TERMS);
         let pull_secrets = spec.extra.get(IMAGE_PULL_SECRETS).map_or(0, str::len);
         self.check(prefix, "spec.imagePullSecrets", pull_secrets, &PULL_SECRETS);
+    }
+
+    fn check_volumes(&mut self, prefix: &str, spec: &PodSpec) {
+        let projected = spec.volumes.iter().filter_map(|volume| volume.projected.as_ref());
+        let sources = projected.flat_map(|volume| &volume.sources);
+        self.check(prefix, "spec.volumes", spec.volumes.len() + sources.clone().count(), &VOLUMES);
+        let certificates = sources.filter(|source| source.extra.get(CERTIFICATE_SOURCE).is_some()).count();
+        self.check(prefix, "spec.volumes", certificates, &CERTIFICATES);
+        let images = spec.volumes.iter().filter(|volume| volume.image().is_some()).count();
+        self.check(prefix, "spec.volumes", images, &IMAGES);
+        let claims = spec.volumes.iter().filter(|volume| volume.ephemeral.is_some()).count();
+        self.check(prefix, "spec.volumes", claims, &CLAIMS);
     }
 
     pub(super) fn check_set(&mut self, selector: &LabelSelector, template: &PodTemplateSpec, replicas: i32) {

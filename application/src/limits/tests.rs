@@ -41,6 +41,11 @@ fn the_lists_of_a_pod_are_limited() {
     assert_limit("spec.containers", 249, |n| pod(json!({"containers": [{}], "initContainers": items(n)})));
     assert_limit("spec.volumes", 999, |n| pod(json!({"volumes": [{"projected": {"sources": items(n)}}]})));
     assert_limit("spec.volumes", 100, |n| pod(json!({"volumes": vec![json!({"ephemeral": {}}); n]})));
+    assert_limit("spec.volumes", 100, |n| pod(json!({"volumes": vec![json!({"image": {"reference": "a"}}); n]})));
+    assert_limit("spec.volumes", 20, |n| {
+        let source = json!({"podCertificate": {"keyPath": "a"}});
+        pod(json!({"volumes": [{"projected": {"sources": vec![source; n]}}]}))
+    });
     assert_limit("spec.tolerations", 1000, |n| pod(json!({"tolerations": items(n)})));
     assert_limit("spec.schedulingGates", 1000, |n| pod(json!({"schedulingGates": items(n)})));
     assert_limit("spec.securityContext.supplementalGroups", 65_536, |n| {
