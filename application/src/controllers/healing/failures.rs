@@ -57,9 +57,12 @@ impl<'a> Terminations<'a> {
     }
 
     /// Returns whether the container itself has ended the last time, in a way after which the pod restarts it.
-    fn last_is_failure(&self, pod: &Pod) -> bool {
+    fn last_is_failure(&self, pod: &Pod, container: &str) -> bool {
         let is_own_exit = ![INTERRUPTED, REPLACED, STATUS_UNKNOWN].contains(&self.last.reason.as_str());
-        is_own_exit && pod.spec.restart_policy.restarts(self.last.exit_code.0)
+        let code = self.last.exit_code.0;
+        let spec = pod.spec.containers.iter().find(|spec| spec.name == container);
+        let by_own_policy = spec.and_then(|spec| spec.restarts_on(code));
+        is_own_exit && by_own_policy.unwrap_or_else(|| pod.spec.restart_policy.restarts(code))
     }
 }
 
@@ -85,7 +88,7 @@ impl PodFailures {
         let finished = last.finished_at.unwrap_or(now);
         let new = self.count_unseen(&status.name, count, now.since(finished));
         self.terminations.insert(status.name.clone(), count);
-        if new <= 0 || !terminations.last_is_failure(pod) {
+        if new <= 0 || !terminations.last_is_failure(pod, &status.name) {
             return 0;
         }
 
