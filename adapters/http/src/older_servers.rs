@@ -5,32 +5,55 @@
 //! server therefore accepts a new field until all servers know it. New kinds need no such care: an earlier release
 //! replicates their objects, and responds with 404.
 
+use crate::client::RemoteClient;
+use futures_util::future::join_all;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
-use steersman_domain::KubernetesVersion;
+use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+use steersman_domain::{KubernetesVersion, Str};
 use steersman_kubernetes::{Gvk, remove_absent_fields};
 
 /// Releases up to 0.1.2 report Kubernetes 1.34, and know the fields of 1.35.
 const OLDEST_FIELD_TABLE: u16 = 35;
 
-/// The latest version of Kubernetes whose fields all servers know.
+/// The minor version of Kubernetes that each other server has last reported, by its name.
 #[derive(Debug, Default)]
-pub(crate) struct CommonVersion(Mutex<KubernetesVersion>);
+pub(crate) struct CommonVersion(Mutex<BTreeMap<Str, u16>>);
+
+async fn minor_of((name, client): (Str, Result<RemoteClient, ApiError>)) -> (Str, Option<u16>) {
+    let Ok(client) = client else { return (name, None) };
+    (name, client.kubernetes_minor().await)
+}
 
 impl CommonVersion {
-    /// Takes the minor version that each other server reports, or `None` for one that is silent.
-    pub(crate) fn record(&self, minors: &[Option<u16>]) {
-        let oldest = minors.iter().flatten().min().map_or(u16::MAX, |minor| OLDEST_FIELD_TABLE.max(*minor));
-        let found = KubernetesVersion::all().find(|version| version.minor() >= oldest).unwrap_or_default();
-        let mut common = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A silent server may return with the release that it had.
-        *common = if minors.contains(&None) { found.min(*common) } else { found };
+    /// Asks all other servers for their versions.
+    pub(crate) async fn ask(&self, servers: Vec<(Str, Result<RemoteClient, ApiError>)>) {
+        self.record(join_all(servers.into_iter().map(minor_of)).await);
+    }
+
+    /// Takes the answer of each other server. One that is silent may return with the release that it had.
+    fn record(&self, answers: Vec<(Str, Option<u16>)>) {
+        let mut minors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = std::mem::take(&mut *minors);
+        for (name, answer) in answers {
+            if let Some(minor) = answer.or(before.get(&name).copied()) {
+                minors.insert(name, minor);
+            }
+        }
+    }
+
+    /// Returns the latest version whose fields all servers know.
+    fn get(&self) -> KubernetesVersion {
+        let oldest = self.0.lock().unwrap_or_else(PoisonError::into_inner).values().min().copied();
+        let known = oldest.map_or(u16::MAX, |minor| minor.max(OLDEST_FIELD_TABLE));
+        KubernetesVersion::all().find(|version| version.minor() >= known).unwrap_or_default()
     }
 
     /// Returns an error for each field of a written object that some server lacks, unless the `stored` one has it.
     pub(crate) fn check(&self, gvk: Gvk<'_>, written: &Value, stored: impl FnOnce() -> Value) -> Vec<FieldError> {
-        let common = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let common = self.get();
         if common == KubernetesVersion::LATEST {
             return Vec::new();
         }
@@ -70,8 +93,14 @@ mod tests {
             (vec![latest, Some(34)], true),
             (vec![latest, None], true),
             (vec![latest, Some(99)], false),
+            // A silent server that is up to date holds nothing back.
+            (vec![None, Some(34)], true),
+            (vec![None, latest], false),
+            // Neither does one that has been removed.
+            (vec![latest, Some(34)], true),
+            (vec![None], false),
         ] {
-            common.record(&minors);
+            common.record(["a", "b"].map(Str::from).into_iter().zip(minors.iter().copied()).collect());
             let expected = if is_refused { vec!["spec.volumes[0].emptyDir.mode"] } else { vec![] };
             assert_eq!(refused(&common, Value::Null), expected, "{minors:?}");
         }
@@ -80,7 +109,7 @@ mod tests {
     #[test]
     fn an_object_that_has_a_new_field_can_be_written_after_a_rollback() {
         let common = CommonVersion::default();
-        common.record(&[Some(34)]);
+        common.record(vec![("a".into(), Some(34))]);
         assert_eq!(refused(&common, pod()), Vec::<String>::new());
     }
 }

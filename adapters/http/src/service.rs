@@ -222,8 +222,8 @@ impl ApiService {
         let Some(peers) = &self.0.config.peers else { return };
         let others = peers.others().await;
         let answers = join_all(others.iter().map(RemoteClient::knows_only_eddsa));
-        let (answers, minors) = join(answers, join_all(others.iter().map(RemoteClient::kubernetes_minor))).await;
-        self.0.common_version.record(&minors);
+        let servers = peers.all_others().await;
+        let (answers, ()) = join(answers, self.0.common_version.ask(servers)).await;
         // Without any answer nothing is new. One silent server does not hold back the others.
         if answers.is_empty() || answers.iter().any(Option::is_some) {
             self.0.tokens.has_older_servers.store(answers.contains(&Some(true)), Ordering::Relaxed);
