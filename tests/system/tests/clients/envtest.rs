@@ -261,11 +261,16 @@ fn assets_serve_the_version_of_their_flag_or_of_their_directory() {
     };
     let served = |program: &str| ok(assets.program(program, "--version"));
     has(&served("kube-apiserver"), &format!("v{}.0", steersman::KubernetesVersion::LATEST));
-    assert_eq!(fill(&["bin/1.34.1-linux-amd64"]).status, Some(0));
-    has(&served("1.34.1-linux-amd64/kube-apiserver"), "v1.34.0");
+    for (dir, expected) in [("1.36.1-linux-amd64", "v1.36.0"), ("1.31.0-linux-amd64", "v1.34.0")] {
+        assert_eq!(fill(&[&format!("bin/{dir}")]).status, Some(0));
+        has(&served(&format!("{dir}/kube-apiserver")), expected);
+    }
     has(&fill(&["bin", "--kubernetes-version", "1.20"]).stderr, "choose a version from 1.34");
 
     assert_eq!(fill(&["bin", "--kubernetes-version", "1.35.x"]).status, Some(0));
+    let mut by_name = Command::new("kube-apiserver");
+    by_name.arg("--version").env("PATH", assets.0.path().join("bin"));
+    has(&ok(by_name), "v1.35.0");
     assets.certificate("admin", RSA, "/O=system:masters/CN=admin", "");
     for (flag, expected) in [("", "v1.35.0"), ("--emulated-version=kube=1.36", "v1.36.0")] {
         let server = assets.start(&format!("--cert-dir . --client-ca-file admin.crt {flag}"), "");

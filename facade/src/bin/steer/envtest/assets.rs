@@ -57,10 +57,19 @@ pub(crate) fn run(options: &EnvtestAssets) -> anyhow::Result<()> {
 /// Returns the version that a `kube-apiserver` with this path serves: that of the last directory with one in its name
 /// among those that its links lead through.
 pub(super) fn version_of(program: &Path) -> KubernetesVersion {
-    let links = std::iter::successors(std::path::absolute(program).ok(), |link| {
-        Some(link.parent()?.join(std::fs::read_link(link).ok()?))
-    });
-    links.take(MAX_LINKS).filter_map(|link| version_in_name(link.parent()?)).last().unwrap_or_default()
+    let links =
+        std::iter::successors(locate(program), |link| Some(link.parent()?.join(std::fs::read_link(link).ok()?)));
+    let servers = links.take(MAX_LINKS).filter(|link| link.ends_with(API_SERVER));
+    servers.filter_map(|link| version_in_name(link.parent()?)).last().unwrap_or_default()
+}
+
+/// Returns the absolute path of a program. A shell passes only the name of one that it has found on `PATH`.
+fn locate(program: &Path) -> Option<PathBuf> {
+    if program.components().count() > 1 {
+        return std::path::absolute(program).ok();
+    }
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
 /// Returns the directory of a version, relative to the top one.
@@ -69,9 +78,11 @@ fn versioned_dir(version: KubernetesVersion) -> PathBuf {
     format!("k8s/{version}.0-linux-{architecture}").into()
 }
 
-/// Returns the version of a directory such as `1.35.2-linux-amd64`, if it can be served.
+/// Returns the version of a directory such as `1.35.2-linux-amd64`, or the oldest one if that is too old to be served.
 fn version_in_name(dir: &Path) -> Option<KubernetesVersion> {
-    dir.file_name()?.to_str()?.split_once("-linux-")?.0.parse().ok()
+    let (release, _) = dir.file_name()?.to_str()?.split_once("-linux-")?;
+    let minor: u16 = release.trim_start_matches('v').strip_prefix("1.")?.split('.').next()?.parse().ok()?;
+    KubernetesVersion::all().find(|version| version.minor() >= minor)
 }
 
 /// Returns whether a path exists and is not a link to this program, to another copy of it, or to one of the versions.
