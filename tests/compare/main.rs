@@ -12,7 +12,7 @@
 //!
 //! The argument `openapi` stands for the [`openapi`] documents.
 //!
-//! For the latest version of Kubernetes, it also records the responses to the scripts of
+//! For the oldest version of Kubernetes that is served, it also records the responses to the scripts of
 //! [`steersman_tests::exchanges`], and to the [`steersman_tests::variations`].
 
 // The report is the output of this program.
@@ -39,15 +39,20 @@ fn main() -> ExitCode {
     let programs =
         programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask compare`");
     let older_version = std::env::var("STEERSMAN_OLDER_KUBERNETES").ok();
+    let records = std::env::var_os("STEERSMAN_RECORD").is_some();
     let mut given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
     if given.is_empty() {
         given = default_files();
-        given.retain(|file| older_version.is_none() || !is_recorded(file));
+        given.retain(|file| records || !is_recorded(file));
         given.push(OPENAPI.into());
     }
     let (recorded, parts): (Vec<_>, Vec<_>) = given.into_iter().partition(|file| is_recorded(file));
     for file in &recorded {
-        assert!(older_version.is_none(), "{} is recorded from the latest version only", file.display());
+        assert!(
+            records,
+            "{} is recorded from the oldest version only: name it with --kubernetes-version",
+            file.display()
+        );
         if has_extension(file, "txt") {
             ControlPlane::start(&programs).record(file);
         } else {

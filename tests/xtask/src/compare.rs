@@ -19,10 +19,13 @@ pub(crate) fn compare(options: &[&str]) -> Result<()> {
     compare.args(&parts).env("STEERSMAN_KUBERNETES", &programs).env("STEERSMAN_BIN", &steer);
     compare.env("STEERSMAN_KUBECTLS", programs.join("kubectl"));
     if !module.is_latest() {
-        return run(compare.env("STEERSMAN_OLDER_KUBERNETES", module.version()));
+        compare.env("STEERSMAN_OLDER_KUBERNETES", module.version());
+    }
+    if module.is_recorded() {
+        compare.env("STEERSMAN_RECORD", "1");
     }
     run(&mut compare)?;
-    if !parts.is_empty() {
+    if !module.is_recorded() || !parts.is_empty() {
         return Ok(());
     }
     run(Profile::Suite.cargo(&["test", "--quiet", "--test", "wire", "lives"])?.env("STEERSMAN_RECORD_LIVES", programs))

@@ -55,6 +55,12 @@ impl KubernetesModule {
         self.version == latest()
     }
 
+    /// Returns whether the tests replay the responses of this version. It is the oldest one, since suites that ask
+    /// for it must keep passing.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.version == format!("1.{}", RELEASES[0].0)
+    }
+
     /// Builds programs by the names that `build.sh` takes, and returns their directory.
     ///
     /// # Errors
@@ -84,11 +90,11 @@ mod tests {
         for options in [&["--hosts", OPTION, "1.34", "a=b"][..], &["--hosts", "--kubernetes-version=1.34", "a=b"]] {
             let (module, others) = KubernetesModule::from_options(options).expect("1.34 has a module");
             assert_eq!(module.version(), "1.34");
-            assert!(!module.is_latest());
+            assert!(module.is_recorded() && !module.is_latest());
             assert_eq!(others, ["--hosts", "a=b"]);
         }
         let (module, _) = KubernetesModule::from_options(&[]).expect("the latest version has a module");
-        assert!(module.is_latest());
+        assert!(module.is_latest() && !module.is_recorded());
     }
 
     #[test]
