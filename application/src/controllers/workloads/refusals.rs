@@ -1,5 +1,7 @@
 //! The back-off of a controller whose pods a node refuses, for example for a sysctl. Such a pod fails at once, and so
 //! would each replacement. The back-off follows from the failed pods alone, so deleting them ends it.
+//!
+//! The same holds for pods that soon end under the restart policies of their containers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +17,32 @@ pub(super) fn is_refused(pod: &Pod) -> bool {
     let status = &pod.status;
     status.phase == PodPhase::Failed
         && (status.message.starts_with("Pod was rejected") || status.reason.starts_with("OutOf"))
+}
+
+/// Returns whether a pod has ended because a container's own policy does not restart it. Evictions have a reason.
+fn has_ended_by_own_policy(pod: &Pod) -> bool {
+    let mut containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
+    pod.is_terminal()
+        && pod.status.reason.is_empty()
+        && !pod.metadata.is_deleting()
+        && containers.any(|container| container.restarts_on(0) == Some(false))
+}
+
+/// Returns the time until a controller may replace recent pods that have ended under their own policy. They stay in the
+/// store, so a program that exits at once would fill it.
+pub(super) fn wait_after_ends<'a>(pods: impl Iterator<Item = &'a Arc<Pod>>, now: Time) -> Duration {
+    let mut newest = Time::default();
+    let mut attempts = BTreeSet::new();
+    for pod in pods {
+        let created = pod.metadata.creation_timestamp.unwrap_or_default();
+        newest = newest.max(created);
+        if now.since(created) <= FORGET_AFTER && has_ended_by_own_policy(pod) {
+            attempts.insert(created.secs());
+        }
+    }
+    let Some(earlier) = attempts.len().checked_sub(1) else { return Duration::ZERO };
+    let delay = BACKOFF.delay(earlier);
+    newest.after(delay).since(now).min(delay)
 }
 
 fn is_admitted(pod: &Pod) -> bool {

@@ -1,8 +1,8 @@
 //! The ReplicaSet controller: maintains the desired number of pods of one template. It adopts
 //! matching pods, releases those that no longer match, creates missing and deletes surplus pods,
 //! and updates the status. It does not replace pods after a template change (the Deployment does),
-//! and does not delete terminated pods. Unlike in Kubernetes, it backs off while nodes refuse its pods. Source of the algorithm: Kubernetes
-//! `pkg/controller/replicaset/replica_set.go` and `pkg/controller/controller_utils.go`.
+//! and does not delete terminated pods. Unlike in Kubernetes, it backs off while nodes refuse its pods, or while they end.
+//! Source of the algorithm: Kubernetes `pkg/controller/replicaset/replica_set.go` and `pkg/controller/controller_utils.go`.
 
 mod rank;
 mod status;
@@ -10,7 +10,7 @@ mod status;
 mod tests;
 
 use super::pod_names::PodNames;
-use super::refusals::Refusals;
+use super::refusals::{Refusals, wait_after_ends};
 use super::template::pod_of;
 use crate::client::{ApiError, DeleteOptions, Write};
 use crate::controllers::ownership::claim;
@@ -23,7 +23,7 @@ use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::selector::Selector;
 use steersman_domain::{
-    Key, Kind, Namespace, Object, ObjectMeta, OwnerReference, Pod, ReplicaSet, Resource, Stored, Str, Uid,
+    Key, Kind, Namespace, Object, ObjectMeta, OwnerReference, Pod, ReplicaSet, Resource, Stored, Str, Time, Uid,
 };
 
 /// Maximum number of pods created or deleted for one ReplicaSet per pass, as in Kubernetes; the
@@ -125,7 +125,7 @@ impl ReplicaSets {
         let refusals =
             if is_short { Refusals::among(snapshot.controlled::<Pod>(&set.metadata.uid), now.time) } else { None };
         if !set.metadata.is_deleting() {
-            let pass = ReplicaSetPass { set, key, snapshot, pods: &pods, refusals: refusals.as_ref() };
+            let pass = ReplicaSetPass { set, key, snapshot, pods: &pods, refusals: refusals.as_ref(), now: now.time };
             let count = u32::try_from(pods.len()).unwrap_or(u32::MAX);
             if pods.len() >= LARGE_SET_THRESHOLD && pods.len() == pass.wanted() {
                 states.next_pass = Some((now.monotonic + MIN_INTERVAL_PER_POD * count, set.metadata.generation));
@@ -186,6 +186,7 @@ struct ReplicaSetPass<'a> {
     snapshot: &'a Snapshot,
     pods: &'a [Arc<Pod>],
     refusals: Option<&'a Refusals<'a>>,
+    now: Time,
 }
 
 impl ReplicaSetPass<'_> {
@@ -219,6 +220,13 @@ impl ReplicaSetPass<'_> {
             let pod = &refusals.last.metadata.name;
             outcome.why.push(format!("{missing} pods are missing, but a node has refused {pod}: backing off"));
             outcome.requeue_after(refusals.wait);
+            return;
+        }
+        let wait = wait_after_ends(self.snapshot.controlled::<Pod>(&self.set.metadata.uid), self.now);
+        if !wait.is_zero() {
+            let cause = "earlier ones have ended under the restartPolicy of a container";
+            outcome.why.push(format!("{missing} pods are missing, but {cause}: backing off"));
+            outcome.requeue_after(wait);
             return;
         }
         // After a rejection, a single pod tests whether the cause is resolved; a burst would only

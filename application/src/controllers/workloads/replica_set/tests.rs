@@ -300,3 +300,24 @@ fn backs_off_while_nodes_refuse_its_pods_and_recovers_once_one_runs() {
     let status = cluster.get::<ReplicaSet>("web").status.clone();
     assert_eq!((status.ready_replicas, status.conditions.len()), (5, 0));
 }
+
+#[test]
+fn backs_off_while_its_pods_end_under_the_policy_of_a_container() {
+    let mut cluster = TestCluster::default();
+    let mut web = set(1);
+    let spec = serde_json::json!({"containers": [{"name": "main", "restartPolicy": "Never"}]});
+    Arc::make_mut(&mut web.spec.template).spec = serde_json::from_value(spec).unwrap();
+    cluster.create(web);
+    let mut created_at = Vec::new();
+    for second in 0..60 {
+        let before = cluster.all::<Pod>().len();
+        cluster.round(&mut controller());
+        cluster.round(&mut controller());
+        created_at.extend(std::iter::repeat_n(second, cluster.all::<Pod>().len() - before));
+        for pod in cluster.all::<Pod>().iter().filter(|pod| pod.is_active()) {
+            cluster.edit_status::<Pod>(&pod.metadata.name, |pod| pod.status.phase = PodPhase::Succeeded);
+        }
+        cluster.advance(1);
+    }
+    assert_eq!(created_at, [0, 1, 3, 7, 15, 31]);
+}
