@@ -22,7 +22,7 @@ const OLDEST_FIELD_TABLE: u16 = 35;
 #[derive(Debug, Default)]
 pub(crate) struct CommonVersion(Mutex<BTreeMap<Str, u16>>);
 
-async fn minor_of((name, client): (Str, Result<RemoteClient, ApiError>)) -> (Str, Option<u16>) {
+async fn minor_of(name: Str, client: Result<RemoteClient, ApiError>) -> (Str, Option<u16>) {
     let Ok(client) = client else { return (name, None) };
     (name, client.kubernetes_minor().await)
 }
@@ -30,7 +30,7 @@ async fn minor_of((name, client): (Str, Result<RemoteClient, ApiError>)) -> (Str
 impl CommonVersion {
     /// Asks all other servers for their versions.
     pub(crate) async fn ask(&self, servers: Vec<(Str, Result<RemoteClient, ApiError>)>) {
-        self.record(join_all(servers.into_iter().map(minor_of)).await);
+        self.record(join_all(servers.into_iter().map(|(name, client)| minor_of(name, client))).await);
     }
 
     /// Takes the answer of each other server. One that is silent may return with the release that it had.
