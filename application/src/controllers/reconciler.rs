@@ -36,4 +36,10 @@ pub trait Reconciler: Send {
     /// Reports the result of the last writes for this key: the first error that was not caused by
     /// stale input, or `None`. For reconcilers that report errors in a status.
     fn answered(&mut self, _key: &Key, _error: Option<&ApiError>) {}
+
+    /// Returns whether its writes may wait for long, as for a conversion webhook. The writes of each key are then sent
+    /// on their own, and all other keys are reconciled meanwhile.
+    fn has_slow_writes(&self) -> bool {
+        false
+    }
 }

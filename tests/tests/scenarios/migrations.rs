@@ -2,11 +2,16 @@
 
 use crate::fixture::{Setup, TestEnv, check};
 use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use steersman_application::client::{Client as _, Part, WriteOptions};
-use steersman_domain::Key;
+use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};
+use steersman_application::controllers::{Settings, all};
 use steersman_domain::dynamic::builtin::{CUSTOM_RESOURCE_DEFINITION, STORAGE_VERSION_MIGRATION};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::ports::{ListPage, WatchStream};
+use steersman_domain::{Key, Pod, Revision, Stored};
+use steersman_driver::controllers::{self, ControllerHost, ReasonLog};
 
 /// More widgets than the controller rewrites in one pass.
 const WIDGETS: usize = 60;
@@ -121,6 +126,68 @@ fn resources_without_a_definition_need_no_rewrite_or_fail() {
         for migration in [&unknown, &waiting] {
             assert!(condition(env, migration, "Failed").await.starts_with("True: resource does not exist"));
         }
+    };
+    check(Setup::default(), scenario, |_| {});
+}
+
+/// A client whose updates of widgets get no response, as behind a webhook that hangs.
+struct HangingClient {
+    api: Arc<dyn Client>,
+    attempts: AtomicUsize,
+}
+
+#[async_trait::async_trait]
+impl Client for HangingClient {
+    async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
+        self.api.get(key).await
+    }
+
+    async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
+        self.api.list(selection).await
+    }
+
+    async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
+        self.api.watch(selection, after).await
+    }
+
+    async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
+        if writes.iter().any(|write| matches!(write, Write::Update(object, _) if widgets().contains(&object.key()))) {
+            self.attempts.fetch_add(1, Ordering::Relaxed);
+            return std::future::pending().await;
+        }
+        self.api.write(writes, options).await
+    }
+}
+
+#[test]
+fn a_rewrite_that_hangs_delays_only_its_migration() {
+    let scenario = async |env: &mut TestEnv| {
+        outdated_widgets(env, true).await;
+        env.cluster.kill_controllers();
+        let client = Arc::new(HangingClient { api: env.cluster.client(), attempts: AtomicUsize::new(0) });
+        let host = ControllerHost::new(all(&Settings::default()), ReasonLog::default());
+        let hanging = env.cluster.spawn("hanging", controllers::run(host, client.clone(), env.cluster.clock()));
+        let delayed = migrate(env, "delayed", "example.com", "widgets").await;
+        env.advance(Duration::from_secs(10)).await;
+        assert_eq!(client.attempts.load(Ordering::Relaxed), 1);
+
+        // A new migration also queues the one that hangs.
+        let other = migrate(env, "other", "apps", "deployments").await;
+        let labels = json!({"app": "web"});
+        let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "main", "image": "web"}]}});
+        let spec = json!({"replicas": 2, "selector": {"matchLabels": labels}, "template": pod});
+        let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web"}, "spec": spec});
+        env.cluster.apply(&set.to_string()).await.expect("valid");
+        env.advance(Duration::from_secs(10)).await;
+        assert_eq!(env.cluster.snapshot().all::<Pod>().count(), 2);
+        assert_eq!(condition(env, &other, "Succeeded").await, "True: Migration completed");
+        assert_eq!(condition(env, &delayed, "Succeeded").await, "");
+        assert_eq!(client.attempts.load(Ordering::Relaxed), 1, "no attempt begins beside the first");
+
+        drop(hanging);
+        env.cluster.start_controllers();
+        env.advance(Duration::from_secs(30)).await;
+        assert_eq!(condition(env, &delayed, "Succeeded").await, "True: Migration completed");
     };
     check(Setup::default(), scenario, |_| {});
 }

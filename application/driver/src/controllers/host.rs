@@ -201,6 +201,33 @@ impl ControllerHost {
         pass
     }
 
+    /// Moves each key with slow writes into a pass of its own. Such a key is not reconciled again before the results of
+    /// its pass are applied, so other passes may run meanwhile.
+    pub(super) fn detach_slow_keys(&mut self, pass: &mut Pass) -> Vec<Pass> {
+        let mut detached = Vec::new();
+        if !pass.reconciled.iter().any(|item| self.is_slow(item)) {
+            return detached;
+        }
+        let mut remaining = std::mem::take(&mut pass.writes).into_iter();
+        for mut item in std::mem::take(&mut pass.reconciled) {
+            let writes: Vec<Write> = remaining.by_ref().take(item.writes.len()).collect();
+            if self.is_slow(&item) {
+                self.controllers[item.controller].queue.suspend(&item.key);
+                item.writes = 0..writes.len();
+                detached.push(Pass { writes, reconciled: vec![item], snapshot: pass.snapshot.clone(), now: pass.now });
+            } else {
+                item.writes = pass.writes.len()..pass.writes.len() + writes.len();
+                pass.writes.extend(writes);
+                pass.reconciled.push(item);
+            }
+        }
+        detached
+    }
+
+    fn is_slow(&self, item: &Reconciliation) -> bool {
+        !item.writes.is_empty() && self.controllers[item.controller].reconciler.has_slow_writes()
+    }
+
     /// Reconciles up to `limit` keys of one controller. Returns their number.
     fn reconcile_keys(&mut self, index: usize, limit: usize, pass: &mut Pass) -> usize {
         let controller = &mut self.controllers[index];

@@ -2,6 +2,8 @@
 //! reconciles all ready keys on one snapshot and sends their writes as one group. A key is not
 //! reconciled again before the watch has delivered its writes. The loop sleeps until a change or a
 //! timer. While there is a timer, it also looks for jumps of the wall clock.
+//!
+//! The loop waits for the writes of a pass, except for those of a controller with slow writes.
 
 mod events;
 mod host;
@@ -9,6 +11,7 @@ mod meter;
 mod queue;
 mod quota_waits;
 mod reason_log;
+mod slow_passes;
 
 use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
@@ -17,6 +20,7 @@ pub use host::{ControllerHost, Pass};
 pub use meter::ControllerMeter;
 pub use queue::Queue;
 pub use reason_log::{ReasonLog, Reasons};
+use slow_passes::{Finished, SlowPasses};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,8 +60,10 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
     drop(page);
     let mut event_writer: BackgroundWrite<'_, EventResults> = BackgroundWrite::new();
     let mut jumps = JumpDetector::new(clock);
+    let mut slow = SlowPasses::default();
     loop {
-        event_writer.run_alongside(collect_changes(host, &mut *watch, clock)).await?;
+        let changes = event_writer.run_alongside(collect_changes(host, &mut *watch, clock));
+        slow.wait_alongside(changes).await.transpose()?;
         for (events, results) in event_writer.take_results() {
             host.apply_event_results(&events, &results);
         }
@@ -65,24 +71,36 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
             tracing::info!(?jump, "the wall clock has jumped: the controllers compute their timers again");
             host.expire_timers();
         }
-        let pass = host.pass(moment(clock));
-        if pass.is_empty() {
-            continue;
+        let mut events = Vec::new();
+        for Finished { pass, results } in slow.take_finished() {
+            events.extend(host.apply_results(pass, &results, moment(clock)));
         }
-        let options = WriteOptions { field_manager: FIELD_MANAGER.into(), ..WriteOptions::default() };
-        let results = match pass.writes.is_empty() {
-            true => Vec::new(),
-            false => event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await,
-        };
-        let events = host.apply_results(pass, &results, moment(clock));
+        let mut pass = host.pass(moment(clock));
+        for detached in host.detach_slow_keys(&mut pass) {
+            slow.add(detached, client, write_options());
+        }
+        if !pass.is_empty() {
+            let mut results = Vec::new();
+            if !pass.writes.is_empty() {
+                let options = write_options();
+                let write = event_writer.run_alongside(client.write(pass.writes.clone(), &options));
+                results = slow.run_alongside(write).await;
+            }
+            events.extend(host.apply_results(pass, &results, moment(clock)));
+        }
         if !events.is_empty() {
             let write_events = async move {
+                let options = write_options();
                 let results = client.write(events.clone(), &options).await;
                 (events, results)
             };
-            event_writer.start(write_events).await;
+            slow.run_alongside(event_writer.start(write_events)).await;
         }
     }
+}
+
+fn write_options() -> WriteOptions {
+    WriteOptions { field_manager: FIELD_MANAGER.into(), ..WriteOptions::default() }
 }
 
 /// Waits for a change or a timer, then applies all other available changes.

@@ -103,6 +103,11 @@ impl Queue {
         taken
     }
 
+    /// Holds a key until its writes are reported as written, stale or failed.
+    pub(super) fn suspend(&mut self, key: &Key) {
+        self.held.insert(key.clone(), Deferral { revision: Revision(u64::MAX), until: Duration::MAX });
+    }
+
     /// Reports successful writes for this key: it is reconciled again once the snapshot contains
     /// them.
     pub fn written(&mut self, key: &Key, newest: Revision, now: Duration) {

@@ -28,8 +28,8 @@ use steersman_domain::{Key, Object, Time};
 
 /// Time for which a migration waits for its resource to be defined, as in Kubernetes.
 const DEFINITION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of rewrites per pass. The API server performs this many at once, so a conversion webhook that hangs
-/// delays the other controllers by one timeout.
+/// Maximum number of rewrites per pass. The API server performs this many at once, so the status shows a webhook that
+/// hangs after one timeout.
 const MAX_REWRITES_PER_PASS: usize = 24;
 
 /// The controller of StorageVersionMigrations.
@@ -87,6 +87,10 @@ impl Reconciler for Migrations {
         if let Some(error) = error {
             self.errors.insert(key.clone(), error.clone());
         }
+    }
+
+    fn has_slow_writes(&self) -> bool {
+        true
     }
 }
 
