@@ -6,7 +6,10 @@ mod node_pods;
 mod pods;
 mod rolling;
 mod status;
+#[cfg(test)]
+mod tests;
 
+use super::refusals::{has_ended_by_own_policy, wait_before_deletion};
 use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::Revisions;
 use crate::client::{ApiError, DeleteOptions, Write};
@@ -221,6 +224,14 @@ impl DaemonSetPass<'_> {
         if *due > now {
             outcome.why.push(format!("pods on {node} fail repeatedly: the next one is created in {:?}", *due - now));
             outcome.requeue_after(*due - now);
+            return false;
+        }
+        // Such a pod may be ready for a moment, which resets the count of failures.
+        let wait = wait_before_deletion(pod, self.now.time);
+        if has_ended_by_own_policy(pod) && !wait.is_zero() {
+            let name = &pod.metadata.name;
+            outcome.why.push(format!("the restartPolicy of a container has ended pod {name}: backing off"));
+            outcome.requeue_after(wait);
             return false;
         }
         true

@@ -11,6 +11,15 @@ use steersman_domain::{Backoff, Pod, PodPhase, Time};
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 /// The time after which refusals no longer count. It is longer than every delay.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
+/// Minimum age of a pod that is deleted to make room for its replacement. The delay cannot grow as in a ReplicaSet,
+/// since the earlier pods are gone.
+const MIN_AGE: Duration = Duration::from_secs(10);
+
+/// Returns the time until a pod may be deleted for a replacement that would probably end in the same way.
+pub(super) fn wait_before_deletion(pod: &Pod, now: Time) -> Duration {
+    let created = pod.metadata.creation_timestamp;
+    created.map_or(Duration::ZERO, |time| time.after(MIN_AGE).since(now).min(MIN_AGE))
+}
 
 /// Returns whether a node has refused a pod before it started anything.
 pub(super) fn is_refused(pod: &Pod) -> bool {
@@ -20,12 +29,12 @@ pub(super) fn is_refused(pod: &Pod) -> bool {
 }
 
 /// Returns whether a pod has ended because a container's own policy does not restart it. Evictions have a reason.
-fn has_ended_by_own_policy(pod: &Pod) -> bool {
+pub(super) fn has_ended_by_own_policy(pod: &Pod) -> bool {
     let mut containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
     pod.is_terminal()
         && pod.status.reason.is_empty()
         && !pod.metadata.is_deleting()
-        && containers.any(|container| container.restarts_on(0) == Some(false))
+        && containers.any(|container| container.restart_policy.as_deref().is_some_and(|policy| policy != "Always"))
 }
 
 /// Returns the time until a controller may replace recent pods that have ended under their own policy. They stay in the

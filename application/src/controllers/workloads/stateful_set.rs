@@ -9,7 +9,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use super::refusals::is_refused;
+use super::refusals::{has_ended_by_own_policy, is_refused, wait_before_deletion};
 use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::{Revision, Revisions};
 use crate::client::{DeleteOptions, Write};
@@ -26,10 +26,6 @@ use steersman_domain::{IntOrString, Key, Kind, Namespace, Object, Pod, REVISION_
 
 /// Maximum number of pods created or deleted for one StatefulSet per pass.
 const MAX_CHANGES_PER_PASS: usize = 250;
-
-/// Minimum age of a pod that its node has refused, before it is replaced. The delay cannot grow as in a ReplicaSet,
-/// since the new pod takes the place of the failed one.
-const REFUSAL_DELAY: Duration = Duration::from_secs(10);
 
 /// The StatefulSet controller.
 #[derive(Clone, Copy, Debug, Default)]
@@ -144,15 +140,14 @@ impl StatefulSetPass<'_> {
         }
     }
 
-    /// Deletes a pod that its node has refused, but not at once: the node would refuse the next one too.
-    fn replace_refused(&self, pod: &Arc<Pod>, outcome: &mut Outcome) {
-        let created = pod.metadata.creation_timestamp;
-        let wait = created.map_or(Duration::ZERO, |time| time.after(REFUSAL_DELAY).since(self.now.time));
+    /// Deletes a pod that has ended for a cause, but not at once: the cause would end the next pod too.
+    fn replace_later(&self, pod: &Arc<Pod>, cause: &str, outcome: &mut Outcome) {
+        let wait = wait_before_deletion(pod, self.now.time);
         if wait.is_zero() {
-            outcome.why.push(format!("a node has refused pod {}: recreating it", pod.metadata.name));
+            outcome.why.push(format!("{cause} pod {}: recreating it", pod.metadata.name));
             self.delete(pod, outcome);
         } else {
-            outcome.why.push(format!("a node has refused pod {}: backing off", pod.metadata.name));
+            outcome.why.push(format!("{cause} pod {}: backing off", pod.metadata.name));
             outcome.requeue_after(wait);
         }
     }
@@ -173,7 +168,11 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if is_refused(pod) => {
-                    self.replace_refused(pod, outcome);
+                    self.replace_later(pod, "a node has refused", outcome);
+                    true
+                }
+                Some(pod) if has_ended_by_own_policy(pod) => {
+                    self.replace_later(pod, "the restartPolicy of a container has ended", outcome);
                     true
                 }
                 Some(pod) if pod.is_terminal() => {

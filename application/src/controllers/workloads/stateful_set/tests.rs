@@ -368,6 +368,28 @@ fn a_pod_that_its_node_has_refused_is_replaced_after_a_delay() {
 }
 
 #[test]
+fn a_pod_that_ends_under_the_policy_of_a_container_is_replaced_after_a_delay() {
+    // The rule restarts the container only after a success.
+    let rules = json!([{"action": "Restart", "exitCodes": {"operator": "In", "values": [0]}}]);
+    for (rules, ended) in [(json!([]), PodPhase::Succeeded), (rules, PodPhase::Failed)] {
+        let mut cluster = crate::controllers::testing::TestCluster::default();
+        let mut db = set(1, "Retain", "Retain");
+        db.spec.volume_claim_templates.clear();
+        let spec = json!({"containers": [{"name": "main", "restartPolicy": "Never", "restartPolicyRules": rules}]});
+        Arc::make_mut(&mut db.spec.template).spec = serde_json::from_value(spec).expect("a spec");
+        cluster.create(db);
+        let mut controller: Vec<Box<dyn Reconciler>> = vec![Box::new(StatefulSets)];
+        cluster.converge(&mut controller);
+        cluster.edit_status::<Pod>("db-0", |pod| pod.status.phase = ended);
+        for (seconds, phase) in [(9, ended), (1, PodPhase::Running)] {
+            cluster.advance(seconds);
+            cluster.converge(&mut controller);
+            assert_eq!(cluster.get::<Pod>("db-0").status.phase, phase);
+        }
+    }
+}
+
+#[test]
 fn a_parallel_set_that_may_create_no_pod_does_not_visit_its_ordinals() {
     let mut set = set(i32::MAX, "Retain", "Retain");
     set.spec.pod_management_policy = "Parallel".into();
