@@ -110,6 +110,22 @@ fn a_pod_waits_for_another_signer_and_asks_again_after_a_denial() {
 }
 
 #[test]
+fn a_pod_with_a_type_of_key_that_nodes_lack_waits_and_learns_the_others() {
+    for key_type in ["RSA3072", "RSA4096", "ECDSAP521"] {
+        play(async |cluster| {
+            let mut source = certificate_of(CLUSTER_SIGNER);
+            source["podCertificate"]["keyType"] = key_type.into();
+            create_pod(cluster, &[source]).await;
+            cluster.sleep(MINUTE).await;
+            let reason = events(cluster, "FailedMount");
+            assert!(reason.contains(&format!("keys of the type {key_type}: set keyType to one of")), "{reason}");
+            assert!(!is_ready(&cluster.snapshot()));
+            assert_eq!(requests(&cluster.snapshot()).len(), 0);
+        });
+    }
+}
+
+#[test]
 fn a_pod_keeps_running_while_its_certificate_is_not_renewed() {
     play(async |cluster| {
         create_pod(cluster, &[certificate_of(OTHER_SIGNER)]).await;
