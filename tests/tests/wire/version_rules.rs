@@ -135,3 +135,16 @@ async fn deprecated_fields_and_features_without_their_effect_get_a_warning() {
     let warnings = env.post(PODS, &restarting).await.warnings();
     assert!(warnings.len() == 1 && warnings[0].contains("restarts only this container"), "{warnings:?}");
 }
+
+#[tokio::test]
+async fn the_node_of_a_binding_needs_a_valid_name() {
+    for (version, code, reason, text) in
+        [("1.36", 409, "Conflict", "does not exist"), ("1.37", 422, "Invalid", "RFC 1123")]
+    {
+        let env = cluster(version, false).await;
+        env.post(PODS, &pod("a")).await.expect(201);
+        let binding = json!({"metadata": {"name": "a"}, "target": {"name": "Node_1"}});
+        let refused = env.post(&format!("{PODS}/a/binding"), &binding).await;
+        assert!(refused.failure(code, reason).contains(text), "{version}");
+    }
+}

@@ -12,7 +12,7 @@ use steersman_apiserver::address::Address;
 use steersman_apiserver::status::{Failure, success};
 use steersman_application::client::{Client as _, DeleteOptions, Propagation, Write, WriteOptions};
 use steersman_domain::dynamic::builtin::REPLICATION_CONTROLLER;
-use steersman_domain::{Kind, Revision, Stored, Uid};
+use steersman_domain::{Kind, Revision, Stored, Uid, names};
 use steersman_driver::api::is_selected;
 
 impl Call<'_> {
@@ -146,6 +146,11 @@ impl Call<'_> {
         }
         if !matches!(target["kind"].as_str(), None | Some("" | "Node")) {
             return Err(Failure::invalid_parameter("target.kind", "Unsupported value: supported values: \"Node\""));
+        }
+        if self.api().kubernetes_version().minor() >= 37
+            && let Err(problem) = names::subdomain(node)
+        {
+            return Err(Failure::invalid_parameter("target.name", format!("Invalid value: {node:?}: {problem}")));
         }
         let uid = Uid::from(binding["metadata"]["uid"].as_str().unwrap_or_default());
         let write = Write::Bind { pod: key, uid, node: node.into() };
