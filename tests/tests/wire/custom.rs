@@ -14,7 +14,7 @@ pub(crate) fn version(name: &str, spec: &Value) -> Value {
         "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": {"type": "object", "properties": spec}}}}})
 }
 
-fn definition(name: &str, versions: &[Value]) -> Value {
+pub(crate) fn definition(name: &str, versions: &[Value]) -> Value {
     json!({"metadata": {"name": name}, "spec": with_names(json!({"scope": "Namespaced", "versions": versions}), name)})
 }
 

@@ -1,5 +1,6 @@
 //! Defaults, warnings, standards and roles that depend on the served version of Kubernetes.
 
+use crate::custom::{self, DEFINITION, DEFINITIONS};
 use crate::fixture::{DEPLOYMENTS, PODS, TestEnv, deployment, node, pod};
 use serde_json::{Value, json};
 use steersman_application::client::{Client as _, Write, WriteOptions};
@@ -146,5 +147,27 @@ async fn the_node_of_a_binding_needs_a_valid_name() {
         let binding = json!({"metadata": {"name": "a"}, "target": {"name": "Node_1"}});
         let refused = env.post(&format!("{PODS}/a/binding"), &binding).await;
         assert!(refused.failure(code, reason).contains(text), "{version}");
+    }
+}
+
+#[tokio::test]
+async fn a_definition_gets_a_warning_when_it_gains_a_set_of_objects_or_lists() {
+    let set_of = |items: Value| json!({"type": "array", "x-kubernetes-list-type": "set", "items": items});
+    let objects = set_of(json!({"type": "object", "x-kubernetes-map-type": "atomic"}));
+    let lists = set_of(json!({"type": "array", "x-kubernetes-list-type": "atomic", "items": {"type": "string"}}));
+    let fields = json!({"objects": objects, "names": set_of(json!({"type": "string"}))});
+    let widgets = custom::definition("widgets.example.com", &[custom::version("v1", &fields)]);
+    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/lists";
+    let added = json!([{"op": "add", "path": path, "value": lists}]);
+    for (version, count) in [("1.36", 0), ("1.37", 1)] {
+        let env = cluster(version, false).await;
+        let created = env.post(DEFINITIONS, &widgets).await;
+        let changed = env.patch(DEFINITION, "json", &added).await;
+        for (response, code, item_type) in [(created, 201, "object"), (changed, 200, "array")] {
+            let warnings = response.warnings();
+            response.expect(code);
+            assert_eq!(warnings.len(), count, "{version}: {warnings:?}");
+            assert!(warnings.iter().all(|text| text.contains("set for items") && text.contains(item_type)));
+        }
     }
 }

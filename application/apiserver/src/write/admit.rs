@@ -3,7 +3,7 @@
 use super::commit::{Committed, MODIFIED};
 use super::decode::decode_object;
 use super::scale::{rescaled, scale_of};
-use super::{WriteRequest, managed_fields};
+use super::{WriteRequest, definition_warnings, managed_fields};
 use crate::address::Address;
 use crate::admission::review::{Request, Review, without_empty};
 use crate::admission::versions::encode;
@@ -11,6 +11,7 @@ use crate::status::Failure;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::{Key, Kind, Object, Revision, Stored, Taint};
 use steersman_driver::api::{Api, FieldTracker, TrackedUpdate, merge_string_data};
 use steersman_kubernetes::admission::Operation;
@@ -133,17 +134,27 @@ impl WriteRequest<'_> {
             };
         }
         let created = self.create_admitted(object).await?;
-        Ok(self.with_security_warnings(created, None).await)
+        Ok(self.with_warnings(created, None).await)
     }
 
-    async fn with_security_warnings(&mut self, written: Written, old: Option<Arc<Stored>>) -> Written {
+    /// Adds the warnings that depend on the written object and on its predecessor.
+    async fn with_warnings(&mut self, written: Written, old: Option<Arc<Stored>>) -> Written {
         if let Some(new) = written.as_ref().ok().filter(|new| Api::has_pod_security(&new.key)) {
             let old = old.as_ref().map(|old| &old.object);
             let warnings = Box::pin(self.api().pod_security_warnings(&new.object, old, &self.options.user)).await;
             // The write has happened, so it cannot fail any more.
             self.warnings.extend(warnings.unwrap_or_else(|error| vec![format!("cannot check Pod Security: {error}")]));
         }
+        if let Ok(new) = &written
+            && self.warns_of_sets()
+        {
+            self.warnings.extend(definition_warnings::of_new_sets(&new.object, old.as_ref().map(|old| &old.object)));
+        }
         written
+    }
+
+    fn warns_of_sets(&self) -> bool {
+        self.address.wire.is(&CUSTOM_RESOURCE_DEFINITION) && self.api().kubernetes_version().minor() >= 37
     }
 
     pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: Place) -> Reviewed {
@@ -182,12 +193,13 @@ impl WriteRequest<'_> {
             };
             return Ok(updated.map(with_revision));
         }
-        if !Api::has_pod_security(&key) || !matches!(self.address.subresource.as_str(), "" | "ephemeralcontainers") {
+        let may_warn = Api::has_pod_security(&key) || self.warns_of_sets();
+        if !may_warn || !matches!(self.address.subresource.as_str(), "" | "ephemeralcontainers") {
             return self.update_reviewed(object, tracker).await;
         }
         let old = self.api().get_local(&key).await.ok();
         let updated = Box::pin(self.update_reviewed(object, tracker)).await?;
-        Ok(self.with_security_warnings(updated, old).await)
+        Ok(self.with_warnings(updated, old).await)
     }
 
     async fn update_reviewed(&mut self, object: Object, tracker: &dyn FieldTracker) -> Committed {

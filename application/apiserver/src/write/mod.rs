@@ -5,6 +5,7 @@ mod admit;
 mod certificates;
 mod commit;
 pub mod decode;
+mod definition_warnings;
 mod device_taints;
 mod ingress;
 pub mod managed_fields;
