@@ -1,13 +1,24 @@
 //! TLS for browsers: server certificates are signed by the cluster's CA, and clients need none.
 
 use rustls::ServerConfig;
-use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use steersman_http::pki::Authority;
+use steersman_http::pki::{Authority, PkiError};
 use steersman_network::http_server::TlsSource;
+
+/// The dashboard cannot get a certificate.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IssueError {
+    #[error("creating the dashboard's certificate failed: {0}")]
+    Signing(#[from] PkiError),
+    #[error("reading the dashboard's certificate failed: {0}")]
+    Pem(#[from] pem::Error),
+    #[error("using the dashboard's certificate failed: {0}")]
+    Config(#[from] rustls::Error),
+}
 
 /// TLS configuration that renews its certificate while the server runs.
 pub struct Tls {
@@ -41,7 +52,7 @@ impl Tls {
     ///
     /// # Errors
     /// If a name is not valid in a certificate.
-    pub(crate) fn config(&self) -> Result<Arc<ServerConfig>, String> {
+    pub(crate) fn config(&self) -> Result<Arc<ServerConfig>, IssueError> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((certificate, config)) = &*current
             && !self.authority.is_due(certificate)
@@ -54,23 +65,33 @@ impl Tls {
         Ok(config)
     }
 
-    fn issue(&self) -> Result<(String, ServerConfig), String> {
-        let fail = |error: &dyn std::fmt::Display| format!("creating the dashboard's certificate failed: {error}");
+    fn issue(&self) -> Result<(String, ServerConfig), IssueError> {
         let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
-        let identity = self.authority.server(&names, &self.addresses).map_err(|error| fail(&error))?;
-        let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|error| fail(&error))?;
+        let identity = self.authority.server(&names, &self.addresses)?;
+        let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes())?;
         let chain = [identity.certificate.as_str(), self.authority.certificate()];
-        let chain =
-            chain.map(|pem| CertificateDer::from_pem_slice(pem.as_bytes())).into_iter().collect::<Result<_, _>>();
+        let chain = chain
+            .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
+            .into_iter()
+            .collect::<Result<Vec<_>, _>>()?;
         #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| fail(&error))?
+            .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(chain.map_err(|error| fail(&error))?, key)
-            .map_err(|error| fail(&error))?;
+            .with_single_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok((identity.certificate, config))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_name_is_an_error_of_signing() {
+        let tls = Tls::new(Arc::new(Authority::generate().expect("an authority")), vec!["bücher".into()], Vec::new());
+        assert!(matches!(tls.config(), Err(IssueError::Signing(_))));
     }
 }

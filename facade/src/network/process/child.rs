@@ -1,7 +1,7 @@
 //! The network process itself.
 
 use super::api_client::ParentApi;
-use super::protocol::{Attach, Call, Drain};
+use super::protocol::{Attach, AttachError, Call, Drain};
 use super::wire::{self, Wire};
 use super::{Keys, Start, Status};
 use crate::live::{OsEntropy, SystemClock, spawn};
@@ -153,7 +153,8 @@ async fn handle(mut wire: Wire, path: Arc<DataPath>, phase: watch::Sender<Phase>
         Call::Drain(Drain { pod, deadline }) => wire.respond(pods.drain(&pod, deadline)).await,
         Call::DrainRequests(Drain { pod, deadline }) => wire.respond(pods.drain_requests(&pod, deadline)).await,
         Call::Attach(Attach { pod, address }) => {
-            wire.respond(async { pods.attach(&pod, address).await.map_err(|error| error.to_string()) }).await
+            wire.respond(async { pods.attach(&pod, address).await.map_err(|error| AttachError(error.to_string())) })
+                .await
         }
         Call::Try(trials) => wire.respond(pods.try_connections(trials)).await,
         Call::Ping => wire.respond(path.threads.respond()).await,

@@ -1,6 +1,6 @@
 //! The network process as `steer` sees it. It is replaced when it ends, or when one of its parts does.
 
-use super::protocol::{Attach, Call, Drain};
+use super::protocol::{Attach, AttachError, Call, Drain};
 use super::wire::{self, Wire};
 use super::{Keys, NETWORK_ARGUMENT, Start, Status, api, pings};
 use crate::live::spawn;
@@ -256,7 +256,7 @@ impl TrafficDrain for NetworkProcess {
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {
         let attach = Call::Attach(Attach { pod: pod.clone(), address });
-        let attached: Result<(), String> = call(self.socket(), attach, Duration::ZERO).await?;
+        let attached: Result<(), AttachError> = call(self.socket(), attach, Duration::ZERO).await?;
         attached.map_err(io::Error::other)
     }
 

@@ -53,6 +53,12 @@ pub(super) enum Call {
     Ping,
 }
 
+/// The reason why a network process has not connected a pod to the router. It travels as its text.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[serde(transparent)]
+#[error("{0}")]
+pub(super) struct AttachError(pub(super) String);
+
 /// A request of a network process to the API of `steer`.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Request {

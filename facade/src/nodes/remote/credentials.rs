@@ -152,6 +152,19 @@ pub(super) fn save_credentials(path: &Path, node: &str, authority: &str, identit
     write_private(path, &serde_json::to_string(&stored).expect("strings always serialize"))
 }
 
+/// A node cannot get, store or use its next certificate.
+#[derive(Debug, thiserror::Error)]
+enum RenewalError {
+    #[error(transparent)]
+    Request(#[from] ApiError),
+    #[error("the certificate is from a server in another stage")]
+    OtherStage,
+    #[error(transparent)]
+    Keys(#[from] PkiError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
 /// The task that renews the node's certificate.
 pub(super) struct Renewal {
     pub(super) directory: PathBuf,
@@ -163,19 +176,18 @@ pub(super) struct Renewal {
 
 impl Renewal {
     /// Stores a certificate with the trusted authorities, and then uses both.
-    fn install(&self, client: &RemoteClient, authority: &str, identity: &Identity) -> Result<(), String> {
-        save_credentials(&self.directory.join(CREDENTIALS_FILE), &self.node, authority, identity)
-            .map_err(|e| e.to_string())?;
+    fn install(&self, client: &RemoteClient, authority: &str, identity: &Identity) -> Result<(), RenewalError> {
+        save_credentials(&self.directory.join(CREDENTIALS_FILE), &self.node, authority, identity)?;
         self.expiries.put("node", &identity.certificate);
-        self.keys.replace(authority, identity).map_err(|e| e.to_string())?;
-        client.show(authority, identity).map_err(|e| e.to_string())
+        self.keys.replace(authority, identity)?;
+        Ok(client.show(authority, identity)?)
     }
 
     /// Installs other authorities with a new certificate, and returns that certificate.
-    async fn adopt(&self, client: &RemoteClient, authority: &str) -> Result<String, String> {
-        let identity = client.renew().await.map_err(|e| e.to_string())?;
+    async fn adopt(&self, client: &RemoteClient, authority: &str) -> Result<String, RenewalError> {
+        let identity = client.renew().await?;
         if !names_issuer(&identity.certificate, authority) {
-            return Err("the certificate is from a server in another stage".into());
+            return Err(RenewalError::OtherStage);
         }
         self.install(client, authority, &identity)?;
         Ok(identity.certificate)
@@ -185,7 +197,10 @@ impl Renewal {
     ///
     /// A directory in a new place first gets a new registration, which ends that of its original.
     pub(super) async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
-        let install = |identity: &Identity| self.install(&client, &self.keys.authority(), identity);
+        // The released `keep_renewed` takes the error as text.
+        let install = |identity: &Identity| {
+            self.install(&client, &self.keys.authority(), identity).map_err(|error| error.to_string())
+        };
         let mut certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
         let file = self.directory.join(PLACE_FILE);
         let here = place(&self.directory);

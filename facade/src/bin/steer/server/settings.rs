@@ -172,10 +172,15 @@ pub(crate) fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64,
     }
 }
 
+/// A size is malformed, or too small.
+#[derive(Debug, thiserror::Error)]
+#[error("write a size of at least 1Mi, such as 1Gi")]
+pub(crate) struct InvalidSize;
+
 /// Parses the size of a history in bytes, such as `16Mi`.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
+pub(crate) fn size(text: &str) -> Result<u64, InvalidSize> {
     let bytes = Quantity::parse(text).ok().and_then(|size| u64::try_from(size.value()).ok());
-    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or_else(|| "write a size of at least 1Mi, such as 1Gi".into())
+    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or(InvalidSize)
 }
 
 /// Parses the name of a runtime, or a further handler name of containers.

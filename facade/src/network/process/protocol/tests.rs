@@ -42,6 +42,12 @@ fn calls_have_the_released_bytes() {
 }
 
 #[test]
+fn a_failure_to_attach_has_the_released_bytes() {
+    let failed: Result<(), AttachError> = Err(AttachError("no router".into()));
+    assert_eq!(assert_line(&failed, r#"{"Err":"no router"}"#).expect_err("a failure").to_string(), "no router");
+}
+
+#[test]
 fn lists_and_watches_have_the_released_bytes() {
     let on_node = FieldRequirement { path: "spec.nodeName".into(), value: "a".into(), equal: true };
     let scope = Scope { namespace: Some("shop".into()), ..Scope::kind(Kind::Pod) };
