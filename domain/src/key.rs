@@ -66,7 +66,12 @@ impl Key {
             let info = self.kind.info();
             return KindNames { group: info.group, kind: info.kind, plural: info.plural };
         }
-        let (resource, kind) = self.namespace.split_once('/').unwrap_or_default();
+        // The two forms of `DynamicKind::collection`.
+        let parts = match self.namespace.strip_prefix('.') {
+            Some(hidden) => hidden.split_once(':'),
+            None => self.namespace.split_once('/'),
+        };
+        let (resource, kind) = parts.unwrap_or_default();
         let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
         KindNames { group, kind, plural }
     }

@@ -2,8 +2,8 @@
 //!
 //! During an update, a server of an earlier release drops such fields when a client writes the object through it. It
 //! restores those in `spec`, but by their position, so an inserted volume would take the field of its neighbour. No
-//! server therefore accepts a new field until all servers know it. New kinds need no such care: an earlier release
-//! replicates their objects, and responds with 404.
+//! server therefore accepts a new field until all servers know it. New kinds are accepted at once: an earlier release
+//! replicates their objects, does not see their collections, and responds with 404.
 
 use crate::client::RemoteClient;
 use futures_util::future::join_all;

@@ -29,9 +29,10 @@ impl Snapshot {
     pub fn dynamic_kinds(&self) -> Vec<DynamicKind> {
         let first_after = |collection: &str| {
             let start = (Str::from(format!("{collection}\0")), Str::default());
-            DynamicKind::of(&self.tables.get(&Kind::DYNAMIC)?.range(start..).next()?.1.key())
+            Some(self.tables.get(&Kind::DYNAMIC)?.range(start..).next()?.1.key())
         };
-        std::iter::successors(first_after(""), |kind| first_after(&kind.collection())).collect()
+        let keys = std::iter::successors(first_after(""), |key: &Key| first_after(&key.namespace));
+        keys.filter_map(|key| DynamicKind::of(&key)).collect()
     }
 
     /// Returns the key of the typed or dynamic owner that a reference in a namespace names. `None`

@@ -69,6 +69,11 @@ kinds! {
     STORAGE_VERSION_MIGRATION: "storagemigration.k8s.io", "StorageVersionMigration", "storageversionmigrations", false;
 }
 
+/// Returns whether a kind is later than release 0.1.2, and so has a hidden [`DynamicKind::collection`].
+pub(super) fn is_hidden(kind: &DynamicKind) -> bool {
+    [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION].contains(&kind)
+}
+
 /// Finds a kind by its API group and its name in CamelCase.
 pub fn find(group: &str, kind: &str) -> Option<&'static DynamicKind> {
     ALL.iter().copied().find(|known| known.kind == kind && known.group == group)
@@ -107,4 +112,29 @@ pub fn has_generation(key: &Key) -> bool {
 pub(crate) fn has_free_name(key: &Key) -> bool {
     let others = [&API_SERVICE, &CERTIFICATE_SIGNING_REQUEST, &CLUSTER_TRUST_BUNDLE, &IP_ADDRESS];
     of(key).is_some_and(|kind| kind.group == RBAC || others.contains(&kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn kinds_after_release_0_1_2_have_hidden_collections() {
+        let (hidden, plain): (Vec<Str>, Vec<Str>) =
+            ALL.iter().map(|kind| kind.collection()).partition(|name| name.as_str() < "/" && !name.contains('/'));
+        assert_eq!(plain.len(), 31, "add the new kind to `is_hidden`");
+        assert_eq!(hidden[0], ".clustertrustbundles.certificates.k8s.io:ClusterTrustBundle");
+    }
+
+    #[test]
+    fn objects_and_keys_name_their_kind() {
+        for kind in ALL.iter().copied() {
+            let object = kind.object(json!({"metadata": {"name": "a:b"}})).expect("valid");
+            assert_eq!(object.key(), kind.key("", "a:b"));
+            assert_eq!(of(&object.key()), Some(kind));
+            let manifest: Value = serde_json::from_slice(&object.manifest()).expect("JSON");
+            assert_eq!(manifest["kind"], kind.kind.as_str());
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Names and keys of a dynamic kind.
 
+use super::builtin;
 use crate::ports::Scope;
 use crate::{Key, Kind, Str};
 use smol_str::format_smolstr;
@@ -31,8 +32,15 @@ impl DynamicKind {
     }
 
     /// Returns the name under which stores keep the objects: `plural.group/Kind`.
+    ///
+    /// Built-in kinds that release 0.1.2 lacks have the form `.plural.group:Kind`. A leader of 0.1.1 or 0.1.2 would
+    /// otherwise delete their objects as custom resources without a definition. It reads a name without a slash as the
+    /// empty collection `/`, and continues its search after that. So the name must also sort before `/`.
     pub fn collection(&self) -> Str {
         let dot = if self.group.is_empty() { "" } else { "." };
+        if builtin::is_hidden(self) {
+            return format_smolstr!(".{}{dot}{}:{}", self.plural, self.group, self.kind);
+        }
         format_smolstr!("{}{dot}{}/{}", self.plural, self.group, self.kind)
     }
 

@@ -40,7 +40,7 @@ impl<'a> Dynamic<'a> {
 
     /// Returns the kind in CamelCase.
     pub fn kind(self) -> &'a str {
-        self.name(COLLECTION).rsplit('/').next().unwrap_or_default()
+        self.name(COLLECTION).rsplit(['/', ':']).next().unwrap_or_default()
     }
 
     /// Returns a JSON object of all fields besides `apiVersion`, `kind`, `metadata` and `status`.
