@@ -12,7 +12,7 @@ use steersman_tests::steer::{Options, SteerUp, binary, free_port};
 use steersman_tests::wait::eventually;
 
 /// Timeout far above the usual duration of any step.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The release of `steer` that a process runs.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +57,7 @@ impl Cluster {
         self.servers.iter().flatten()
     }
 
-    fn server(&self, number: usize) -> &SteerUp {
+    pub(crate) fn server(&self, number: usize) -> &SteerUp {
         self.servers[number].as_ref().expect("it runs")
     }
 
