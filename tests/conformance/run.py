@@ -14,6 +14,8 @@ from cluster import REGISTRY, Cluster, SimulatedCluster, prepare
 
 # Clusters for the tests that need one to themselves. They run beside the cluster of all other tests.
 SERIAL_CLUSTERS = 3
+# The suite puts its namespaces under Pod Security, and their pods pull from the node itself only if it is listed.
+FLAGS = (f"--insecure-registry={REGISTRY}",)
 # The suite's names of its registries, and their paths in the local one. None keeps its public default.
 REPOSITORIES = {
     "buildImageRegistry": "/absent",
@@ -113,7 +115,7 @@ def main() -> None:
             cluster = (
                 SimulatedCluster(stack, directory, options.steer, options.kubernetes_version)
                 if options.test_cluster
-                else Cluster(stack, directory, options, registry)
+                else Cluster(stack, directory, options, registry, flags=FLAGS)
             )
             processes = 1 if share[0] in serial else options.processes
             runs.append(start_tests(cluster, share, processes, options.programs))
