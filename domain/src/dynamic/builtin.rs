@@ -71,7 +71,9 @@ kinds! {
 
 /// Returns whether a kind is later than release 0.1.2, and so has a hidden [`DynamicKind::collection`].
 pub(super) fn is_hidden(kind: &DynamicKind) -> bool {
-    [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION].contains(&kind)
+    let hidden = [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION];
+    // The scope is left out, since a kind that comes from a key without a namespace counts as cluster-scoped.
+    hidden.iter().any(|known| known.kind == kind.kind && known.group == kind.group && known.plural == kind.plural)
 }
 
 /// Finds a kind by its API group and its name in CamelCase.
@@ -125,6 +127,10 @@ mod tests {
             ALL.iter().map(|kind| kind.collection()).partition(|name| name.as_str() < "/" && !name.contains('/'));
         assert_eq!(plain.len(), 31, "add the new kind to `is_hidden`");
         assert_eq!(hidden[0], ".clustertrustbundles.certificates.k8s.io:ClusterTrustBundle");
+        for kind in ALL {
+            let of_all_namespaces = DynamicKind::of(&kind.key("", "")).expect("dynamic");
+            assert_eq!(of_all_namespaces.collection(), kind.collection());
+        }
     }
 
     #[test]
