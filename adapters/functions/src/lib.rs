@@ -14,6 +14,7 @@
 
 mod activity;
 mod address;
+mod by_name;
 mod context;
 mod deadlines;
 mod exchange;
