@@ -164,7 +164,7 @@ fn a_rewrite_that_hangs_delays_only_its_migration() {
     let scenario = async |env: &mut TestEnv| {
         outdated_widgets(env, true).await;
         env.cluster.kill_controllers();
-        let client = Arc::new(HangingClient { api: env.cluster.client(), attempts: AtomicUsize::new(0) });
+        let client = Arc::new(HangingClient { api: env.api.clone(), attempts: AtomicUsize::new(0) });
         let host = ControllerHost::new(all(&Settings::default()), ReasonLog::default());
         let hanging = env.cluster.spawn("hanging", controllers::run(host, client.clone(), env.cluster.clock()));
         let delayed = migrate(env, "delayed", "example.com", "widgets").await;
