@@ -1,6 +1,6 @@
 //! `conformance`: runs Kubernetes' own tests against `steer up` with real containers. This module
-//! provides the programs, and `tests/conformance/run.py` does the rest. The first build takes 15
-//! CPU-minutes, so `test` leaves it out.
+//! provides the programs, and `tests/conformance/run.py` does the rest. The first build takes many
+//! minutes, so `test` leaves it out.
 
 use crate::binaries::build_steer;
 use crate::clients::GO;
