@@ -12,7 +12,7 @@ const MIN_SWEEP_SIZE: usize = 64;
 /// Values by namespace and name.
 pub(crate) struct ByName<T> {
     names: RwLock<Names<T>>,
-    /// Tells whether a value must stay although nobody holds it.
+    /// Returns whether a value is kept even if there is no other reference to it.
     is_needed: fn(&T) -> bool,
 }
 

@@ -89,7 +89,7 @@ impl PodSigner for PodAuthority {
 
     fn sign(&self, stub: &[u8], names: &PodNames, from: Time, until: Time) -> Result<String, CertificateError> {
         let public_key = SubjectPublicKeyInfo::from_der(&requested_key(stub).map_err(failed)?).map_err(failed)?;
-        // The API takes its user from the subject, so a certificate without one names nobody there.
+        // The API takes its user from the subject, so a certificate without one is no login there.
         let mut params = without_subject();
         params.not_before = OffsetDateTime::UNIX_EPOCH + Duration::seconds(from.secs());
         params.not_after = OffsetDateTime::UNIX_EPOCH + Duration::seconds(until.secs());
