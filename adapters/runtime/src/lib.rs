@@ -16,6 +16,7 @@
 
 mod directories;
 mod image;
+mod kubelet_directory;
 mod portable;
 #[cfg(target_os = "linux")]
 pub mod process;
@@ -28,6 +29,7 @@ mod tree_removal;
 
 pub use directories::{Directories, disk_size};
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
+pub use kubelet_directory::KubeletDirectory;
 #[cfg(target_os = "linux")]
 pub use process::ProcessRuntime;
 pub use process::{
