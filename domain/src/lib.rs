@@ -55,6 +55,8 @@ pub mod testing;
 pub mod time;
 pub mod usage;
 pub mod validate;
+#[doc(hidden)]
+pub mod volume_settings;
 
 pub use backoff::Backoff;
 pub use docker_config::DockerConfig;

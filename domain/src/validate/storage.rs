@@ -2,6 +2,7 @@
 
 use super::path::{Errors, Path};
 use super::{meta, pod};
+use crate::volume_settings::{Setting, VolumeSettings, local_parameters};
 use crate::{
     Map, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, Quantity, StorageClass, Str, names,
 };
@@ -89,7 +90,22 @@ pub(super) fn update_volume(new: &PersistentVolume, old: &PersistentVolume, erro
 
 /// Validates a claim.
 pub(super) fn claim(claim: &PersistentVolumeClaim, errors: &mut Errors) {
-    claim_spec(&claim.spec, &Path::root().field("spec"), errors);
+    let root = Path::root();
+    claim_spec(&claim.spec, &root.field("spec"), errors);
+    let metadata = root.field("metadata");
+    settings(&claim.metadata.annotations, Setting::annotation, &metadata.field("annotations"), errors);
+}
+
+/// Validates the settings among the annotations of a claim, or among the parameters of a class.
+fn settings(values: &Map<Str>, name_of: fn(Setting) -> &'static str, path: &Path<'_>, errors: &mut Errors) {
+    for setting in Setting::ALL {
+        let name = name_of(setting);
+        if let Some(value) = values.get(name)
+            && let Err(error) = VolumeSettings::default().with(setting, value)
+        {
+            errors.ratcheting(|errors| errors.invalid(&path.key(name), value.as_str(), error.to_string()));
+        }
+    }
 }
 
 /// Validates the specification of a claim or of a claim template.
@@ -146,6 +162,7 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
     } else {
         errors.check_name(&provisioner, &class.provisioner, names::qualified_name(&class.provisioner.to_lowercase()));
     }
+    settings(&local_parameters(class), Setting::parameter, &root.field("parameters"), errors);
     if !class.reclaim_policy.is_empty() {
         errors.one_of(&root.field("reclaimPolicy"), &class.reclaim_policy, &["Delete", "Retain"]);
     }

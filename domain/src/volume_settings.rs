@@ -1,0 +1,194 @@
+//! The settings of a local volume: parameters of its StorageClass, which annotations of its claim override.
+
+use crate::{LOCAL_PROVISIONER, Map, PersistentVolumeClaim, StorageClass, Str, spans};
+use std::time::Duration;
+
+/// The shortest interval between rounds. Each round pauses the pod and writes to the store.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause that can be allowed. No pod expects to stand still for longer.
+const MAX_PAUSE: Duration = Duration::from_secs(600);
+
+/// The reaction to the loss of the node of a volume with a standby.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnNodeLoss {
+    /// The pods wait for the node, or for `steer volume promote`.
+    #[default]
+    Wait,
+    /// The standby becomes the volume, and the writes since its round are lost.
+    Promote,
+}
+
+/// The settings of one volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VolumeSettings {
+    /// Interval between the rounds to a standby on another node; `None`: the volume has no standby.
+    pub standby: Option<Duration>,
+    /// Longest time for which a round pauses the containers.
+    pub max_pause: Duration,
+    /// Reaction to the loss of the volume's node.
+    pub on_node_loss: OnNodeLoss,
+    /// Largest loss that an automatic promotion accepts; `None`: any.
+    pub max_loss: Option<Duration>,
+}
+
+impl Default for VolumeSettings {
+    fn default() -> Self {
+        let max_pause = Duration::from_secs(2);
+        VolumeSettings { standby: None, max_pause, on_node_loss: OnNodeLoss::Wait, max_loss: None }
+    }
+}
+
+/// One of the settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Setting {
+    /// [`VolumeSettings::standby`].
+    Standby,
+    /// [`VolumeSettings::max_pause`].
+    MaxPause,
+    /// [`VolumeSettings::on_node_loss`].
+    OnNodeLoss,
+    /// [`VolumeSettings::max_loss`].
+    MaxLoss,
+}
+
+/// A value that a setting does not accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidSetting {
+    /// A value of `standby`.
+    #[error("must be `off`, or an interval of at least 1s, such as 5m")]
+    Interval,
+    /// A value of `maxPause`.
+    #[error("must be a duration above 0 and up to 10m, such as 2s")]
+    Pause,
+    /// A value of `onNodeLoss`.
+    #[error("must be `wait` or `promote`")]
+    Reaction,
+    /// A value of `maxLoss`.
+    #[error("must be `any`, or a duration such as 10m")]
+    Loss,
+}
+
+impl Setting {
+    /// All settings.
+    pub const ALL: [Setting; 4] = [Setting::Standby, Setting::MaxPause, Setting::OnNodeLoss, Setting::MaxLoss];
+
+    /// Returns its name among the parameters of a class.
+    pub fn parameter(self) -> &'static str {
+        match self {
+            Setting::Standby => "standby",
+            Setting::MaxPause => "maxPause",
+            Setting::OnNodeLoss => "onNodeLoss",
+            Setting::MaxLoss => "maxLoss",
+        }
+    }
+
+    /// Returns its name among the annotations of a claim.
+    pub fn annotation(self) -> &'static str {
+        match self {
+            Setting::Standby => "steersman.io/standby",
+            Setting::MaxPause => "steersman.io/max-pause",
+            Setting::OnNodeLoss => "steersman.io/on-node-loss",
+            Setting::MaxLoss => "steersman.io/max-loss",
+        }
+    }
+}
+
+/// Returns the parameters of a class whose volumes are directories of nodes. Those of other classes belong to their
+/// provisioners.
+pub fn local_parameters(class: &StorageClass) -> Map<Str> {
+    if class.provisioner == LOCAL_PROVISIONER { class.extra.parse("parameters") } else { Map::new() }
+}
+
+impl VolumeSettings {
+    /// Returns the settings of a claim with this class. Invalid values, which only an earlier release has accepted, do
+    /// not count.
+    pub fn of(claim: &PersistentVolumeClaim, class: Option<&StorageClass>) -> Self {
+        let parameters = class.map(local_parameters).unwrap_or_default();
+        let mut settings = VolumeSettings::default();
+        for setting in Setting::ALL {
+            let values = [parameters.get(setting.parameter()), claim.metadata.annotations.get(setting.annotation())];
+            for value in values.into_iter().flatten() {
+                settings = settings.with(setting, value).unwrap_or(settings);
+            }
+        }
+        settings
+    }
+
+    /// Returns the settings with another value for one of them.
+    ///
+    /// # Errors
+    /// If the setting does not accept the value.
+    pub fn with(mut self, setting: Setting, value: &str) -> Result<Self, InvalidSetting> {
+        let duration = spans::read(value).ok();
+        match (setting, value) {
+            (Setting::Standby, "off") => self.standby = None,
+            (Setting::Standby, _) => {
+                let interval = duration.filter(|interval| *interval >= MIN_INTERVAL);
+                self.standby = Some(interval.ok_or(InvalidSetting::Interval)?);
+            }
+            (Setting::MaxPause, _) => {
+                let pause = duration.filter(|pause| !pause.is_zero() && *pause <= MAX_PAUSE);
+                self.max_pause = pause.ok_or(InvalidSetting::Pause)?;
+            }
+            (Setting::OnNodeLoss, "wait") => self.on_node_loss = OnNodeLoss::Wait,
+            (Setting::OnNodeLoss, "promote") => self.on_node_loss = OnNodeLoss::Promote,
+            (Setting::OnNodeLoss, _) => return Err(InvalidSetting::Reaction),
+            (Setting::MaxLoss, "any") => self.max_loss = None,
+            (Setting::MaxLoss, _) => self.max_loss = Some(duration.ok_or(InvalidSetting::Loss)?),
+        }
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn settings(provisioner: &str, annotations: Value) -> VolumeSettings {
+        let parameters = json!({"standby": "5m", "maxPause": "1s", "onNodeLoss": "promote", "maxLoss": "10m"});
+        let class: StorageClass =
+            serde_json::from_value(json!({"provisioner": provisioner, "parameters": parameters})).expect("a class");
+        let claim: PersistentVolumeClaim =
+            serde_json::from_value(json!({"metadata": {"annotations": annotations}})).expect("a claim");
+        VolumeSettings::of(&claim, Some(&class))
+    }
+
+    #[test]
+    fn annotations_override_parameters() {
+        let of_class = VolumeSettings {
+            standby: Some(Duration::from_secs(300)),
+            max_pause: Duration::from_secs(1),
+            on_node_loss: OnNodeLoss::Promote,
+            max_loss: Some(Duration::from_secs(600)),
+        };
+        assert_eq!(settings(LOCAL_PROVISIONER, json!({})), of_class);
+        let defaults = json!({"steersman.io/standby": "off", "steersman.io/max-pause": "2s",
+            "steersman.io/on-node-loss": "wait", "steersman.io/max-loss": "any"});
+        assert_eq!(settings(LOCAL_PROVISIONER, defaults), VolumeSettings::default());
+        assert_eq!(settings(LOCAL_PROVISIONER, json!({"steersman.io/standby": "soon"})), of_class);
+    }
+
+    #[test]
+    fn parameters_of_other_provisioners_do_not_count() {
+        assert_eq!(settings("example.com/disk", json!({})), VolumeSettings::default());
+    }
+
+    #[test]
+    fn invalid_values_are_rejected() {
+        for (setting, value, expected) in [
+            (Setting::Standby, "true", InvalidSetting::Interval),
+            (Setting::Standby, "500ms", InvalidSetting::Interval),
+            (Setting::MaxPause, "0", InvalidSetting::Pause),
+            (Setting::MaxPause, "1h", InvalidSetting::Pause),
+            (Setting::OnNodeLoss, "Promote", InvalidSetting::Reaction),
+            (Setting::MaxLoss, "", InvalidSetting::Loss),
+        ] {
+            assert_eq!(VolumeSettings::default().with(setting, value), Err(expected), "{value}");
+        }
+    }
+}
