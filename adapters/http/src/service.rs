@@ -125,6 +125,9 @@ impl Shared {
         let api = server.api();
         let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
         api.set_token_signer(tokens.clone());
+        if let Some(peers) = &config.peers {
+            api.set_other_servers(peers.clone());
+        }
         let (stop, _) = watch::channel(false);
         Shared {
             server,

@@ -1,12 +1,13 @@
 //! Opens streams into one pod: through this server, or the one that its node is connected to.
 
+use crate::client::peers::Peers;
 use crate::node::stream_link::LinkBuilder;
 use crate::service::ApiService;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, StreamInput, StreamRequest, StreamSender, StreamTarget};
 use steersman_domain::{Key, Kind, PersistentVolume, Pod, Str, Uid};
-use steersman_driver::api::streams::node_of;
+use steersman_driver::api::streams::{OtherServers, node_of};
 use tokio::sync::mpsc;
 
 /// Timeout for another server to accept a link.
@@ -65,24 +66,25 @@ impl Dialer {
 
     pub(crate) async fn open(&self, target: StreamTarget) -> Result<PodStream, ApiError> {
         let request = StreamRequest { pod: self.uid.clone(), target };
-        let (unavailable, peers) =
-            match (self.service.api().open_stream(&self.node, &self.key, &request).await, &self.service.config().peers)
-            {
-                (Err(error @ ApiError::Unavailable(_)), Some(peers)) => (error, peers),
-                (result, _) => return result,
-            };
-        let path = format!("/apis/steersman.io/v1/nodes/{}/podstreams", self.node);
-        for peer in peers.others().await {
+        self.service.api().dial(&self.node, &self.key, &request).await
+    }
+}
+
+#[async_trait::async_trait]
+impl OtherServers for Peers {
+    async fn relay(&self, node: &str, key: &Key, request: &StreamRequest) -> Option<Result<PodStream, ApiError>> {
+        let path = format!("/apis/steersman.io/v1/nodes/{node}/podstreams");
+        for peer in self.others().await {
             let (link, body) = LinkBuilder::new();
             let Ok(Ok(body)) = tokio::time::timeout(PEER_TIMEOUT, peer.open_stream(&path, body)).await else {
                 continue;
             };
-            match link.connect(body).open(&self.key, &request).await {
+            match link.connect(body).open(key, request).await {
                 Err(ApiError::Unavailable(_)) => {}
-                result => return result,
+                result => return Some(result),
             }
         }
-        Err(unavailable)
+        None
     }
 }
 

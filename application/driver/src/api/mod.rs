@@ -92,6 +92,7 @@ pub struct Api {
     pub(crate) explainer: RwLock<Option<Arc<dyn Explainer>>>,
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
     token_signer: OnceLock<Arc<dyn TokenSigner>>,
+    other_servers: OnceLock<Arc<dyn streams::OtherServers>>,
     pub(crate) admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
@@ -152,6 +153,7 @@ impl Api {
             explainer: RwLock::new(None),
             field_tracker: OnceLock::new(),
             token_signer: OnceLock::new(),
+            other_servers: OnceLock::new(),
             admission_hook: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
