@@ -3,7 +3,7 @@
 use super::container::port_or_name;
 use super::meta;
 use super::path::{Errors, Path};
-use crate::{EndpointPort, EndpointSlice, Endpoints, Service, ServicePort, names};
+use crate::{EndpointPort, EndpointSlice, Endpoints, Service, ServicePort, Str, names};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
@@ -55,6 +55,18 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
     addresses(service, &path, errors);
     errors.ratcheting(|errors| external_addresses(service, &path.field("externalIPs"), errors));
     errors.ratcheting(|errors| traffic_policies(service, &path, errors));
+    errors.ratcheting(|errors| family_policy(service, &path, errors));
+}
+
+/// Rejects a Service that cannot work with IPv4 alone.
+fn family_policy(service: &Service, path: &Path<'_>, errors: &mut Errors) {
+    // Such a Service has no address of its own, and its owner writes its endpoints.
+    let is_only_a_name = service.is_headless() && service.spec.selector.is_empty();
+    let policy: Str = service.spec.extra.parse("ipFamilyPolicy");
+    if policy == "RequireDualStack" && !is_only_a_name && service.external_name().is_none() {
+        let detail = "this cluster is not configured for dual-stack services";
+        errors.invalid(&path.field("ipFamilyPolicy"), policy.as_str(), detail);
+    }
 }
 
 fn traffic_policies(service: &Service, path: &Path<'_>, errors: &mut Errors) {

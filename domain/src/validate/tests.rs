@@ -295,6 +295,21 @@ fn services() {
 }
 
 #[test]
+fn a_service_cannot_require_two_families() {
+    let policy = |policy: &str| json!({"spec": {"ipFamilyPolicy": policy}});
+    let refusal = "spec.ipFamilyPolicy: Invalid value: \"RequireDualStack\": this cluster is not configured for dual";
+    assert_invalid(Kind::Service, policy("RequireDualStack"), refusal);
+    check_update(Kind::Service, policy("SingleStack"), policy("RequireDualStack"), Some(refusal));
+    check_update(Kind::Service, policy("SingleStack"), policy("PreferDualStack"), None);
+    // An earlier release has stored this Service.
+    check_update(Kind::Service, policy("RequireDualStack"), json!({"metadata": {"labels": {"a": "b"}}}), None);
+    let headless = json!({"spec": {"clusterIP": "None"}});
+    check_update(Kind::Service, headless.clone(), policy("RequireDualStack"), None);
+    let selecting = json!({"spec": {"ipFamilyPolicy": "RequireDualStack", "selector": {"app": "web"}}});
+    check_update(Kind::Service, headless, selecting, Some(refusal));
+}
+
+#[test]
 fn placement() {
     let required = |kind: &str, term: Value| json!({"spec": {"affinity": {(kind): {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}});
     let spread = |constraint: Value| {
