@@ -4,7 +4,7 @@ use super::messages::{before, mentions};
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, Key, Kind, Pod, Resource as _};
+use steersman_domain::{Condition, Key, Kind, Pod, Resource as _, Time};
 
 impl View<'_> {
     pub(super) fn placement(&self, pod: &Pod) -> Vec<Finding> {
@@ -59,6 +59,9 @@ impl View<'_> {
         // After the reasons, kube-scheduler goes on to report its attempts to make room. That part names no cause.
         let message = before(before(&refusal.message, " no new claims"), " preemption:");
         let mut findings = self.claims_of(pod);
+        if findings.is_empty() && mentions(message, &["to provision a volume"]) {
+            return Vec::from_iter(self.awaits_provisioner(pod, message, since));
+        }
         if findings.is_empty() {
             if self.may_fit_soon(pod, message) && !self.is_older(since, GRACE * 2) {
                 return Vec::new();
@@ -67,6 +70,17 @@ impl View<'_> {
         }
         let evidence = format!("scheduler: {message}");
         findings.into_iter().map(|finding| finding.evidence(&evidence).since(since)).collect()
+    }
+
+    /// Explains a pod that fits on a node, and waits for its volume there. `message` is that of the scheduler.
+    fn awaits_provisioner(&self, pod: &Pod, message: &str, since: Option<Time>) -> Option<Finding> {
+        if !self.is_older(since, GRACE) && !self.is_subject(&pod.key()) {
+            return None;
+        }
+        let finding = self
+            .of_pod(pod, "NoProvisioner", format!("a pod is {message}"), &["volumes"])
+            .remedy("If that takes longer than usual, check that this provisioner is installed and runs.");
+        Some(finding.since(since).warning_if(!self.is_older(since, GRACE * 2)))
     }
 
     /// Returns whether something is under way that may let a pod fit: a preemption, the binding of a claim, or the end
