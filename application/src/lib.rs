@@ -26,6 +26,8 @@
 #[doc(hidden)]
 pub mod authority;
 pub mod autoscaling;
+#[doc(hidden)]
+pub mod claims;
 pub mod client;
 pub mod controllers;
 mod deprecated;

@@ -1,5 +1,6 @@
 //! Binds claims to volumes: builds the changed claim and volume objects.
 
+use crate::claims::source::local_source;
 use steersman_domain::{
     Kind, LOCAL_PROVISIONER, LabelSelectorRequirement, LocalVolumeSource, Node, NodeSelector, NodeSelectorTerm,
     ObjectReference, PROVISIONED_BY, PersistentVolume, PersistentVolumeClaim, StorageClass, Str, VOLUME_NODE,
@@ -34,7 +35,11 @@ impl ProvisioningMethod {
     /// Returns how to provision a volume of the class for the claim. `node` is the node that needs
     /// it, if that matters. `None`: impossible there.
     pub fn of(claim: &PersistentVolumeClaim, class: &StorageClass, node: Option<&Node>) -> Option<Self> {
-        if class.provisioner == LOCAL_PROVISIONER {
+        if local_source(claim, class).is_some() {
+            return None;
+        }
+        // A populator is asked like an external provisioner. It fills a claim of its own, and hands the volume over.
+        if class.provisioner == LOCAL_PROVISIONER && claim.spec.source().is_none() {
             let node = node.filter(|node| is_possible(claim, class, node))?;
             return Some(ProvisioningMethod::Made(Box::new(local_volume(claim, class, node)?)));
         }

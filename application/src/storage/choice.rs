@@ -30,7 +30,8 @@ impl MatchingVolumes {
     ) -> Self {
         let prebound: Vec<&Arc<PersistentVolume>> =
             volumes.clone().filter(|v| v.is_for(claim) && v.lacks(claim).is_none()).collect();
-        if !prebound.is_empty() {
+        // An available volume does not have the data that a claim with a source asks for.
+        if !prebound.is_empty() || claim.spec.source().is_some() {
             return MatchingVolumes::sorted(prebound);
         }
         // Validation has rejected invalid selectors.

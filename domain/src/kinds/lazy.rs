@@ -1,6 +1,7 @@
 //! Fields with an effect that are no members of their structs. Released structs cannot grow, and few
 //! objects have these fields, so they stay in `extra` and are parsed on demand.
 
+use super::data_source::DataSource;
 use super::resize::ResizePolicy;
 use super::restarts::RestartRule;
 use crate::{
@@ -94,6 +95,8 @@ lazy! {
     }
     PersistentVolumeClaimSpec {
         pub volume_attributes_class_name: Str = "volumeAttributesClassName",
+        pub(crate) data_source: Option<DataSource> = "dataSource",
+        pub(crate) data_source_ref: Option<DataSource> = "dataSourceRef",
     }
 }
 

@@ -124,6 +124,11 @@ pub(super) fn claim_spec(spec: &PersistentVolumeClaimSpec, path: &Path<'_>, erro
     if !spec.volume_name.is_empty() {
         errors.check_name(&path.field("volumeName"), &spec.volume_name, names::subdomain(&spec.volume_name));
     }
+    if let (Some(one), Some(other)) = (spec.data_source(), spec.data_source_ref())
+        && (one.group() != other.group() || one.kind != other.kind || one.name != other.name)
+    {
+        errors.ratcheting(|errors| errors.invalid(path, "dataSource", "must match dataSourceRef"));
+    }
 }
 
 /// Validates changes to a claim: a volume and a class can be set once, and the size can grow.

@@ -2,6 +2,7 @@
 
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
+use steersman_application::claims::source::{SourceError, creator, local_source};
 use steersman_domain::meta::condition;
 use steersman_domain::{
     Key, Kind, Node, NodeSelector, PersistentVolume, PersistentVolumeClaim, Resource as _, StorageClass, Time,
@@ -114,6 +115,11 @@ impl View<'_> {
         }
         let meta = &claim.metadata;
         let class = self.get::<StorageClass>("", claim.class());
+        if let Some(source) = class.and_then(|class| local_source(claim, class)) {
+            let error = SourceError::Unsupported(source);
+            let cause = format!("its volume cannot be created: {error}");
+            return Some(Finding::error(&claim.key(), "DataSource", cause).remedy(error.remedy()));
+        }
         let mut needed_since = meta.creation_timestamp;
         if class.is_some_and(StorageClass::waits_for_consumer) {
             // Such a claim gets its volume only when a pod uses it, or a node is selected. Until then, nothing is wrong.
@@ -150,6 +156,11 @@ impl View<'_> {
         if waits_for_scheduler || !self.is_older(since, GRACE * 2) {
             return None;
         }
+        if claim.spec.source().is_some_and(|source| source.has_populator()) {
+            let cause = format!("{} has not created its volume in {}", creator(claim, class), self.age(since));
+            let remedy = "Check that the source exists, and that its controller runs. Large data takes a while.";
+            return Some(Finding::error(&key, "NoPopulator", cause).remedy(remedy));
+        }
         let cause = format!("the provisioner {} has not created its volume in {}", class.provisioner, self.age(since));
         Some(Finding::error(&key, "NoProvisioner", cause).remedy("Check that this provisioner is installed and runs."))
     }
@@ -158,6 +169,13 @@ impl View<'_> {
     fn no_free_volume(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
         let key = claim.key();
         let mut free = self.all::<PersistentVolume>("");
+        if let Some(source) = claim.spec.source()
+            && !free.iter().any(|volume| volume.is_for(claim))
+        {
+            let cause = format!("it asks for the data of {source}, and has no provisioner that could copy it");
+            let remedy = "Use a class with a provisioner, or reserve a volume with that data by its claimRef.";
+            return Some(Finding::error(&key, "DataSource", cause).remedy(remedy));
+        }
         free.retain(|volume| volume.spec.claim_ref.is_none() || volume.is_for(claim));
         if free.iter().any(|volume| volume.lacks(claim).is_none()) {
             return None;

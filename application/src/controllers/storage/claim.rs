@@ -1,6 +1,7 @@
 //! Reconciles a persistent volume claim.
 
 use super::{Storage, note};
+use crate::claims::source::{SourceError, creator, local_source};
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
@@ -125,6 +126,13 @@ impl Storage {
         let class = snapshot.get::<StorageClass>("", claim.class());
         let prebound = snapshot.volumes_of(&meta.namespace, &meta.name);
         let suitable = MatchingVolumes::of(claim, prebound.chain(snapshot.volumes_of("", "")));
+        if suitable.is_empty()
+            && let Some(class) = class
+            && let Some(source) = local_source(claim, class)
+        {
+            let message = SourceError::Unsupported(source).to_string();
+            return self.record_event(claim, true, "ProvisioningFailed", message, outcome);
+        }
         let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
         let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
         if waits
@@ -223,7 +231,7 @@ impl Storage {
                     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system \
                      administrator. If volume creation is delayed, please verify that the provisioner is running and \
                      correctly registered.",
-                    class.provisioner
+                    creator(claim, class)
                 );
                 self.record_event(claim, false, "ExternalProvisioning", message, outcome);
             }
@@ -250,6 +258,9 @@ impl Storage {
 
 /// Returns why the available volumes do not suit a claim.
 fn mismatch_reasons(snapshot: &Snapshot, claim: &Claim) -> String {
+    if let Some(source) = claim.spec.source() {
+        return format!(" (only a volume that is reserved for the claim can have the data of {source})");
+    }
     let free = snapshot.volumes_of("", "");
     let lacking = free.filter_map(|v| Some(format!("{} {}", v.metadata.name, v.lacks(claim)?)));
     let named: Vec<String> = lacking.take(MAX_NAMED_VOLUMES).collect();

@@ -1,5 +1,7 @@
 //! Claims and volumes from creation to deletion.
 
+mod sources;
+
 use super::*;
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::garbage::cluster::{Cluster, running_pod};

@@ -3,6 +3,7 @@
 //! claims do not use it.
 
 use super::node_info::NodeInfo;
+use crate::claims::source::{creator, local_source};
 use crate::client::{Part, Write};
 use crate::storage::{MatchingVolumes, ProvisioningMethod, VolumeTopology, bound, is_possible, is_settled, taken};
 use std::collections::BTreeMap;
@@ -217,8 +218,8 @@ impl Volumes {
                         (Write::Create(Object::PersistentVolume(Arc::new(*volume))), name)
                     }
                     ProvisioningMethod::Asked(annotated) => {
-                        let description =
-                            format!("{} to provision a volume for claim {}", pending.class.provisioner, pending.key.1);
+                        let creator = creator(claim, pending.class);
+                        let description = format!("{creator} to provision a volume for claim {}", pending.key.1);
                         let write = Write::Update(Object::PersistentVolumeClaim(Arc::new(*annotated)), Part::Main);
                         writes.asked.insert(pending.key.clone(), (write, description));
                         continue;
@@ -235,7 +236,7 @@ impl Volumes {
     /// is of another kind.
     fn pending_claim<'a>(&'a self, key: ClaimKey, claim: &'a Arc<PersistentVolumeClaim>) -> Option<PendingClaim<'a>> {
         let class = self.classes.get(claim.class()).filter(|class| class.waits_for_consumer())?;
-        let needs_volume = claim.spec.volume_name.is_empty();
+        let needs_volume = claim.spec.volume_name.is_empty() && local_source(claim, class).is_none();
         needs_volume.then(|| PendingClaim {
             suitable: MatchingVolumes::of(claim, self.unbound.values()),
             key,

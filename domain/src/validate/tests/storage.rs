@@ -49,6 +49,11 @@ fn claims() {
             json!({"resources": {"requests": {"storage": "-1"}}}),
             "spec.resources.requests[storage]: Invalid value: \"-1\"",
         ),
+        (
+            json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "a"},
+                "dataSourceRef": {"kind": "PersistentVolumeClaim", "name": "b"}}),
+            "spec: Invalid value: \"dataSource\": must match dataSourceRef",
+        ),
         (json!({"storageClassName": "A_b"}), "spec.storageClassName: Invalid value: \"A_b\""),
         (
             json!({"selector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}),

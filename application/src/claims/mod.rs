@@ -1,0 +1,3 @@
+//! Decisions about the content of claims, which controllers, node agents and the diagnosis share.
+
+pub mod source;
