@@ -1,6 +1,7 @@
 //! Port for the directories of persistent volumes on a node.
 
-use super::{PodStream, RuntimeError};
+use super::{PodStream, Round, RoundRequest, RuntimeError, Standby};
+use crate::Time;
 use std::path::Path;
 
 /// Directories on a node that outlive pods, agents and restarts. Each is created once and only
@@ -8,6 +9,7 @@ use std::path::Path;
 ///
 /// A name is a single path segment (letters, digits, `-`, `_` and `.`, not starting with a dot).
 /// Other names fail with [`RuntimeError::Refused`], so that nothing outside the root is accessed.
+/// A [`Standby`] has such a name too, which may be that of a volume.
 /// All calls are idempotent. Dropping a future leaves the outcome unknown.
 #[async_trait::async_trait]
 pub trait VolumeDirectories: Send + Sync {
@@ -37,6 +39,54 @@ pub trait VolumeDirectories: Send + Sync {
     /// Opens a stream whose input is such an archive. Only a whole one replaces the directory, and
     /// the former directory stays under another name. The default refuses.
     async fn unpack(&self, _name: &str) -> Result<PodStream, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Begins a round to the stream that [`Self::receive_round`] has opened, on this node or on another one. The default
+    /// refuses.
+    async fn begin_round(&self, _request: &RoundRequest, _standby: PodStream) -> Result<Box<dyn Round>, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Opens the stream that receives one round into a standby, which is created if it is missing. The stream ends with 0
+    /// once the standby shows the round. Other changes of that standby wait for the end. The default refuses.
+    async fn receive_round(&self, _standby: &str) -> Result<PodStream, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Returns a standby, or `None` if it shows no moment. It first completes a round that is stored but not yet applied,
+    /// as after a crash. The default has none.
+    async fn standby(&self, _name: &str) -> Result<Option<Standby>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Returns the names of all standbys in order, including those that show no moment. The default has none.
+    async fn standbys(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`Self::pack`], for a standby. The default refuses.
+    async fn pack_standby(&self, _name: &str) -> Result<PodStream, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Removes a standby; succeeds if it does not exist.
+    async fn remove_standby(&self, _name: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// Turns a standby into the directory of a volume. A former directory of that volume stays under another name. Fails
+    /// if the standby shows no moment.
+    ///
+    /// The standby then shows none, but keeps its generation, and a repeated call succeeds, until the standby is removed
+    /// or receives a round. The default refuses.
+    async fn promote(&self, _standby: &str, _volume: &str) -> Result<(), RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Turns the directory of a volume into a standby that shows the given moment, and replaces any standby of that name.
+    /// No pod may use the volume. The default refuses.
+    async fn demote(&self, _volume: &str, _standby: &str, _generation: u64, _at: Time) -> Result<(), RuntimeError> {
         Err(without_files())
     }
 }

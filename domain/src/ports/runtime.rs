@@ -309,6 +309,19 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.resize_container(pod, name, limits).await
     }
 
+    /// Pauses all running containers of a pod, and returns once they stand still. Commands and new containers wait for
+    /// the end of the pause. The runtime ends the pause by itself after `limit`, even if the caller no longer exists.
+    /// Fails with [`RuntimeError::NotFound`] if no container runs. The default implementation refuses.
+    async fn pause_pod(&self, _pod: &Uid, _limit: Duration) -> Result<(), RuntimeError> {
+        let handler = self.handler();
+        Err(RuntimeError::Refused(format!("the runtime {handler} cannot pause pods")))
+    }
+
+    /// Ends the pause of a pod. Returns whether the last pause has lasted until this call. The default is false.
+    async fn resume_pod(&self, _pod: &Uid) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
     /// Stops a container. It sends SIGTERM, and repeats it to processes that outlive the first one.
     /// After `grace`, or immediately if zero, it sends SIGKILL to all remaining processes. Returns
     /// the exit state once all processes have ended. A second call with a shorter grace period

@@ -47,6 +47,7 @@ where
     Suite { runtime: &*open().await, clock, programs }.check_release().await;
     Suite { runtime: &*open().await, clock, programs }.check_reset().await;
     Suite { runtime: &*open().await, clock, programs }.check_deadline().await;
+    Suite { runtime: &*open().await, clock, programs }.check_pause().await;
     Suite { runtime: &*open().await, clock, programs }.check_image_volume().await;
 }
 
@@ -242,6 +243,29 @@ impl Suite<'_> {
         assert!(sandbox.containers.is_empty(), "nothing has run in the new sandbox: {sandbox:?}");
         self.start(&self.programs.stays, "a", 1).await.expect("it starts in the new sandbox");
         self.runtime.remove_sandbox(&"a".into()).await.expect("it is removed");
+    }
+
+    /// A runtime may refuse all pauses.
+    async fn check_pause(&self) {
+        let pod = Uid::from("a");
+        let long = Duration::from_secs(600);
+        self.run_sandbox("a").await;
+        let early = self.runtime.pause_pod(&pod, long).await;
+        assert!(early.is_err(), "a pod without a running container is not paused");
+        self.start(&self.programs.stays, "a", 0).await.expect("it starts");
+        match wait_for(self.clock, "the start of a pause", self.runtime.pause_pod(&pod, long)).await {
+            Err(RuntimeError::Refused(_)) => {}
+            paused => {
+                paused.expect("the pod is paused");
+                assert_eq!(self.runtime.resume_pod(&pod).await, Ok(true), "the pause has lasted");
+                let short = Duration::from_millis(10);
+                // On a busy machine the limit may pass before the container stands still.
+                let _may_fail = self.runtime.pause_pod(&pod, short).await;
+                self.clock.sleep(short * 2).await;
+            }
+        }
+        assert_eq!(self.runtime.resume_pod(&pod).await, Ok(false), "a pause ends at its limit");
+        self.runtime.remove_sandbox(&pod).await.expect("it is removed");
     }
 
     async fn check_deadline(&self) {

@@ -331,6 +331,14 @@ impl Runtime for MailboxRuntime {
         self.0.inner.memory_usage(pod).await
     }
 
+    async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {
+        self.0.inner.pause_pod(pod, limit).await
+    }
+
+    async fn resume_pod(&self, pod: &Uid) -> Result<bool, RuntimeError> {
+        self.0.inner.resume_pod(pod).await
+    }
+
     async fn resize_container(&self, pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError> {
         self.0.inner.resize_container(pod, name, limits).await
     }

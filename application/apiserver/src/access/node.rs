@@ -100,6 +100,8 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
             }
         }
         Some(Kind::Event) if matches!(attrs.verb, "create" | "update" | "patch") => Verdict::Allowed,
+        // A class limits the pauses of its volumes.
+        Some(Kind::StorageClass) if attrs.verb == "get" => Verdict::Allowed,
         Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if is_read && attrs.subresource.is_empty() => {
             Verdict::Allowed
         }

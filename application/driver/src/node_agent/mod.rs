@@ -26,10 +26,12 @@ mod logs;
 mod node;
 mod panic_monitor;
 mod parts;
+mod pauses;
 mod pods;
 mod ports;
 mod probes;
 mod registry;
+mod rounds;
 mod shared;
 mod shared_status;
 mod source_watches;
@@ -211,6 +213,8 @@ impl Agent {
             authorities: watch::Sender::default(),
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),
+            pauses: Arc::default(),
+            leftover_standbys: tokio::sync::OnceCell::new(),
             client,
             clock,
             spawner,
@@ -259,7 +263,12 @@ impl Agent {
         let writer = shared.spawner.spawn("agent-writer", Box::pin(writes));
         let node = shared.spawner.spawn("agent-node", Box::pin(node::run(Arc::clone(shared))));
         let directories = shared.directories.clone().map(|directories| {
-            shared.spawner.spawn("agent-directories", Box::pin(directories.run(shared.registry.clone())))
+            let agent = Arc::clone(shared);
+            let task = async move {
+                rounds::remove_leftovers(&agent).await;
+                directories.run(agent.registry.clone()).await;
+            };
+            shared.spawner.spawn("agent-directories", Box::pin(task))
         });
         let collect =
             |store| shared.spawner.spawn("agent-images", Box::pin(image_collection::run(shared.clone(), store)));

@@ -14,6 +14,10 @@ use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{HealthAction, HealthCheck, Runtime, Unhealthy};
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Time, Uid};
 
+/// Maximum number of times that pauses make one probe start over. Without a limit, rounds that follow each other faster
+/// than the probe's timeout would hide a container that hangs.
+const MAX_INTERRUPTIONS: u32 = 5;
+
 /// Parameters of a probe task.
 pub(super) struct ProbeTask {
     pub(super) runtime: Arc<dyn Runtime>,
@@ -58,7 +62,7 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
     loop {
         let due = clock.monotonic() + probe.period();
         let outcome = match &action {
-            Ok(action) => run_probe(&**monitor, &check(action), &*clock).await,
+            Ok(action) => run_between_pauses(&context, &**monitor, &check(action)).await,
             Err(reason) => Ok(Err(Unhealthy(reason.clone()))),
         };
         match outcome {
@@ -100,6 +104,25 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
 fn initial_offset(period: Duration, pod: &Uid, container: &str, kind: ProbeKind) -> Duration {
     let number = fnv64(&[pod.as_str(), container, kind.name()]);
     period / 1000 * u32::try_from(number % 1000).unwrap_or(0)
+}
+
+/// Runs a probe while its pod is not paused. A pause says nothing about the health of a container, so a probe that it
+/// interrupts is repeated.
+async fn run_between_pauses(
+    context: &Context,
+    monitor: &dyn HealthMonitor,
+    check: &HealthCheck,
+) -> Result<Result<(), Unhealthy>, Panic> {
+    let pauses = &context.shared.pauses;
+    let mut interruptions = 0;
+    loop {
+        pauses.wait_until_resumed(&context.pod).await;
+        tokio::select! {
+            biased;
+            outcome = run_probe(monitor, check, &*context.shared.clock) => return outcome,
+            () = pauses.wait_until_paused(&context.pod), if interruptions < MAX_INTERRUPTIONS => interruptions += 1,
+        }
+    }
 }
 
 /// Runs a probe once, within its timeout.

@@ -6,6 +6,7 @@ use super::config::AgentConfig;
 use super::disk_state::DiskState;
 use super::events::EventRecord;
 use super::lease_fence::LeaseFence;
+use super::pauses::Pauses;
 use super::registry::Registry;
 use super::source_watches::SourceWatches;
 use super::statistics::DiskScan;
@@ -22,7 +23,7 @@ use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::ports::{Clock, Entropy, HealthMonitor, MetricsSource, Runtime};
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Pod, Str};
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 
 /// Runtimes by handler.
 pub(super) type Runtimes = BTreeMap<&'static str, Arc<dyn Runtime>>;
@@ -55,6 +56,9 @@ pub(super) struct Shared {
     pub(super) authorities: watch::Sender<Option<Str>>,
     pub(super) fence: LeaseFence,
     pub(super) pressure: watch::Sender<Pressure>,
+    pub(super) pauses: Arc<Pauses>,
+    /// Set once the temporary standbys of earlier agents are removed.
+    pub(super) leftover_standbys: OnceCell<()>,
 }
 
 impl Shared {

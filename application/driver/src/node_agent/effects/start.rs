@@ -74,7 +74,10 @@ pub(in crate::node_agent) async fn start(
         context.shared.clock.sleep(RETRY_INTERVAL).await;
         return context.inbox.push(Observation::SandboxLost { message });
     }
-    let record = match guarded(runtime.start_container_with(&spec, &options)).await {
+    let permit = shared.pauses.permit_start(&context.pod).await;
+    let started = guarded(runtime.start_container_with(&spec, &options)).await;
+    drop(permit);
+    let record = match started {
         Ok(record) => record,
         Err(error @ RuntimeError::NotFound(_)) => {
             return context.inbox.push(Observation::SandboxLost { message: error.to_string() });

@@ -1,15 +1,18 @@
-//! Simulated directories for the claims of simulated pods: only names, without content.
+//! Simulated directories for the claims of simulated pods: names, each with a text in place of files.
 
-use std::collections::BTreeSet;
+use super::standbys::{Disk, Files, Moment, SimulatedRound, StandbyState};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use steersman_domain::ports::{RuntimeError, VolumeDirectories, is_directory_name};
+use std::sync::MutexGuard;
+use steersman_domain::Time;
+use steersman_domain::ports::{
+    PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, is_directory_name,
+};
 
 /// Simulated directories below a root that need not exist.
 #[derive(Debug)]
 pub struct SimulatedDirectories {
     root: PathBuf,
-    names: Mutex<BTreeSet<String>>,
+    disk: Disk,
     /// True if unknown directories count as existing.
     assume_exists: bool,
 }
@@ -17,7 +20,7 @@ pub struct SimulatedDirectories {
 impl SimulatedDirectories {
     /// Creates an empty set. The root need not exist.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        SimulatedDirectories { root: root.into(), names: Mutex::default(), assume_exists: false }
+        SimulatedDirectories { root: root.into(), disk: Disk::default(), assume_exists: false }
     }
 
     /// Treats every directory as existing. Those of an earlier process are unknown, and since they
@@ -27,13 +30,44 @@ impl SimulatedDirectories {
         SimulatedDirectories { assume_exists: true, ..self }
     }
 
-    /// Returns the existing names; an error if `name` is invalid.
-    fn names(&self, name: &str) -> Result<MutexGuard<'_, BTreeSet<String>>, RuntimeError> {
-        if !is_directory_name(name) {
-            return Err(RuntimeError::Refused(format!("invalid directory name for a claim: {name:?}")));
+    /// Replaces the content of a directory, as a pod would. Returns whether the directory exists.
+    #[doc(hidden)]
+    pub fn write(&self, name: &str, content: &str) -> bool {
+        let mut files = self.disk.lock();
+        let exists = files.volumes.contains_key(name) || self.assume_exists;
+        if exists {
+            files.volumes.insert(name.to_owned(), content.to_owned());
         }
-        Ok(self.names.lock().unwrap_or_else(PoisonError::into_inner))
+        exists
     }
+
+    /// Returns the content of a directory.
+    #[doc(hidden)]
+    pub fn read(&self, name: &str) -> Option<String> {
+        self.disk.lock().volumes.get(name).cloned()
+    }
+
+    /// Returns the content of a standby that shows a moment.
+    #[doc(hidden)]
+    pub fn read_standby(&self, name: &str) -> Option<String> {
+        match self.disk.lock().standbys.get(name) {
+            Some(StandbyState::Shows(moment)) => Some(moment.content.clone()),
+            _ => None,
+        }
+    }
+
+    /// Returns the files; an error if `name` is invalid.
+    fn files(&self, name: &str) -> Result<MutexGuard<'_, Files>, RuntimeError> {
+        check_name(name)?;
+        Ok(self.disk.lock())
+    }
+}
+
+fn check_name(name: &str) -> Result<(), RuntimeError> {
+    if !is_directory_name(name) {
+        return Err(RuntimeError::Refused(format!("invalid directory name for a claim: {name:?}")));
+    }
+    Ok(())
 }
 
 #[async_trait::async_trait]
@@ -43,16 +77,77 @@ impl VolumeDirectories for SimulatedDirectories {
     }
 
     async fn exists(&self, name: &str) -> Result<bool, RuntimeError> {
-        Ok(self.names(name)?.contains(name) || self.assume_exists)
+        Ok(self.files(name)?.volumes.contains_key(name) || self.assume_exists)
     }
 
     async fn make(&self, name: &str) -> Result<(), RuntimeError> {
-        self.names(name)?.insert(name.to_owned());
+        self.files(name)?.volumes.entry(name.to_owned()).or_default();
         Ok(())
     }
 
     async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
-        self.names(name)?.remove(name);
+        self.files(name)?.volumes.remove(name);
+        Ok(())
+    }
+
+    async fn begin_round(&self, request: &RoundRequest, standby: PodStream) -> Result<Box<dyn Round>, RuntimeError> {
+        check_name(&request.volume)?;
+        Ok(Box::new(SimulatedRound {
+            disk: self.disk.clone(),
+            request: request.clone(),
+            standby,
+            assume_exists: self.assume_exists,
+            content: String::new(),
+        }))
+    }
+
+    async fn receive_round(&self, standby: &str) -> Result<PodStream, RuntimeError> {
+        check_name(standby)?;
+        Ok(self.disk.receive(standby))
+    }
+
+    async fn standby(&self, name: &str) -> Result<Option<Standby>, RuntimeError> {
+        let files = self.files(name)?;
+        let Some(StandbyState::Shows(moment)) = files.standbys.get(name) else { return Ok(None) };
+        let path = self.root.join(".standbys").join(name);
+        Ok(Some(Standby::new(path, moment.generation, Time::from_micros(moment.taken_at_micros))))
+    }
+
+    async fn standbys(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(self.disk.lock().standbys.keys().cloned().collect())
+    }
+
+    async fn remove_standby(&self, name: &str) -> Result<(), RuntimeError> {
+        self.files(name)?.standbys.remove(name);
+        Ok(())
+    }
+
+    async fn promote(&self, standby: &str, volume: &str) -> Result<(), RuntimeError> {
+        check_name(volume)?;
+        let mut files = self.files(standby)?;
+        match files.standbys.get(standby).cloned() {
+            Some(StandbyState::Shows(moment)) => {
+                files.volumes.insert(volume.to_owned(), moment.content);
+                files.standbys.insert(standby.to_owned(), StandbyState::Promoted { generation: moment.generation });
+                Ok(())
+            }
+            Some(StandbyState::Promoted { .. }) if files.volumes.contains_key(volume) => Ok(()),
+            _ => Err(RuntimeError::Refused(format!("standby {standby} shows no moment"))),
+        }
+    }
+
+    async fn demote(&self, volume: &str, standby: &str, generation: u64, at: Time) -> Result<(), RuntimeError> {
+        check_name(volume)?;
+        let mut files = self.files(standby)?;
+        let is_shown = matches!(files.standbys.get(standby), Some(StandbyState::Shows(_)));
+        let content = match files.volumes.remove(volume) {
+            Some(content) => content,
+            None if is_shown => return Ok(()),
+            None if self.assume_exists => String::new(),
+            None => return Err(RuntimeError::Refused(format!("the directory of volume {volume} is missing"))),
+        };
+        let moment = Moment { generation, taken_at_micros: at.micros(), content };
+        files.standbys.insert(standby.to_owned(), StandbyState::Shows(moment));
         Ok(())
     }
 }
@@ -64,5 +159,6 @@ mod tests {
     #[tokio::test]
     async fn passes_the_conformance_suite() {
         steersman_domain::testing::directories::conformance(&SimulatedDirectories::new("/simulated")).await;
+        steersman_domain::testing::directories::rounds(&SimulatedDirectories::new("/simulated")).await;
     }
 }

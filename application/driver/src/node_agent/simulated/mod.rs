@@ -4,3 +4,4 @@ pub(crate) mod behavior;
 pub(crate) mod directories;
 pub(crate) mod images;
 pub(crate) mod runtime;
+mod standbys;

@@ -69,6 +69,8 @@ struct Sandbox {
     released: bool,
     /// Stops the pod unless its deadline is extended.
     lease: Option<SpawnHandle>,
+    /// End of its pause, by the monotonic clock.
+    paused_until: Option<Duration>,
 }
 
 impl State {
@@ -156,6 +158,13 @@ impl SimulatedRuntime {
             );
         }
         found.is_some()
+    }
+
+    /// Returns whether a pod is paused. A test that writes in the pod's place must not do so then.
+    #[doc(hidden)]
+    pub fn is_paused(&self, pod: &Uid) -> bool {
+        let until = self.lock().sandboxes.get(pod).and_then(|sandbox| sandbox.paused_until);
+        until.is_some_and(|until| self.0.clock.monotonic() < until)
     }
 
     /// Returns the last prepared content of a volume.
@@ -291,8 +300,17 @@ impl Runtime for SimulatedRuntime {
         let containers = Vec::with_capacity(1);
         let volumes = BTreeMap::new();
         let spec = spec.clone();
-        let sandbox =
-            Sandbox { handler: self.1, spec, annotated, ip, containers, volumes, released: false, lease: None };
+        let sandbox = Sandbox {
+            handler: self.1,
+            spec,
+            annotated,
+            ip,
+            containers,
+            volumes,
+            released: false,
+            lease: None,
+            paused_until: None,
+        };
         state.sandboxes.insert(sandbox.spec.uid.clone(), Box::new(sandbox));
         Ok(ip)
     }
@@ -349,6 +367,20 @@ impl Runtime for SimulatedRuntime {
 
     async fn resize_container(&self, pod: &Uid, name: &str, _: &Limits) -> Result<(), RuntimeError> {
         self.running(pod, name).map(drop)
+    }
+
+    async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {
+        if self.all_running(pod).is_empty() {
+            return Err(RuntimeError::NotFound(format!("a running container of pod {pod}")));
+        }
+        let until = self.0.clock.monotonic().saturating_add(limit);
+        self.lock().sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?.paused_until = Some(until);
+        Ok(())
+    }
+
+    async fn resume_pod(&self, pod: &Uid) -> Result<bool, RuntimeError> {
+        let until = self.lock().sandboxes.get_mut(pod).and_then(|sandbox| sandbox.paused_until.take());
+        Ok(until.is_some_and(|until| self.0.clock.monotonic() < until))
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

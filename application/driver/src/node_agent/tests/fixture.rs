@@ -117,6 +117,14 @@ impl Runtime for ScriptedRuntime {
         self.inner.sandboxes().await
     }
 
+    async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {
+        self.inner.pause_pod(pod, limit).await
+    }
+
+    async fn resume_pod(&self, pod: &Uid) -> Result<bool, RuntimeError> {
+        self.inner.resume_pod(pod).await
+    }
+
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
         self.journal.record(format!("volume {name}"));
         self.inner.prepare_volume(pod, name, content).await

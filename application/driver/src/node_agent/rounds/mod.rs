@@ -1,0 +1,184 @@
+//! Rounds: copies of one moment of the node's volumes, each into a standby.
+//!
+//! A round first copies the volumes while their pods run. It then pauses the pods, captures what has changed meanwhile,
+//! and lets them go on before it sends that. [`run`] sends to any streams, and [`copy`] to standbys of this node.
+
+mod pause;
+mod temporary;
+
+use super::shared::Shared;
+use pause::Pause;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::ApiError;
+use steersman_domain::ports::{PodStream, Round, RoundRequest, RuntimeError, VolumeDirectories};
+use steersman_domain::volume_settings::VolumeSettings;
+use steersman_domain::{Key, Kind, PersistentVolume, PersistentVolumeClaim, StorageClass, Time};
+pub(super) use temporary::{remove_leftovers, temporary_name};
+
+/// Maximum number of pauses in a round. A pause that was too long has still moved the round forward, so the next one
+/// succeeds after a burst of writes or a stall of the disk.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// One volume of a round, and the way to its standby.
+pub(super) struct Transfer {
+    pub(super) volume: Arc<PersistentVolume>,
+    pub(super) request: RoundRequest,
+    /// The stream of [`VolumeDirectories::receive_round`], on this node or on another one.
+    pub(super) standby: PodStream,
+}
+
+/// The result of a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Outcome {
+    /// The moment that all standbys show.
+    pub(super) taken_at: Time,
+    /// Length of the pause; zero if no container was paused.
+    pub(super) pause: Duration,
+    /// Bytes sent to all standbys.
+    pub(super) bytes: u64,
+}
+
+/// The reason why a round has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum RoundError {
+    #[error(
+        "reading the changed files takes longer than the allowed pause of {0:?}: raise the annotation \
+         steersman.io/max-pause of the claim, or copy it while it is less busy"
+    )]
+    PauseTooLong(Duration),
+    #[error("files keep changing, and their pods cannot be paused ({0}): stop these pods for the copy")]
+    CannotPause(RuntimeError),
+    #[error("files keep changing, although no container with the volume runs: stop the program that writes to them")]
+    UnknownWriter,
+    /// A volume cannot be read, or its standby cannot be reached or written.
+    #[error(transparent)]
+    Files(#[from] RuntimeError),
+}
+
+/// Brings the standbys of volumes to one common moment, with pauses of at most `max_pause`.
+///
+/// The standbys are committed one after the other. So after an error, the first ones may show the new moment, and the
+/// others their former one. Dropping the future ends the pause.
+pub(super) async fn run(shared: &Shared, transfers: Vec<Transfer>, max_pause: Duration) -> Result<Outcome, RoundError> {
+    let directories = directories(shared)?;
+    let mut volumes = Vec::new();
+    let mut rounds = Vec::new();
+    for transfer in transfers {
+        rounds.push(directories.begin_round(&transfer.request, transfer.standby).await?);
+        volumes.push(transfer.volume);
+    }
+    let started = shared.clock.monotonic();
+    copy_all(&mut rounds).await?;
+    // The changes during a long copy would not fit into the pause.
+    if shared.clock.monotonic().saturating_sub(started) > max_pause {
+        copy_all(&mut rounds).await?;
+    }
+    let mut attempts = 1;
+    let mut outcome = loop {
+        match capture_moment(shared, &volumes, &mut rounds, max_pause).await {
+            Ok(outcome) => break outcome,
+            Err(error) if attempts == MAX_ATTEMPTS || matches!(error, RoundError::Files(_)) => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        copy_all(&mut rounds).await?;
+    };
+    for round in &mut rounds {
+        outcome.bytes += round.commit(outcome.taken_at).await?;
+    }
+    tracing::debug!(volumes = volumes.len(), pause = ?outcome.pause, bytes = outcome.bytes, "a round is complete");
+    Ok(outcome)
+}
+
+/// Like [`run`], to standbys of this node: each volume comes with the name of its standby. The settings of the claims
+/// limit the pause.
+pub(super) async fn copy(shared: &Shared, copies: &[(Arc<PersistentVolume>, String)]) -> Result<Outcome, RoundError> {
+    let mut limits = Vec::new();
+    let mut transfers = Vec::new();
+    for (volume, name) in copies {
+        limits.push(max_pause(shared, volume).await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?);
+        let standby = directories(shared)?.receive_round(name).await?;
+        let request = RoundRequest::new(volume.metadata.name.clone());
+        transfers.push(Transfer { volume: Arc::clone(volume), request, standby });
+    }
+    run(shared, transfers, limits.into_iter().min().unwrap_or_default()).await
+}
+
+/// Returns the node's directories, which also have its standbys.
+pub(super) fn directories(shared: &Shared) -> Result<&dyn VolumeDirectories, RuntimeError> {
+    match &shared.directories {
+        Some(claims) => Ok(&*claims.directories),
+        None => Err(RuntimeError::Refused(format!("node {} has no directory for volumes", shared.config.node_name))),
+    }
+}
+
+/// Returns the longest pause that the claim of a volume allows.
+async fn max_pause(shared: &Shared, volume: &PersistentVolume) -> Result<Duration, ApiError> {
+    let mut claim = Arc::<PersistentVolumeClaim>::default();
+    let mut class: Option<Arc<StorageClass>> = None;
+    if let Some(reference) = &volume.spec.claim_ref {
+        match shared.client.get(&Key::new(Kind::PersistentVolumeClaim, &reference.namespace, &reference.name)).await {
+            Ok(stored) => claim = stored.typed::<PersistentVolumeClaim>().cloned().unwrap_or_default(),
+            // A node may read only the claims of its pods, and other claims need no pause.
+            Err(ApiError::NotFound(_) | ApiError::Forbidden { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    if !volume.spec.storage_class_name.is_empty() {
+        match shared.client.get(&Key::cluster(Kind::StorageClass, &volume.spec.storage_class_name)).await {
+            Ok(stored) => class = stored.typed::<StorageClass>().cloned(),
+            // A server of an earlier release does not let nodes read classes.
+            Err(ApiError::NotFound(_) | ApiError::Forbidden { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(VolumeSettings::of(&claim, class.as_deref()).max_pause)
+}
+
+async fn copy_all(rounds: &mut [Box<dyn Round>]) -> Result<(), RuntimeError> {
+    for round in rounds {
+        round.copy().await?;
+    }
+    Ok(())
+}
+
+/// Returns whether any volume has changed since its copy.
+async fn capture_all(rounds: &mut [Box<dyn Round>]) -> Result<bool, RuntimeError> {
+    let mut has_changed = false;
+    for round in rounds {
+        has_changed |= round.capture().await?;
+    }
+    Ok(has_changed)
+}
+
+/// Captures all volumes in one pause. They show one moment if the pause has lasted, or if nothing has changed anyway.
+async fn capture_moment(
+    shared: &Shared,
+    volumes: &[Arc<PersistentVolume>],
+    rounds: &mut [Box<dyn Round>],
+    max_pause: Duration,
+) -> Result<Outcome, RoundError> {
+    let pause = Pause::begin(shared, volumes, max_pause).await;
+    let taken_at = shared.clock.now();
+    let mut capture = pin!(capture_all(rounds));
+    let in_time = tokio::select! {
+        biased;
+        captured = &mut capture => Some(captured),
+        () = pause.expired() => None,
+    };
+    let paused = pause.end().await;
+    let (has_changed, paused) = match in_time {
+        Some(captured) => (captured?, paused),
+        None => (capture.await?, paused.and(Err(RoundError::PauseTooLong(max_pause)))),
+    };
+    match paused {
+        Err(error) if has_changed => Err(error),
+        paused => Ok(Outcome { taken_at, pause: paused.unwrap_or_default(), bytes: 0 }),
+    }
+}
+
+/// Returns whether a container may be writing to one of the volumes.
+pub(super) async fn is_in_use(shared: &Shared, volumes: &[Arc<PersistentVolume>]) -> Result<bool, RuntimeError> {
+    Ok(!pause::running_pods(shared, volumes).await?.is_empty())
+}
