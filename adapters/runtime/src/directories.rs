@@ -9,6 +9,7 @@ pub(crate) mod unpack;
 use crate::image::LocalImages;
 use crate::process::helper::Helper;
 use crate::tree_removal::remove_tree;
+use crate::tree_size;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use std::ffi::OsString;
@@ -17,12 +18,24 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steersman_domain::ports::{PodStream, RuntimeError, VolumeDirectories, is_directory_name};
+use steersman_domain::ports::{PodStream, RuntimeError, VolumeDirectories, VolumeUsage, is_directory_name};
 
 /// Returns the size in bytes of the file system of a directory, or `None` if it is unknown.
 pub fn disk_size(directory: &Path) -> Option<u64> {
     let system = rustix::fs::statvfs(directory).ok()?;
     system.f_blocks.checked_mul(system.f_frsize)
+}
+
+fn usage_of(volume: &Path, helper: Option<&Helper>) -> Option<VolumeUsage> {
+    if !volume.is_dir() {
+        return None;
+    }
+    let mut usage = VolumeUsage::default();
+    usage.size = tree_size::measure(volume, None, helper);
+    let room = tree_size::room(volume);
+    usage.disk = room.bytes;
+    usage.inodes = room.inodes;
+    Some(usage)
 }
 
 /// The directories of volume claims. Only the owner can enter the root; the directories below it
@@ -106,6 +119,13 @@ impl VolumeDirectories for Directories {
         self.run_blocking(name, remove).await.map(drop)
     }
 
+    async fn usage(&self, name: &str) -> Result<Option<VolumeUsage>, RuntimeError> {
+        let path = self.path(name)?;
+        let helper = self.helper.clone();
+        let measured = tokio::task::spawn_blocking(move || usage_of(&path, helper.as_ref())).await;
+        measured.map_err(|error| RuntimeError::Unavailable(error.to_string()))
+    }
+
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {
         let root = self.root.clone();
         let listed = tokio::task::spawn_blocking(move || fs::read_dir(root)?.collect::<io::Result<Vec<_>>>()).await;
@@ -141,6 +161,25 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directories = Directories::open(&dir.path().join("deep/volumes")).unwrap();
         steersman_domain::testing::directories::conformance(&directories).await;
+    }
+
+    #[tokio::test]
+    async fn usage_counts_the_blocks_of_one_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let directories = Directories::open(dir.path()).unwrap();
+        for name in ["a", "b"] {
+            directories.make(name).await.unwrap();
+            // Random, since file systems may compress.
+            let mut random = io::Read::take(fs::File::open("/dev/urandom").unwrap(), 1 << 20);
+            let mut file = fs::File::create(dir.path().join(name).join("data")).unwrap();
+            io::copy(&mut random, &mut file).unwrap();
+            file.sync_all().unwrap();
+        }
+        fs::File::create(dir.path().join("a/holes")).unwrap().set_len(1 << 30).unwrap();
+        std::os::unix::fs::symlink(dir.path().join("b"), dir.path().join("a/link")).unwrap();
+        let usage = directories.usage("a").await.unwrap().unwrap();
+        assert_eq!((usage.size.bytes >> 20, usage.size.inodes), (1, 3));
+        assert_eq!(usage.disk.map(|disk| disk.capacity), disk_size(dir.path()));
     }
 
     #[tokio::test]

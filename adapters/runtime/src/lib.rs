@@ -26,6 +26,7 @@ pub mod process;
 mod process_metrics;
 mod time_sync;
 mod tree_removal;
+mod tree_size;
 
 pub use directories::{Directories, disk_size};
 pub use image::{ImageSettings, LocalImages, RegistryMirror};

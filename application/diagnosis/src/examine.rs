@@ -67,11 +67,13 @@ pub async fn examine(reader: &(impl Reader + ?Sized), subject: &Subject, now: Ti
 
 fn run_checks(scene: &Scene, subject: &Subject) -> Round {
     let view = View::new(scene, subject);
-    let mut findings = merge(match subject {
+    let mut findings = match subject {
         Subject::Cluster => view.check_all(""),
         Subject::Namespaces(namespaces) => namespaces.iter().flat_map(|namespace| view.check_all(namespace)).collect(),
         Subject::Object(object) => view.check(object),
-    });
+    };
+    findings.extend(view.usage_of_mounted_claims());
+    let mut findings = merge(findings);
     // Sorting comes first, so that the worst findings get their history if there is not enough budget for all.
     findings.sort_by_key(|finding| (finding.severity, Reverse(finding.affected.len())));
     for finding in &mut findings {

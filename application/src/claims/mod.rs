@@ -1,3 +1,4 @@
 //! Decisions about the content of claims, which controllers, node agents and the diagnosis share.
 
 pub mod source;
+pub mod usage;

@@ -1,6 +1,6 @@
 //! Port for the directories of persistent volumes on a node.
 
-use super::{PodStream, Round, RoundRequest, RuntimeError, Standby};
+use super::{PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeUsage};
 use crate::Time;
 use std::path::Path;
 
@@ -24,6 +24,12 @@ pub trait VolumeDirectories: Send + Sync {
 
     /// Removes a directory with its contents; succeeds if it does not exist.
     async fn remove(&self, name: &str) -> Result<(), RuntimeError>;
+
+    /// Measures a directory, which takes longer the more files it has. Returns `None` if it does not exist, or is not
+    /// measured. The default measures none.
+    async fn usage(&self, _name: &str) -> Result<Option<VolumeUsage>, RuntimeError> {
+        Ok(None)
+    }
 
     /// Returns the names of the directories that hold files, in order. The default has none.
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {

@@ -74,3 +74,15 @@ impl DiskUsage {
         self.roots.iter().chain(&self.logs).chain(&self.volumes).map(|(_, size)| *size).sum()
     }
 }
+
+/// The use of a persistent volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VolumeUsage {
+    /// The size of its files.
+    pub size: TreeSize,
+    /// Bytes of its file system, which it may share with others. `None`: that has no fixed size.
+    pub disk: Option<Supply>,
+    /// Inodes of that file system. `None`: it has no fixed number.
+    pub inodes: Option<Supply>,
+}

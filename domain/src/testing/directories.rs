@@ -10,6 +10,11 @@ use crate::ports::{RoundRequest, RuntimeError, VolumeDirectories};
 pub async fn conformance(directories: &dyn VolumeDirectories) {
     let exists = async |name: &str| directories.exists(name).await.expect("the lookup succeeds");
     assert!(!exists("pvc-a").await);
+    assert_eq!(
+        directories.usage("pvc-a").await.expect("the lookup succeeds"),
+        None,
+        "a missing directory has no usage"
+    );
     directories.remove("pvc-a").await.expect("removing a missing directory succeeds");
     for _ in 0..2 {
         directories.make("pvc-a").await.expect("creation is idempotent");
@@ -24,6 +29,7 @@ pub async fn conformance(directories: &dyn VolumeDirectories) {
         let refused = |result: Result<(), RuntimeError>| matches!(result, Err(RuntimeError::Refused(_)));
         assert!(refused(directories.make(bad).await), "{bad:?} was created");
         assert!(refused(directories.remove(bad).await), "{bad:?} is removed");
+        assert!(!matches!(directories.usage(bad).await, Ok(Some(_))), "{bad:?} was measured");
         assert!(directories.exists(bad).await.is_err(), "{bad:?} was accepted");
     }
     assert!(exists("pvc-b").await);

@@ -283,6 +283,25 @@ fn an_object_that_is_set_aside_is_named_while_it_is_too_large() {
     assert_eq!(report(case(1001, "Other")), "", "Kubernetes has no such limit");
 }
 
+#[test]
+fn a_warning_about_the_use_of_a_claim_ends() {
+    let report = |events: &str| {
+        let yaml = format!(
+            "- {{apply: PersistentVolumeClaim/data, metadata: {{annotations: {{volume.kubernetes.io/selected-node: node-1}}}}, \
+             spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}}}\n\
+             - run: 5s\n{events}- why: PersistentVolumeClaim/data"
+        );
+        simulation().run(async |cluster| play(cluster, &yaml).await).expect("it runs")
+    };
+    let event = |reason: &str, ago: &str| {
+        format!("- {{event: PersistentVolumeClaim/data, reason: {reason}, message: figures, lastTimestamp: -{ago}}}\n")
+    };
+    let warning = event("VolumeOverRequest", "5m");
+    assert!(report(&warning).starts_with("Warning persistentvolumeclaim/data: figures"));
+    assert_eq!(report(&format!("{warning}{}", event("VolumeUsageNormal", "1m"))), "", "the node has ended it");
+    assert_eq!(report(&event("VolumeOverRequest", "20m")), "", "the node has not repeated it");
+}
+
 const HEALTHY: &str = "
 - {apply: Service/web, spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}}
 - {apply: Service/db, spec: {clusterIP: None, selector: {app: db}}}

@@ -1,22 +1,18 @@
 //! The disk space that a pod uses.
 
-use super::helper::{Helper, HelperTask};
+use super::helper::Helper;
 use super::id_map::IdMap;
 use super::layout;
-use std::collections::BTreeSet;
+use crate::tree_size;
 use std::fs::{self, DirEntry};
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use steersman_domain::ports::{DiskUsage, TreeSize};
+use steersman_domain::ports::DiskUsage;
 
 /// Measures the directory of a pod. Without root, the helper reads what belongs to the users of containers.
 pub(super) fn of_pod(pod: &Path, helper: Option<&Helper>) -> DiskUsage {
-    let measure = |tree: &Path, skip: Option<&str>| {
-        let (size, is_complete) = of_tree(tree, skip);
-        let helper = helper.filter(|helper| !is_complete && *helper.ids() != IdMap::Host);
-        helper.and_then(|helper| helper.query(&HelperTask::Measure(tree.to_owned()), None).ok()).unwrap_or(size)
-    };
+    let helper = helper.filter(|helper| *helper.ids() != IdMap::Host);
+    let measure = |tree: &Path, skip: Option<&str>| tree_size::measure(tree, skip, helper);
     let name = |entry: &DirEntry| entry.file_name().to_string_lossy().as_ref().into();
     let mut usage = DiskUsage::default();
     for container in entries(&pod.join(layout::CONTAINERS)) {
@@ -40,36 +36,10 @@ fn entries(dir: &Path) -> impl Iterator<Item = DirEntry> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten()
 }
 
-/// Returns the size of a tree without the entries named `skip`, and whether all directories were
-/// readable. Symbolic links are not followed, and hard links count once.
-pub(super) fn of_tree(root: &Path, skip: Option<&str>) -> (TreeSize, bool) {
-    let mut size = TreeSize::default();
-    let mut is_complete = true;
-    let mut linked = BTreeSet::new();
-    let mut next = vec![root.to_owned()];
-    while let Some(path) = next.pop() {
-        let listed = fs::read_dir(path);
-        is_complete &= !listed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-        for entry in listed.into_iter().flatten().flatten().filter(|entry| skip.is_none_or(|s| entry.file_name() != s))
-        {
-            // Entries that were deleted in the meantime use no space.
-            let Ok(meta) = entry.metadata() else { continue };
-            if meta.is_dir() {
-                next.push(entry.path());
-            } else if meta.nlink() > 1 && !linked.insert(meta.ino()) {
-                continue;
-            }
-            // The kernel counts blocks of 512 bytes, independent of the file system.
-            size.bytes = size.bytes.saturating_add(meta.blocks().saturating_mul(512));
-            size.inodes += 1;
-        }
-    }
-    (size, is_complete)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io;
 
     #[test]
     fn each_file_counts_once_and_for_its_part() {

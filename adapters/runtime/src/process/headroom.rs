@@ -1,6 +1,7 @@
 //! The resources that the host has left. Sources: proc(5), statvfs(3), and the kernel's
 //! `accounting/psi`, `cgroup-v1/memory` and `cgroup-v2`.
 
+use crate::tree_size;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -9,12 +10,9 @@ use steersman_domain::ports::{Headroom, Supply};
 /// Measures the host. Pods write to the file system of `directory`.
 pub(super) fn measure(directory: &Path) -> Headroom {
     let mut headroom = of_kernel(|path| fs::read_to_string(path).ok());
-    if let Ok(system) = rustix::fs::statvfs(directory) {
-        let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);
-        // Some file systems have no fixed size or number of inodes, and report 0.
-        headroom.disk = (system.f_blocks > 0).then(|| Supply::new(bytes(system.f_blocks), bytes(system.f_bavail)));
-        headroom.inodes = (system.f_files > 0).then(|| Supply::new(system.f_files, system.f_favail));
-    }
+    let room = tree_size::room(directory);
+    headroom.disk = room.bytes;
+    headroom.inodes = room.inodes;
     headroom
 }
 

@@ -11,6 +11,7 @@ mod blame;
 mod budgets;
 mod capacity;
 mod certificates;
+mod claim_usage;
 mod conditions;
 mod configuration;
 mod connections;

@@ -76,7 +76,10 @@ impl View<'_> {
             let need = format!("{} names it as its volume", named(&key));
             return self.missing(&Key::cluster(Kind::PersistentVolume, name), &need);
         };
-        if claim.status.phase == "Bound" { self.stranded(claim, volume) } else { volume_mismatch(claim, volume) }
+        if claim.status.phase != "Bound" {
+            return volume_mismatch(claim, volume);
+        }
+        self.stranded(claim, volume).or_else(|| self.claim_usage(claim))
     }
 
     /// Explains a claim whose data is on a lost node.

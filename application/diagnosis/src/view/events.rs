@@ -16,17 +16,24 @@ pub(crate) fn last_seen(event: &Event) -> Time {
 impl<'a> View<'a> {
     /// Returns the warnings about an object of a namespace, newest first.
     pub(crate) fn warnings(&self, kind: &str, meta: &ObjectMeta) -> Vec<&'a Event> {
+        let mut warnings = self.events_about(kind, meta);
+        warnings.retain(|event| event.kind == "Warning");
+        warnings
+    }
+
+    /// Returns all events about an object of a namespace, newest first.
+    pub(crate) fn events_about(&self, kind: &str, meta: &ObjectMeta) -> Vec<&'a Event> {
         let index = self.events.get_or_build(&meta.namespace, || self.index_events(&meta.namespace));
-        let mut warnings = Vec::new();
+        let mut events = Vec::new();
         for &event in index.get(kind, &meta.name) {
             // An event with another UID is about an earlier object with the same name.
             let uid = &event.involved_object.uid;
-            if event.kind == "Warning" && (*uid == meta.uid || uid.0.is_empty()) {
-                warnings.push(event);
+            if *uid == meta.uid || uid.0.is_empty() {
+                events.push(event);
             }
         }
-        warnings.sort_by_key(|event| Reverse(last_seen(event)));
-        warnings
+        events.sort_by_key(|event| Reverse(last_seen(event)));
+        events
     }
 
     fn index_events(&self, namespace: &str) -> Index<'a, Event> {

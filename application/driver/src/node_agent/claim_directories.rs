@@ -4,8 +4,10 @@
 //! A finalizer on the volume records that the directory exists. So an empty directory never
 //! replaces a lost one, and no volume is removed before its directory.
 
+mod events;
 mod stray;
 pub(super) mod transfer;
+pub(super) mod usage;
 
 use super::registry::Registry;
 use crate::api::streams::RESTORING;
@@ -17,6 +19,7 @@ use steersman_application::client::{ApiError, Client, Part, Selection, WriteOpti
 use steersman_domain::ports::{Change, Clock, RuntimeError, Scope, VolumeDirectories};
 use steersman_domain::selector::{Requirement, Selector};
 use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Revision, Stored, Str, VOLUME_NODE};
+use tokio::sync::watch;
 
 /// Delay before a retry if the API is unreachable or a directory cannot be removed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,9 +49,22 @@ pub(super) struct ClaimDirectories {
     pub(super) client: Arc<dyn Client>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) directories: Arc<dyn VolumeDirectories>,
+    /// The volumes of the node by name, as last seen.
+    pub(super) volumes: watch::Sender<BTreeMap<Str, Volume>>,
+    pub(super) readings: usage::Readings,
 }
 
 impl ClaimDirectories {
+    pub(super) fn new(
+        node: Str,
+        client: Arc<dyn Client>,
+        clock: Arc<dyn Clock>,
+        directories: Arc<dyn VolumeDirectories>,
+    ) -> Self {
+        let volumes = watch::Sender::default();
+        ClaimDirectories { node, client, clock, directories, volumes, readings: usage::Readings::default() }
+    }
+
     /// Returns the directory that contains all others.
     pub(super) fn root(&self) -> &Path {
         self.directories.root()
@@ -92,8 +108,16 @@ impl ClaimDirectories {
         Err(RuntimeError::Unavailable(format!("volume {name} keeps changing: too many conflicts")))
     }
 
-    /// Removes the directories of deleted volumes. Never returns.
+    /// Measures the volumes, and removes the directories of deleted ones. Never returns.
     pub(super) async fn run(self: Arc<Self>, registry: Arc<Registry>) {
+        tokio::select! {
+            biased;
+            () = self.follow_volumes(&registry) => {}
+            () = usage::run(&self) => {}
+        }
+    }
+
+    async fn follow_volumes(&self, registry: &Registry) {
         let on_this_node = Requirement::In(VOLUME_NODE.into(), vec![self.node.clone()]);
         let selection = Selection {
             scope: Scope::kind(Kind::PersistentVolume),
@@ -101,7 +125,7 @@ impl ClaimDirectories {
             ..Selection::default()
         };
         loop {
-            if let Err(error) = self.list_and_watch(&registry, &selection).await {
+            if let Err(error) = self.list_and_watch(registry, &selection).await {
                 tracing::debug!(node = %self.node, %error, "relisting the volumes of the node");
             }
             self.clock.sleep(RETRY_INTERVAL).await;
@@ -116,7 +140,12 @@ impl ClaimDirectories {
             true => drop(terminating.insert(volume.metadata.name.clone(), Arc::clone(volume))),
             false => drop(terminating.remove(&volume.metadata.name)),
         };
-        page.items.iter().filter_map(|stored| stored.typed()).for_each(|volume| track(volume, &mut terminating));
+        let mut listed = BTreeMap::new();
+        for volume in page.items.iter().filter_map(|stored| stored.typed::<PersistentVolume>()) {
+            track(volume, &mut terminating);
+            listed.insert(volume.metadata.name.clone(), Arc::clone(volume));
+        }
+        self.volumes.send_replace(listed);
         let after: Revision = page.revision;
         let mut changes = self.client.watch(selection, after).await?;
         // The time at which stray directories are reported next.
@@ -148,6 +177,7 @@ impl ClaimDirectories {
                     if let Change::Put { after, .. } = &change && let Some(volume) = after.typed() {
                         track(volume, &mut terminating);
                     }
+                    self.volumes.send_modify(|volumes| apply(&change, volumes));
                     if leaves_directory(&change) {
                         report_at = Some(self.clock.monotonic());
                     }
@@ -178,6 +208,16 @@ impl ClaimDirectories {
             Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
+    }
+}
+
+fn apply(change: &Change, volumes: &mut BTreeMap<Str, Volume>) {
+    let name = &change.key().name;
+    volumes.remove(name);
+    if let Change::Put { after, .. } = change
+        && let Some(volume) = after.typed::<PersistentVolume>()
+    {
+        volumes.insert(name.clone(), Arc::clone(volume));
     }
 }
 

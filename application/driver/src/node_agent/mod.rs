@@ -189,10 +189,7 @@ impl Agent {
             supervisor: supervisor.clone(),
         });
         let directories = ports.directories.map(|directories| {
-            let node = config.node_name.clone();
-            let client = client.clone();
-            let clock = clock.clone();
-            Arc::new(ClaimDirectories { node, client, clock, directories })
+            Arc::new(ClaimDirectories::new(config.node_name.clone(), client.clone(), clock.clone(), directories))
         });
         let shared = Shared {
             config,

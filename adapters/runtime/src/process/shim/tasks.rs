@@ -3,10 +3,11 @@
 use super::isolation::probe_mounts;
 use crate::directories;
 use crate::image::unpack::unpack;
+use crate::process::fs_group;
 use crate::process::helper::{HelperError, HelperTask};
 use crate::process::id_map::{IdMap, is_in_user_namespace};
-use crate::process::{disk_usage, fs_group};
 use crate::tree_removal::remove_tree;
+use crate::tree_size;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -23,7 +24,7 @@ pub(super) fn run(task: &OsStr) -> io::Result<()> {
 fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
     IdMap::detect().enter()?;
     let done = match task {
-        HelperTask::Measure(path) => return Ok(Some(disk_usage::of_tree(&path, None).0)),
+        HelperTask::Measure(path) => return Ok(Some(tree_size::of_tree(&path, None).0)),
         HelperTask::Unpack { into, diff_id } => unpack(io::stdin().lock(), &into, &diff_id, is_in_user_namespace())
             .map_err(|error| match error.kind() {
                 io::ErrorKind::StorageFull

@@ -1,11 +1,10 @@
 //! Reports directories that belong to no volume: those of retained volumes that were deleted, and
 //! those that a restore has left or replaced. They may hold the only copy of data, so they stay.
 
-use super::{ClaimDirectories, options};
-use std::sync::Arc;
+use super::{ClaimDirectories, events};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
-use steersman_domain::{Event, EventSource, Kind, Object, ObjectMeta, ObjectReference, names};
+use steersman_domain::{Kind, ObjectReference};
 
 /// Interval between reports, so that the Event does not expire while directories are left.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
@@ -38,35 +37,15 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         stray.join(", ")
     );
     tracing::warn!(node = %claims.node, "{message}");
-    if let Err(error) = claims.client.create(event(claims, message), &options()).await {
+    // As with a kubelet, the name of the node stands in for its UID.
+    let node = ObjectReference {
+        kind: Kind::Node.info().kind.into(),
+        name: claims.node.clone(),
+        uid: claims.node.as_str().into(),
+        ..ObjectReference::default()
+    };
+    if let Err(error) = events::record(claims, node, "Warning", "StrayVolumeDirectories", &message).await {
         tracing::debug!(%error, "cannot record the stray directories");
     }
     Ok(true)
-}
-
-fn event(claims: &ClaimDirectories, message: String) -> Object {
-    let node = &claims.node;
-    let now = claims.clock.now();
-    Object::Event(Arc::new(Event {
-        metadata: ObjectMeta {
-            name: names::generated(node, &format!(".{:016x}", now.micros())).into(),
-            namespace: "default".into(),
-            ..ObjectMeta::default()
-        },
-        // As with a kubelet, the name of the node stands in for its UID.
-        involved_object: ObjectReference {
-            kind: Kind::Node.info().kind.into(),
-            name: node.clone(),
-            uid: node.as_str().into(),
-            ..ObjectReference::default()
-        },
-        reason: "StrayVolumeDirectories".into(),
-        message: message.into(),
-        source: EventSource { component: "kubelet".into(), host: node.clone(), ..EventSource::default() },
-        first_timestamp: Some(now.truncated()),
-        last_timestamp: Some(now.truncated()),
-        count: 1,
-        kind: "Warning".into(),
-        ..Event::default()
-    }))
 }

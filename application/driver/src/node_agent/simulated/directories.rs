@@ -1,11 +1,12 @@
 //! Simulated directories for the claims of simulated pods: names, each with a text in place of files.
 
 use super::standbys::{Disk, Files, Moment, SimulatedRound, StandbyState};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::MutexGuard;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use steersman_domain::Time;
 use steersman_domain::ports::{
-    PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, is_directory_name,
+    PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, VolumeUsage, is_directory_name,
 };
 
 /// Simulated directories below a root that need not exist.
@@ -13,6 +14,7 @@ use steersman_domain::ports::{
 pub struct SimulatedDirectories {
     root: PathBuf,
     disk: Disk,
+    usage: Mutex<BTreeMap<String, VolumeUsage>>,
     /// True if unknown directories count as existing.
     assume_exists: bool,
 }
@@ -20,7 +22,7 @@ pub struct SimulatedDirectories {
 impl SimulatedDirectories {
     /// Creates an empty set. The root need not exist.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        SimulatedDirectories { root: root.into(), disk: Disk::default(), assume_exists: false }
+        SimulatedDirectories { root: root.into(), disk: Disk::default(), usage: Mutex::default(), assume_exists: false }
     }
 
     /// Treats every directory as existing. Those of an earlier process are unknown, and since they
@@ -39,6 +41,12 @@ impl SimulatedDirectories {
             files.volumes.insert(name.to_owned(), content.to_owned());
         }
         exists
+    }
+
+    /// Sets what the measurements of a directory show. Without this call, it is not measured.
+    #[doc(hidden)]
+    pub fn set_usage(&self, name: &str, usage: VolumeUsage) {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), usage);
     }
 
     /// Returns the content of a directory.
@@ -78,6 +86,13 @@ impl VolumeDirectories for SimulatedDirectories {
 
     async fn exists(&self, name: &str) -> Result<bool, RuntimeError> {
         Ok(self.files(name)?.volumes.contains_key(name) || self.assume_exists)
+    }
+
+    async fn usage(&self, name: &str) -> Result<Option<VolumeUsage>, RuntimeError> {
+        if !self.exists(name).await? {
+            return Ok(None);
+        }
+        Ok(self.usage.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied())
     }
 
     async fn make(&self, name: &str) -> Result<(), RuntimeError> {

@@ -5,12 +5,14 @@ mod disks;
 mod series;
 mod summary;
 
+use super::claim_directories::usage::ClaimReading;
 use super::registry::PodView;
 use super::shared::Shared;
 use super::usage;
 use crate::api::logs::{NodePage, PageContent};
 pub(super) use disks::DiskScan;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use steersman_domain::Pod;
 use steersman_domain::meter::MetricsSnapshot;
@@ -18,7 +20,7 @@ use steersman_domain::ports::{
     ContainerReading, Headroom, MachineReading, Meter, MetricsSource, Statistic, Statistics,
 };
 use steersman_domain::usage::NodeUsage;
-use steersman_domain::{ContainerStatus, Time};
+use steersman_domain::{ContainerStatus, Key, Time};
 
 /// The usage of a node at one time.
 struct Reading {
@@ -27,6 +29,7 @@ struct Reading {
     /// The last completed window, which has the rates of CPU usage.
     window: Option<NodeUsage>,
     pods: Vec<MeasuredPod>,
+    claims: BTreeMap<Key, ClaimReading>,
 }
 
 struct MeasuredPod {
@@ -80,6 +83,9 @@ pub(super) async fn page(shared: &Arc<Shared>, process: Option<&dyn Meter>, page
         NodePage::Agent => {
             process.into_iter().for_each(|process| process.read(&mut metrics));
             series::agent(shared, &mut metrics);
+            for (claim, reading) in claim_readings(shared) {
+                series::claim(&claim, &reading.usage, &mut metrics);
+            }
         }
         NodePage::Cadvisor => series::cadvisor(&shared.config, &read(shared, true).await, &mut metrics),
         NodePage::Resource => series::resource(&read(shared, false).await, &mut metrics),
@@ -138,5 +144,10 @@ async fn read(shared: &Shared, with_statistics: bool) -> Reading {
         pods.push(MeasuredPod { view, memory_bytes, containers });
     }
     let window = shared.last_usage.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    Reading { at, machine, window, pods }
+    Reading { at, machine, window, pods, claims: claim_readings(shared) }
+}
+
+/// Returns the last measurement of each claim, by its key.
+fn claim_readings(shared: &Shared) -> BTreeMap<Key, ClaimReading> {
+    shared.directories.as_ref().map(|directories| directories.readings.all()).unwrap_or_default()
 }

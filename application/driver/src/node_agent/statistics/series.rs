@@ -3,8 +3,9 @@
 use super::{MeasuredContainer, MeasuredPod, Reading};
 use crate::node_agent::config::AgentConfig;
 use crate::node_agent::shared::Shared;
+use steersman_domain::Key;
 use steersman_domain::ports::Statistic::*;
-use steersman_domain::ports::{Family, Labels, Page, Statistic, Value};
+use steersman_domain::ports::{Family, Labels, Page, Statistic, Value, VolumeUsage};
 
 const CPU: Family<'_> = Family::counter("container_cpu_usage_seconds", "CPU time used by a container.");
 const WORKING_SET: Family<'_> = Family::gauge("container_memory_working_set_bytes", "Working set of a container.");
@@ -84,6 +85,22 @@ pub(super) fn agent(shared: &Shared, page: &mut dyn Page) {
     put(page, &CONTAINERS, &[("container_state", "running")], count(running));
     let exited = states().filter(|state| state.terminated.is_some()).count();
     put(page, &CONTAINERS, &[("container_state", "exited")], count(exited));
+}
+
+pub(super) fn claim(claim: &Key, usage: &VolumeUsage, page: &mut dyn Page) {
+    const USED: Family<'_> = Family::gauge("kubelet_volume_stats_used_bytes", "Disk space of the files of a claim.");
+    const CAPACITY: Family<'_> = Family::gauge("kubelet_volume_stats_capacity_bytes", "Size of a claim's disk.");
+    const FREE: Family<'_> = Family::gauge("kubelet_volume_stats_available_bytes", "Free space of a claim's disk.");
+    const FILES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_used", "Files and directories of a claim.");
+    const INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes", "Inodes of a claim's disk.");
+    const FREE_INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_free", "Free inodes of a claim's disk.");
+    let labels = [("namespace", claim.namespace.as_str()), ("persistentvolumeclaim", claim.name.as_str())];
+    put(page, &USED, &labels, Some(Value::Count(usage.size.bytes)));
+    put(page, &CAPACITY, &labels, usage.disk.map(|disk| Value::Count(disk.capacity)));
+    put(page, &FREE, &labels, usage.disk.map(|disk| Value::Count(disk.available)));
+    put(page, &FILES, &labels, Some(Value::Count(usage.size.inodes)));
+    put(page, &INODES, &labels, usage.inodes.map(|inodes| Value::Count(inodes.capacity)));
+    put(page, &FREE_INODES, &labels, usage.inodes.map(|inodes| Value::Count(inodes.available)));
 }
 
 pub(super) fn resource(reading: &Reading, page: &mut dyn Page) {

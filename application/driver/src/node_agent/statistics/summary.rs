@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use steersman_domain::ports::Statistic::{self, *};
 use steersman_domain::ports::{Headroom, TreeSize};
 use steersman_domain::usage::PodUsage;
-use steersman_domain::{Str, Time};
+use steersman_domain::{Key, Kind, Str, Time};
 
 pub(super) fn summary(config: &AgentConfig, reading: &Reading, headroom: &Headroom, disks: &DiskScan) -> Value {
     let machine = reading.machine;
@@ -31,6 +31,7 @@ pub(super) fn summary(config: &AgentConfig, reading: &Reading, headroom: &Headro
     for measured in &reading.pods {
         let mut entry = pod(reading, measured);
         add_disk_usage(&mut entry, measured, headroom, disks);
+        add_claims(&mut entry, measured, reading);
         pods.push(entry);
     }
     let mut summary = json!({"node": node, "pods": pods});
@@ -80,7 +81,27 @@ fn add_disk_usage(entry: &mut Value, pod: &MeasuredPod, headroom: &Headroom, dis
     }
 }
 
-/// Returns a usage of the file system that pods write to.
+/// Adds the claims of a pod to its volumes.
+fn add_claims(entry: &mut Value, pod: &MeasuredPod, reading: &Reading) {
+    let namespace = &pod.view.pod.metadata.namespace;
+    for (volume, claim) in pod.view.pod.claims() {
+        let key = Key::new(Kind::PersistentVolumeClaim, namespace, &claim);
+        let Some(measured) = reading.claims.get(&key) else { continue };
+        let usage = measured.usage;
+        let mut room = Headroom::default();
+        room.disk = usage.disk;
+        room.inodes = usage.inodes;
+        let mut stats = file_system(&room, measured.at, usage.size.bytes, Some(usage.size.inodes));
+        stats["name"] = json!(volume.name);
+        stats["pvcRef"] = json!({"name": claim, "namespace": namespace});
+        match &mut entry["volume"] {
+            Value::Array(volumes) => volumes.push(stats),
+            absent => *absent = json!([stats]),
+        }
+    }
+}
+
+/// Returns a usage of the file system that `headroom` describes.
 fn file_system(headroom: &Headroom, at: Time, bytes: u64, inodes: Option<u64>) -> Value {
     json!({
         "time": at,

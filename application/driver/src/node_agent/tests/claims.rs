@@ -1,12 +1,13 @@
 //! Pods with claims whose volumes are directories on the node.
 
 use super::fixture::{AgentFixture, yield_to_tasks};
+use crate::api::logs::{LogSource as _, NodePage, PageContent};
 use crate::node_agent::SimulatedLife;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Part, Write};
-use steersman_domain::ports::{VolumeContent, VolumeDirectories};
+use steersman_domain::ports::{Supply, VolumeContent, VolumeDirectories, VolumeUsage};
 use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Pod, Time};
 
 const POD: &str = r#"{"volumes":[{"name":"v","persistentVolumeClaim":{"claimName":"c","readOnly":true}}],
@@ -19,7 +20,8 @@ fn new_fixture() -> AgentFixture {
     fixture.create(Object::from_value(Kind::PersistentVolumeClaim, claim).expect("a claim"));
     let metadata = json!({"name": "pvc-u", "labels": {"steersman.io/node": "n1"},
         "annotations": {"pv.kubernetes.io/provisioned-by": "steersman.io/local"}});
-    let spec = json!({"claimRef": {"name": "c", "namespace": "default", "uid": "u"}, "persistentVolumeReclaimPolicy": "Delete"});
+    let spec = json!({"claimRef": {"name": "c", "namespace": "default", "uid": "u"}, "persistentVolumeReclaimPolicy": "Delete",
+        "capacity": {"storage": "1Mi"}});
     let volume = json!({"metadata": metadata, "spec": spec});
     fixture.create(Object::from_value(Kind::PersistentVolume, volume).expect("a volume"));
     fixture
@@ -102,4 +104,60 @@ async fn a_claim_without_a_volume_is_waited_for() {
     fixture.until("p", |p| message(p).contains("persistentvolumeclaim \"c\" not found")).await;
     fixture.create(claim);
     fixture.until("p", |p| p.is_ready()).await;
+}
+
+/// Lets the directory hold so many bytes, and waits for its next measurement.
+async fn fill(fixture: &AgentFixture, bytes: u64) {
+    let mut usage = VolumeUsage::default();
+    usage.size.bytes = bytes;
+    usage.disk = Some(Supply::new(100 << 30, 50 << 30));
+    fixture.directories.set_usage("pvc-u", usage);
+    fixture.advance(Duration::from_secs(60)).await;
+}
+
+async fn page(fixture: &AgentFixture, page: NodePage) -> Value {
+    match fixture.agent.logs().page("n1", page).await.expect("a page") {
+        PageContent::Metrics(metrics) => json!(metrics),
+        PageContent::Json(json) => json,
+    }
+}
+
+#[tokio::test]
+async fn the_pages_show_the_use_of_a_claim_for_as_long_as_it_exists() {
+    let fixture = new_fixture();
+    fixture.create_pod("p", POD);
+    fixture.until("p", |p| p.is_ready()).await;
+    fill(&fixture, 4096).await;
+    let summary = page(&fixture, NodePage::Summary).await;
+    let stats = &summary["pods"][0]["volume"][0];
+    assert_eq!(stats["pvcRef"], json!({"name": "c", "namespace": "default"}), "{summary}");
+    assert_eq!(json!([stats["name"], stats["usedBytes"], stats["availableBytes"]]), json!(["v", 4096, 50_u64 << 30]));
+
+    fixture.delete_pod("p", None);
+    fixture.until_gone("p").await;
+    fill(&fixture, 8192).await;
+    let metrics = page(&fixture, NodePage::Agent).await;
+    let labels = json!([["namespace", "default"], ["persistentvolumeclaim", "c"]]);
+    assert_eq!(metrics["kubelet_volume_stats_used_bytes"]["series"], json!([[labels, {"Count": 8192}]]));
+
+    delete_volume(&fixture, "Retain");
+    yield_to_tasks().await;
+    assert_eq!(page(&fixture, NodePage::Agent).await["kubelet_volume_stats_used_bytes"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_claim_above_its_request_gets_one_warning_and_its_end() {
+    let fixture = new_fixture();
+    fixture.create_pod("p", POD);
+    fixture.until("p", |p| p.is_ready()).await;
+    for bytes in [4096, 20 << 20, 20 << 20, 4096, 4096] {
+        fill(&fixture, bytes).await;
+    }
+    let mut events = fixture.api.events();
+    events.retain(|event| event.involved_object.kind == "PersistentVolumeClaim");
+    let reasons: Vec<_> = events.iter().map(|event| (event.kind.as_str(), event.reason.as_str())).collect();
+    assert_eq!(reasons, [("Warning", "VolumeOverRequest"), ("Normal", "VolumeUsageNormal")]);
+    assert_eq!(events[0].message, "it holds 20Mi, more than the 1Mi that it has requested");
+    assert_eq!(events[0].involved_object.uid.as_str(), "u");
+    assert!(fixture.api.pod("p").is_some_and(|pod| pod.is_ready()), "no limit is enforced");
 }

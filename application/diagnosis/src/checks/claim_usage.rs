@@ -1,0 +1,37 @@
+//! Claims that fill their disk, or whose size is far from their request. Their nodes report this in Events.
+
+use crate::finding::Finding;
+use crate::view::{View, last_seen};
+use steersman_application::claims::usage::{Concern, RECOVERED, WARNING_LIFETIME};
+use steersman_domain::{Kind, PersistentVolumeClaim, Pod, Resource as _};
+
+impl View<'_> {
+    pub(super) fn claim_usage(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
+        let mut events = self.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
+        let newest = events.find(|event| event.reason == RECOVERED || Concern::of_reason(&event.reason).is_some())?;
+        let concern = Concern::of_reason(&newest.reason)?;
+        let reported = Some(last_seen(newest));
+        if self.is_older(reported, WARNING_LIFETIME) {
+            return None;
+        }
+        let finding = Finding::warning(&claim.key(), concern.reason(), &newest.message).remedy(concern.remedy());
+        Some(finding.evidence(format!("measured by its node {} ago", self.age(reported))).since(reported))
+    }
+
+    /// Returns the warnings about the claims of all pods that have been checked. They are no findings of these pods,
+    /// because the check of a workload takes any finding of a pod for the cause of its own failure.
+    pub(crate) fn usage_of_mounted_claims(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for key in self.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
+            let Some(pod) = self.get::<Pod>(&key.namespace, &key.name) else { continue };
+            for (_, name) in pod.claims() {
+                let claim = self.get::<PersistentVolumeClaim>(&key.namespace, &name);
+                if let Some(mut finding) = claim.and_then(|claim| self.claim_usage(claim)) {
+                    finding.affected.insert(key.into());
+                    findings.push(finding);
+                }
+            }
+        }
+        findings
+    }
+}
