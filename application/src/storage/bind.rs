@@ -1,6 +1,6 @@
 //! Binds claims to volumes: builds the changed claim and volume objects.
 
-use crate::claims::source::local_source;
+use crate::claims::source::{CLONE_OF, Original, local_source};
 use steersman_domain::{
     Kind, LOCAL_PROVISIONER, LabelSelectorRequirement, LocalVolumeSource, Node, NodeSelector, NodeSelectorTerm,
     ObjectReference, PROVISIONED_BY, PersistentVolume, PersistentVolumeClaim, StorageClass, Str, VOLUME_NODE,
@@ -93,6 +93,17 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
     volume.spec.volume_mode = "Filesystem".into();
     let required = Some(NodeSelector { node_selector_terms: vec![node_term(node)], ..NodeSelector::default() });
     volume.spec.node_affinity = Some(VolumeNodeAffinity { required, ..VolumeNodeAffinity::default() });
+    Some(volume)
+}
+
+/// Returns a volume for a copy of another one, on the same node.
+pub(crate) fn cloned_volume(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    original: Original<'_>,
+) -> Option<PersistentVolume> {
+    let mut volume = local_volume(claim, class, original.node)?;
+    volume.metadata.annotations.insert(CLONE_OF, original.volume.metadata.name.clone());
     Some(volume)
 }
 

@@ -9,10 +9,10 @@ mod topology;
 
 #[doc(hidden)]
 pub use bind::ProvisioningMethod as Means;
-pub(crate) use bind::SELECTED_NODE;
 #[doc(hidden)]
 pub use bind::release_volume as let_go;
 pub use bind::{ProvisioningMethod, bound, is_possible, is_settled, release_volume, taken};
+pub(crate) use bind::{SELECTED_NODE, cloned_volume};
 pub use choice::MatchingVolumes;
 #[doc(hidden)]
 pub use choice::MatchingVolumes as Suitable;

@@ -2,6 +2,7 @@
 
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
+use steersman_application::claims::source::being_copied_to;
 use steersman_domain::{CLAIM_PROTECTION, Kind, Namespace, Object, Resource as _, VOLUME_PROTECTION};
 
 /// The start of the cause of each finding in this file.
@@ -51,6 +52,12 @@ impl View<'_> {
         let meta = object.meta();
         match object {
             Object::PersistentVolumeClaim(_) if meta.has_finalizer(CLAIM_PROTECTION) => {
+                self.load(Kind::PersistentVolumeClaim, &meta.namespace);
+                self.load(Kind::PersistentVolume, "");
+                if let Some(copy) = being_copied_to(&self.scene.snapshot, &object.key()) {
+                    let why = format!("it is being copied to the claim {copy}");
+                    return Some(self.stuck(object, "InUse", &why).remedy("Wait for that claim, or delete it."));
+                }
                 self.load(Kind::Pod, &meta.namespace);
                 let pod = self.scene.snapshot.pods_with(&meta.namespace, &meta.name).next()?;
                 let why = format!("{} uses it", named(&pod.key()));

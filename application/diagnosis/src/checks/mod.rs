@@ -12,6 +12,7 @@ mod budgets;
 mod capacity;
 mod certificates;
 mod claim_usage;
+mod clones;
 mod conditions;
 mod configuration;
 mod connections;

@@ -2,7 +2,7 @@
 
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
-use steersman_application::claims::source::{SourceError, creator, local_source};
+use steersman_application::claims::source::{creator, local_source};
 use steersman_domain::meta::condition;
 use steersman_domain::{
     Key, Kind, Node, NodeSelector, PersistentVolume, PersistentVolumeClaim, Resource as _, StorageClass, Time,
@@ -83,7 +83,7 @@ impl View<'_> {
     }
 
     /// Explains a claim whose data is on a lost node.
-    fn stranded(&self, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
+    pub(super) fn stranded(&self, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
         let required = volume.spec.node_affinity.as_ref()?.required.as_ref()?;
         let mut nodes = self.all::<Node>("");
         nodes.retain(|node| volume.is_reachable_from(&node.metadata.name, &node.metadata.labels));
@@ -118,10 +118,10 @@ impl View<'_> {
         }
         let meta = &claim.metadata;
         let class = self.get::<StorageClass>("", claim.class());
-        if let Some(source) = class.and_then(|class| local_source(claim, class)) {
-            let error = SourceError::Unsupported(source);
-            let cause = format!("its volume cannot be created: {error}");
-            return Some(Finding::error(&claim.key(), "DataSource", cause).remedy(error.remedy()));
+        if let Some(class) = class
+            && let Some(source) = local_source(claim, class)
+        {
+            return self.not_cloned(claim, class, source);
         }
         let mut needed_since = meta.creation_timestamp;
         if class.is_some_and(StorageClass::waits_for_consumer) {

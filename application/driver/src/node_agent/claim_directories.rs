@@ -4,6 +4,7 @@
 //! A finalizer on the volume records that the directory exists. So an empty directory never
 //! replaces a lost one, and no volume is removed before its directory.
 
+pub(super) mod clone;
 mod events;
 mod stray;
 pub(super) mod transfer;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::claims::source::awaited_original;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
 use steersman_domain::ports::{Change, Clock, RuntimeError, Scope, VolumeDirectories};
 use steersman_domain::selector::{Requirement, Selector};
@@ -91,6 +93,10 @@ impl ClaimDirectories {
             }
             if volume.metadata.is_deleting() {
                 return Err(RuntimeError::Unavailable(format!("volume {name} is being deleted")));
+            }
+            // A server of an earlier release binds a clone before it has its files.
+            if let Some(original) = awaited_original(&volume) {
+                return Err(RuntimeError::Unavailable(format!("volume {name} is still being copied from {original}")));
             }
             self.directories.make(name).await?;
             let updated = with_finalizers(&volume, |finalizers| finalizers.push(DIRECTORY.into()));

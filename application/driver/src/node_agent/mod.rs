@@ -263,7 +263,11 @@ impl Agent {
             let agent = Arc::clone(shared);
             let task = async move {
                 rounds::remove_leftovers(&agent).await;
-                directories.run(agent.registry.clone()).await;
+                tokio::select! {
+                    biased;
+                    () = Arc::clone(&directories).run(agent.registry.clone()) => {}
+                    () = claim_directories::clone::run(&agent, &directories) => {}
+                }
             };
             shared.spawner.spawn("agent-directories", Box::pin(task))
         });

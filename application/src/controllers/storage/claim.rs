@@ -1,7 +1,7 @@
 //! Reconciles a persistent volume claim.
 
-use super::{Storage, note};
-use crate::claims::source::{SourceError, creator, local_source};
+use super::{Storage, clone, note};
+use crate::claims::source::{CLONE_OF, awaited_original, being_copied_to, creator, local_source};
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
@@ -65,9 +65,7 @@ impl Storage {
         let meta = &claim.metadata;
         // Assigned before a crash, or in a write that is not observed yet.
         if let Some(volume) = snapshot.volumes_of(&meta.namespace, &meta.name).find(|v| v.belongs_to(claim)) {
-            outcome.why.push(format!("volume {} is reserved for it", volume.metadata.name));
-            outcome.writes.push(update_claim(bound(claim, &volume.metadata.name), Part::Main));
-            return;
+            return self.bind_reserved(volume, claim, outcome);
         }
         if !claim.spec.volume_name.is_empty() {
             return self.bind_named(snapshot, claim, outcome);
@@ -82,6 +80,21 @@ impl Storage {
             return;
         }
         self.bind_any(snapshot, claim, outcome);
+    }
+
+    /// Binds the claim to the volume that is reserved for it, once that has its data.
+    fn bind_reserved(&mut self, volume: &PersistentVolume, claim: &Claim, outcome: &mut Outcome) {
+        if let Some(original) = awaited_original(volume) {
+            let node = volume.made_by().map_or("", Str::as_str);
+            let message = format!("waiting for node {node} to copy volume {original}");
+            return self.record_event(claim, false, "Cloning", message, outcome);
+        }
+        outcome.why.push(format!("volume {} is reserved for it", volume.metadata.name));
+        if volume.metadata.annotations.contains_key(CLONE_OF) {
+            outcome.writes.push(clone::finish(volume));
+        } else {
+            outcome.writes.push(update_claim(bound(claim, &volume.metadata.name), Part::Main));
+        }
     }
 
     /// Binds the claim to the volume that it names.
@@ -130,8 +143,13 @@ impl Storage {
             && let Some(class) = class
             && let Some(source) = local_source(claim, class)
         {
-            let message = SourceError::Unsupported(source).to_string();
-            return self.record_event(claim, true, "ProvisioningFailed", message, outcome);
+            return match clone::begin(snapshot, claim, class, source) {
+                Ok(write) => {
+                    outcome.why.push("provisioning a volume on the node of its source".into());
+                    outcome.writes.push(write);
+                }
+                Err(error) => self.record_event(claim, true, "ProvisioningFailed", error.to_string(), outcome),
+            };
         }
         let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
         let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
@@ -369,7 +387,7 @@ fn keeps_claim(pod: &Pod, claim: &Str) -> bool {
     !has_ended || pod.claims().any(|(volume, name)| name == *claim && volume.ephemeral.is_none())
 }
 
-/// Removes the finalizer of a terminating claim when no pod on a node uses it.
+/// Removes the finalizer of a terminating claim when no pod on a node uses it, and no node copies it.
 fn finalize(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     let meta = &claim.metadata;
     if !meta.has_finalizer(CLAIM_PROTECTION) {
@@ -378,6 +396,10 @@ fn finalize(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     let user = snapshot.pods_with(&meta.namespace, &meta.name).find(|pod| keeps_claim(pod, &meta.name));
     if let Some(pod) = user {
         outcome.why.push(format!("terminating, but still used by pod {}", pod.metadata.name));
+        return;
+    }
+    if let Some(copy) = being_copied_to(snapshot, &claim.key()) {
+        outcome.why.push(format!("terminating, but still being copied to claim {copy}"));
         return;
     }
     outcome.why.push("terminating, and no longer used by any pod".into());

@@ -10,12 +10,14 @@
 //! `pkg/controller/volume/{pvcprotection,pvprotection}`.
 
 mod claim;
+mod clone;
 pub mod ephemeral;
 #[cfg(test)]
 mod tests;
 mod volume;
 
 use super::{Moment, Note, Outcome, Reconciler};
+use crate::claims::source::{source_key, waiting_for};
 use crate::controllers::workloads::replica_set::pod_versions;
 use crate::snapshot::Snapshot;
 use crate::storage::is_settled;
@@ -56,6 +58,18 @@ fn unbound_claims(snapshot: &Snapshot) -> impl Iterator<Item = Key> {
     snapshot.all::<PersistentVolumeClaim>().filter(|claim| !is_settled(claim)).map(|claim| claim.key())
 }
 
+/// Returns the source of a changed claim, whose deletion may wait for that claim, and the clones that have waited for
+/// it to be bound.
+fn affected_by_cloning(change: &Change, snapshot: &Snapshot) -> Vec<Key> {
+    let [before, after] = before_and_after::<PersistentVolumeClaim>(change);
+    let mut keys = Vec::from_iter(before.and_then(|claim| source_key(claim)));
+    let is_bound = |claim: &std::sync::Arc<PersistentVolumeClaim>| claim.status.phase == "Bound";
+    if after.is_some_and(is_bound) && !before.is_some_and(is_bound) {
+        keys.extend(waiting_for(snapshot, change.key()).map(|claim| claim.key()));
+    }
+    keys
+}
+
 impl Reconciler for Storage {
     fn name(&self) -> &'static str {
         "persistentvolume-controller"
@@ -73,6 +87,7 @@ impl Reconciler for Storage {
                         (!name.is_empty()).then(|| volume_key(name))
                     },
                 ));
+                keys.extend(affected_by_cloning(change, snapshot));
                 keys
             }
             Kind::PersistentVolume => {

@@ -4,6 +4,7 @@ mod access;
 mod authority;
 mod background;
 mod backups;
+mod claims;
 mod clocks;
 mod credentials;
 mod dns;

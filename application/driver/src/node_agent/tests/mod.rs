@@ -5,6 +5,7 @@ mod adapters;
 mod api;
 mod claims;
 mod clocks;
+mod clones;
 mod conformance;
 mod crash;
 mod disks;

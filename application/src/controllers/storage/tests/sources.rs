@@ -1,6 +1,7 @@
 //! Claims that ask for the data of another object.
 
 use super::*;
+use crate::claims::source::{CLONE_OF, awaited_original};
 
 fn with_source(name: &str, class: &str, source: Value) -> PersistentVolumeClaim {
     claim(name, json!({"storageClassName": class, "dataSourceRef": source}))
@@ -79,4 +80,85 @@ fn a_populator_learns_the_node_and_hands_over_a_local_volume() {
     });
     cluster.converge(&mut storage);
     assert_eq!(phases(&cluster, "c", &filled), ("Bound".into(), "Bound".into()));
+}
+
+fn clone_of(source: &str) -> PersistentVolumeClaim {
+    with_source("copy", "local", json!({"kind": "PersistentVolumeClaim", "name": source}))
+}
+
+/// Returns a cluster with two nodes, and a class whose claims wait for their pods.
+fn local_cluster() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.put(node("n1"));
+    cluster.put(node("n2"));
+    cluster.put(class("local", "steersman.io/local", "WaitForFirstConsumer"));
+    cluster
+}
+
+#[test]
+fn a_clone_is_bound_once_the_node_of_its_source_has_copied_it() {
+    let mut cluster = local_cluster();
+    let mut storage = Storage::default();
+    // Another scheduler has selected a node that does not have the data.
+    let mut copy = clone_of("db");
+    copy.metadata.annotations.insert(SELECTED_NODE, "n1".into());
+    let name = format!("pvc-{}", cluster.put(copy).metadata.uid);
+    cluster.converge(&mut storage);
+    cluster.put(selected("db", "n2"));
+    cluster.process_changes(&mut storage);
+    let volume = cluster.get::<PersistentVolume>("", &name);
+    assert_eq!(volume.made_by().map(Str::as_str), Some("n2"));
+    assert_eq!(awaited_original(&volume), Some(&volume_name(&cluster, "db")));
+    assert_eq!(volume_name(&cluster, "copy"), "", "no pod may get the volume yet");
+
+    delete(&mut cluster, claim_named("db"));
+    cluster.converge_with_crashes(Storage::default);
+    assert!(reasons(&cluster, "db").contains("being copied to claim copy"), "{}", reasons(&cluster, "db"));
+
+    cluster.edit::<PersistentVolume>("", &name, |volume| volume.metadata.finalizers.push(DIRECTORY.into()));
+    cluster.process_changes(&mut storage);
+    assert_eq!(phases(&cluster, "copy", &name), ("Bound".into(), "Bound".into()));
+    assert!(!cluster.get::<PersistentVolume>("", &name).metadata.annotations.contains_key(CLONE_OF));
+    assert_eq!(cluster.names(Kind::PersistentVolumeClaim, "d"), ["copy"], "the source is free to go");
+}
+
+#[test]
+fn deleting_an_unfinished_clone_frees_its_source() {
+    let mut cluster = local_cluster();
+    let mut storage = Storage::default();
+    cluster.put(selected("db", "n2"));
+    cluster.put(clone_of("db"));
+    cluster.converge(&mut storage);
+    delete(&mut cluster, claim_named("db"));
+    cluster.process_changes(&mut storage);
+    assert_eq!(cluster.names(Kind::PersistentVolumeClaim, "d").len(), 2);
+    delete(&mut cluster, claim_named("copy"));
+    cluster.process_changes(&mut storage);
+    assert_eq!(cluster.names(Kind::PersistentVolumeClaim, "d").len(), 0);
+    assert_eq!(cluster.names(Kind::PersistentVolume, "").len(), 0);
+}
+
+#[test]
+fn a_clone_says_why_its_source_cannot_be_copied() {
+    let foreign = json!({"kind": "PersistentVolumeClaim", "name": "db", "namespace": "other"});
+    let mut block = clone_of("db");
+    block.spec.volume_mode = "Block".into();
+    for (copy, expected) in [
+        (clone_of("absent"), "the claim absent, does not exist"),
+        (clone_of("unused"), "the claim unused, is not bound"),
+        (clone_of("copy"), "the claim copy, is not bound"),
+        (clone_of("manual"), "the claim manual, is not a directory that a node has provisioned"),
+        (with_source("copy", "local", foreign), "the claim db, is in another namespace"),
+        (block, "node n2 has the data of its source, but cannot provision"),
+    ] {
+        let mut cluster = local_cluster();
+        cluster.put(selected("db", "n2"));
+        cluster.put(claim("unused", json!({"storageClassName": "local"})));
+        cluster.put(volume("v", json!({})));
+        cluster.put(claim("manual", json!({})));
+        cluster.put(copy);
+        cluster.converge(&mut Storage::default());
+        assert!(reasons(&cluster, "copy").contains(expected), "{}", reasons(&cluster, "copy"));
+        assert_eq!(cluster.names(Kind::PersistentVolume, "").len(), 2, "{expected}");
+    }
 }
