@@ -45,6 +45,7 @@ pub(super) fn check<'a>(
     }
     resources(&c.resources, &path.field("resources"), errors);
     mounts(&c.volume_mounts, pod_context, &path.field("volumeMounts"), errors);
+    propagation(c, &path.field("volumeMounts"), errors);
     if let Some(lifecycle) = &c.lifecycle {
         let path = path.field("lifecycle");
         if init && !c.always_restarts() {
@@ -247,6 +248,19 @@ fn mounts(mounts: &[VolumeMount], pod_context: &PodContext<'_>, path: &Path<'_>,
             errors.invalid(&path.field("mountPath"), mount.mount_path.as_str(), "must be unique");
         }
         relative(&mount.sub_path, &path.field("subPath"), errors);
+    }
+}
+
+/// Allows only privileged containers to mount on the host. Kubernetes names the field without the index of the mount.
+fn propagation(container: &Container, path: &Path<'_>, errors: &mut Errors) {
+    if container.security_context.as_ref().and_then(|context| context.privileged) == Some(true) {
+        return;
+    }
+    for mount in &container.volume_mounts {
+        if mount.mount_propagation().as_deref() == Some("Bidirectional") {
+            let detail = "Bidirectional mount propagation is available only to privileged containers";
+            errors.ratcheting(|errors| errors.forbidden(&path.field("mountPropagation"), detail));
+        }
     }
 }
 

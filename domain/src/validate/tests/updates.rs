@@ -8,7 +8,11 @@ fn ratcheting_cases() -> Vec<(Kind, Value, &'static str)> {
         container(json!({"env": [{"name": "A", "valueFrom": {source: {"name": name, "key": "k"}}}]}))
     };
     let term = json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {"a": "b c"}}});
+    let mount = json!({"name": "v", "mountPath": "/v", "mountPropagation": "Bidirectional"});
+    let mut mounting = container(json!({"volumeMounts": [mount]}));
+    mounting["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
     vec![
+        (Kind::Pod, mounting, "spec.containers[0].volumeMounts.mountPropagation: Forbidden: Bidirectional"),
         (
             Kind::Pod,
             container(json!({"resources": {"requests": {"example.com/gpu": "1"}}})),
