@@ -8,7 +8,8 @@
 //!
 //! A host can have several nodes and a real kubelet, and its user may not be root. So each node has a directory of its
 //! own, to which the `hostPath` volumes of its pods lead. Paths in requests to a driver begin with
-//! [`KubeletDirectory::PATH`], and [`KubeletDirectory::on_host`] translates them for the node's own use.
+//! [`KubeletDirectory::PATH`], and [`KubeletDirectory::on_host`] translates them for the node's own use. For
+//! drivers that enter the host, the first node of a host also makes that path a link to its directory, unless it exists.
 
 use std::fs::DirBuilder;
 use std::io;

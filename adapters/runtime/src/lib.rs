@@ -34,8 +34,8 @@ pub use kubelet_directory::KubeletDirectory;
 #[cfg(target_os = "linux")]
 pub use process::ProcessRuntime;
 pub use process::{
-    LocalNodes, LocalNodesConfig, OpenError, ProcessConfig, claimed_addresses, hold_router, init, kill_if_hung, open,
-    running_pods, serve_as_first_process, shim_main,
+    LocalNodes, LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router, init,
+    kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
 #[doc(hidden)]

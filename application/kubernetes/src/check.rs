@@ -82,7 +82,7 @@ pub fn missing_fields(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
 
 /// Enum fields that the domain types keep as raw JSON, or cannot read with an unknown value. For
 /// other active fields, the domain types validate the values.
-const ENUM_FIELDS: [&str; 4] = ["imagePullPolicy", "protocol", "pullPolicy", "restartPolicy"];
+const ENUM_FIELDS: [&str; 5] = ["imagePullPolicy", "mountPropagation", "protocol", "pullPolicy", "restartPolicy"];
 
 /// Returns strings that are not among the allowed values of their field, such as `protocol: tcp`,
 /// outside `status`.

@@ -168,6 +168,19 @@ pub struct Mount {
     pub read_only: bool,
 }
 
+/// The directions in which later mounts inside a volume pass between a container and its host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub enum MountPropagation {
+    /// Neither side sees the later mounts of the other.
+    #[default]
+    None,
+    /// The container sees the later mounts of the host.
+    HostToContainer,
+    /// The host also sees the mounts of the container, and they outlive it.
+    Bidirectional,
+}
+
 /// Contents of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum VolumeContent {
@@ -244,6 +257,8 @@ pub struct StartOptions {
     /// The weight and the limits of all containers of the pod together, with what they leave in memory volumes. It has
     /// no `pids_limit`. `None`: those of the pod stay as they are.
     pub pod_limits: Option<Limits>,
+    /// The mounts that propagate, by their [`Mount::path`].
+    pub propagation: Vec<(PathBuf, MountPropagation)>,
     /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.
     pub image: Option<Image>,
     /// The images of the volumes that the container mounts, by the names of these volumes. They are not prepared like

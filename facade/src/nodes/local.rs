@@ -33,7 +33,9 @@ use steersman_driver::supervision::Supervisor;
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_http::PodKeys;
 use steersman_network::AddressRange;
-use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics};
+use steersman_runtime::{
+    Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig, ProcessMetrics,
+};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -237,7 +239,9 @@ impl NodePorts {
         let pod_subnet = container_subnet(processes.pod_subnet);
         share_logs(&data_dir).map_err(|source| OpenError::Directory { path: data_dir.clone(), source })?;
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
-        Ok(Some((steersman_runtime::open(config, Some(images.clone())).await?, images)))
+        let mut node = NodeConfig::default();
+        node.data_dir = Some(processes.data_dir.clone());
+        Ok(Some((steersman_runtime::open_in_node(config, Some(images.clone()), node).await?, images)))
     }
 
     /// Starts a node that runs only functions. It needs nothing from the machine but threads.

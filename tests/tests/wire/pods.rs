@@ -111,11 +111,22 @@ async fn the_address_of_a_pod_is_the_first_of_its_addresses() {
 }
 
 #[tokio::test]
-async fn mount_propagation_in_a_container_gets_a_warning() {
-    let mut mounting = pod("b");
-    mounting["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
-    mounting["spec"]["containers"][0]["volumeMounts"] =
-        json!([{"name": "v", "mountPath": "/v", "mountPropagation": "HostToContainer"}]);
-    let warnings = TestEnv::with_runtime("container", None).await.post(PODS, &mounting).await.warnings().concat();
-    assert!(warnings.contains("volumeMounts[0].mountPropagation is stored but has no effect"), "{warnings}");
+async fn mount_propagation_must_be_known_and_allowed() {
+    let env = TestEnv::with_runtime("container", None).await;
+    let mounting = |propagation: &str| {
+        let mut mounting = pod("b");
+        mounting["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+        mounting["spec"]["containers"][0]["volumeMounts"] =
+            json!([{"name": "v", "mountPath": "/v", "mountPropagation": propagation}]);
+        mounting
+    };
+    for (propagation, expected) in [("Shared", "Unsupported value"), ("Bidirectional", "only to privileged containers")]
+    {
+        let status = env.post(PODS, &mounting(propagation)).await.expect(422).to_string();
+        assert!(status.contains(expected), "{status}");
+    }
+    let created = env.post(PODS, &mounting("HostToContainer")).await;
+    let warnings = created.warnings().concat();
+    assert!(!warnings.contains("mountPropagation"), "{warnings}");
+    created.expect(201);
 }

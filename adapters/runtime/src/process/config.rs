@@ -66,6 +66,15 @@ impl ProcessConfig {
     }
 }
 
+/// The settings that a runtime gets from its node.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NodeConfig {
+    /// The directory that holds the node's [`KubeletDirectory`](crate::KubeletDirectory). `None`: the data directory
+    /// of the runtime.
+    pub data_dir: Option<PathBuf>,
+}
+
 /// The reason why a runtime could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {

@@ -2,30 +2,27 @@
 //! containers belong to subordinate IDs, and with root it would descend into whatever is mounted there.
 
 use super::helper::Helper;
-use super::layout::MEMORY_VOLUME_SOURCE;
-use rustix::mount::{UnmountFlags, unmount};
+use super::mount_table::{self, Mount};
+use super::{kubelet_link, layout};
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStringExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Deletes the entries of a directory in which no pod runs, except those named in `kept`. It follows no links.
 /// `shim` is the command of [`ProcessConfig::shim`](super::ProcessConfig::shim). Blocks.
 ///
 /// # Errors
-/// When an entry cannot be deleted. When anything but a pod's memory volume is mounted in the directory; then
+/// When an entry cannot be deleted. When anything but the volume of a pod is mounted in the directory; then
 /// nothing is deleted.
 pub fn empty_data_dir(directory: &Path, kept: &[&str], shim: Vec<OsString>) -> io::Result<()> {
     let directory = directory.canonicalize()?;
-    let mounts = mounts_below(&directory, &fs::read("/proc/self/mounts")?);
-    if let Some(foreign) = mounts.iter().find(|mount| !mount.is_memory_volume) {
-        let message = format!("a file system is mounted at {}: unmount it first", foreign.path.display());
+    let mounts = mount_table::read()?;
+    if let Some(foreign) = mounts.iter().find(|mount| is_inside(mount, &directory) && !is_of_pods(mount)) {
+        let message = format!("a file system is mounted at {}: unmount it first", foreign.point.display());
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
     }
-    for Mount { path, .. } in &mounts {
-        unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(|error| at(path, &error.into()))?;
-    }
+    release_from_host(&directory)?;
     let helper = Helper::new(shim);
     for entry in fs::read_dir(&directory)? {
         let path = entry?.path();
@@ -36,46 +33,31 @@ pub fn empty_data_dir(directory: &Path, kept: &[&str], shim: Vec<OsString>) -> i
     Ok(())
 }
 
+/// Unmounts the volumes that pods and CSI drivers have left in a directory, and removes the host's link into it. The
+/// files on those volumes stay. The path has no symbolic links.
+pub(super) fn release_from_host(directory: &Path) -> io::Result<()> {
+    mount_table::detach(|mount| is_inside(mount, directory) && is_of_pods(mount))?;
+    kubelet_link::release(directory)
+}
+
 fn at(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-#[derive(Debug, PartialEq)]
-struct Mount {
-    path: PathBuf,
-    is_memory_volume: bool,
+fn is_inside(mount: &Mount, directory: &Path) -> bool {
+    mount.point.starts_with(directory) && mount.point != directory
 }
 
-/// Returns the mounts inside a directory from the table in `/proc/self/mounts`, the latest first.
-fn mounts_below(directory: &Path, table: &[u8]) -> Vec<Mount> {
-    let mut mounts = Vec::new();
-    for line in table.rsplit(|byte| *byte == b'\n') {
-        let mut fields = line.split(|byte| *byte == b' ');
-        let (Some(source), Some(path)) = (fields.next(), fields.next().map(unescape)) else { continue };
-        if path.starts_with(directory) && path != directory {
-            mounts.push(Mount { path, is_memory_volume: source == MEMORY_VOLUME_SOURCE.as_bytes() });
-        }
-    }
-    mounts
+fn is_of_pods(mount: &Mount) -> bool {
+    mount.source == Path::new(layout::MEMORY_VOLUME_SOURCE) || is_place_of_volumes(&mount.point)
 }
 
-/// Decodes a path in which the kernel has written white space and backslashes in octal, such as `\040`.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut bytes = Vec::new();
-    let mut rest = field;
-    loop {
-        rest = match rest {
-            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', after @ ..] => {
-                bytes.push((high - b'0') * 64 + (middle - b'0') * 8 + (low - b'0'));
-                after
-            }
-            [byte, after @ ..] => {
-                bytes.push(*byte);
-                after
-            }
-            [] => return OsString::from_vec(bytes).into(),
-        };
-    }
+/// Returns whether a path is in `pods/UID/volumes` of a runtime, or in the kubelet's directory of a node.
+fn is_place_of_volumes(path: &Path) -> bool {
+    path.ancestors().any(|directory| {
+        let is_in_pod = directory.ancestors().nth(2).is_some_and(|pods| pods.ends_with("pods"));
+        (is_in_pod && directory.ends_with(layout::VOLUMES)) || kubelet_link::is_directory_of_node(directory)
+    })
 }
 
 #[cfg(test)]
@@ -83,15 +65,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_mounts_inside_the_directory_count() {
-        let table = b"/dev/sdb /my\\040data ext4 rw 0 0\n\
-            /dev/sdc /my\\040data-2/a ext4 rw 0 0\n\
-            steersman-volume /my\\040data/nodes/v tmpfs rw 0 0\n\
-            host:/backups /my\\040data/backups nfs rw 0 0\n";
-        let expected = [
-            Mount { path: "/my data/backups".into(), is_memory_volume: false },
-            Mount { path: "/my data/nodes/v".into(), is_memory_volume: true },
-        ];
-        assert_eq!(mounts_below(Path::new("/my data"), table), expected);
+    fn only_the_volumes_of_pods_are_unmounted() {
+        for path in ["/d/nodes/n/containers/pods/u/volumes/v/nfs", "/d/nodes/n/kubelet", "/d/nodes/n/kubelet/plugins/a"]
+        {
+            assert!(is_place_of_volumes(Path::new(path)), "{path}");
+        }
+        for path in ["/d/backups", "/d/nodes/n/volumes", "/d/nodes/n/volumes/pvc-1", "/d/nodes/n/containers/pods"] {
+            assert!(!is_place_of_volumes(Path::new(path)), "{path}");
+        }
     }
 }

@@ -27,8 +27,10 @@ mod headroom;
 pub(crate) mod helper;
 mod id_map;
 mod identity;
+mod kubelet_link;
 mod layout;
 mod log_format;
+mod mount_table;
 mod node_logs;
 mod nodes;
 mod oom;
@@ -42,7 +44,7 @@ mod wire;
 
 pub use agent::ProcessRuntime;
 pub use claim::claimed_addresses;
-pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
+pub use config::{LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, UsageSource};
 pub use data_removal::empty_data_dir;
 pub use hang::kill_if_hung;
 pub use nodes::LocalNodes;
@@ -59,8 +61,17 @@ pub async fn open(
     config: ProcessConfig,
     images: Option<crate::LocalImages>,
 ) -> Result<std::sync::Arc<dyn steersman_domain::ports::Runtime>, OpenError> {
-    Ok(std::sync::Arc::new(match images {
-        Some(images) => ProcessRuntime::open_for_containers(config, images).await?,
-        None => ProcessRuntime::open(config).await?,
-    }))
+    open_in_node(config, images, NodeConfig::default()).await
+}
+
+/// Like [`open`], with the settings of the runtime's node.
+///
+/// # Errors
+/// See [`ProcessRuntime::open`].
+pub async fn open_in_node(
+    config: ProcessConfig,
+    images: Option<crate::LocalImages>,
+    node: NodeConfig,
+) -> Result<std::sync::Arc<dyn steersman_domain::ports::Runtime>, OpenError> {
+    Ok(std::sync::Arc::new(ProcessRuntime::open_with(config, images, node).await?))
 }

@@ -10,7 +10,9 @@
 
 use super::agent::ProcessRuntime;
 use super::config::{LocalNodesConfig, OpenError, ProcessConfig};
+use super::data_removal::release_from_host;
 use super::record::{self, ProcessId};
+use crate::tree_removal::remove_tree;
 use parking_lot::Mutex;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
@@ -413,6 +415,9 @@ impl NodeProvisioner for LocalNodes {
 /// their owners.
 fn remove_node_dir(dir: &Path, name: &str) -> io::Result<()> {
     let runtime = dir.join("nodes").join(name);
+    if let Ok(runtime) = runtime.canonicalize() {
+        release_from_host(&runtime)?;
+    }
     for (dir, preserved) in [(dir, "nodes"), (&runtime, "volumes")] {
         let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -422,8 +427,7 @@ fn remove_node_dir(dir: &Path, name: &str) -> io::Result<()> {
             let path = entry?.path();
             match path.file_name() {
                 Some(name) if name == preserved => {}
-                _ if path.is_dir() => fs::remove_dir_all(path)?,
-                _ => fs::remove_file(path)?,
+                _ => remove_tree(&path)?,
             }
         }
     }

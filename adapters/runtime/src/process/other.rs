@@ -5,7 +5,7 @@ mod config;
 #[path = "helper.rs"]
 pub(crate) mod helper;
 
-pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
+pub use config::{LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, UsageSource};
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -36,6 +36,15 @@ mod id_map {
 
 /// Always returns an error.
 pub async fn open(_: ProcessConfig, _: Option<crate::LocalImages>) -> Result<Arc<dyn Runtime>, OpenError> {
+    Err(OpenError::Unsupported(NEEDS_LINUX))
+}
+
+/// Always returns an error.
+pub async fn open_in_node(
+    _: ProcessConfig,
+    _: Option<crate::LocalImages>,
+    _: NodeConfig,
+) -> Result<Arc<dyn Runtime>, OpenError> {
     Err(OpenError::Unsupported(NEEDS_LINUX))
 }
 

@@ -14,7 +14,9 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman_domain::Str;
-use steersman_domain::ports::{ContainerStdio, ExitRecord, Limits, RuntimeError, StreamTarget, TerminationMessage};
+use steersman_domain::ports::{
+    ContainerStdio, ExitRecord, Limits, MountPropagation, RuntimeError, StreamTarget, TerminationMessage,
+};
 
 /// The protocol version.
 pub(super) const VERSION: u32 = 1;
@@ -215,6 +217,22 @@ pub(super) struct MountPoint {
     /// such as `/dev` with a tmpfs would take longer than the rest of the container's start.
     #[serde(default)]
     pub(super) placeholder: bool,
+    #[serde(default)]
+    pub(super) propagation: MountPropagation,
+}
+
+impl MountPoint {
+    /// Returns a writable mount of all of `source`.
+    pub(super) fn new(source: PathBuf, target: PathBuf) -> Self {
+        MountPoint {
+            source,
+            sub_path: PathBuf::new(),
+            target,
+            read_only: false,
+            placeholder: false,
+            propagation: MountPropagation::None,
+        }
+    }
 }
 
 /// Returns a duration in the unit of the protocol.

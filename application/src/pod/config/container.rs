@@ -12,7 +12,9 @@ use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use steersman_domain::ledger::Resources;
-use steersman_domain::ports::{ContainerSpec, Identity, Limits, Mount, StartOptions, TerminationMessage};
+use steersman_domain::ports::{
+    ContainerSpec, Identity, Limits, Mount, MountPropagation, StartOptions, TerminationMessage,
+};
 use steersman_domain::{Container, Pod, Quantity, VolumeMount};
 
 /// The variables that the arguments and the mounts of a container refer to.
@@ -81,7 +83,23 @@ pub fn start_options(container: &Container) -> StartOptions {
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",
     };
     options.stdio = container.stdio();
+    options.propagation = propagating_mounts(container);
     options
+}
+
+fn propagating_mounts(container: &Container) -> Vec<(PathBuf, MountPropagation)> {
+    let is_privileged = container.security_context.as_ref().and_then(|context| context.privileged) == Some(true);
+    let mut mounts = Vec::new();
+    for mount in &container.volume_mounts {
+        let propagation = match mount.mount_propagation().as_deref() {
+            Some("HostToContainer") => MountPropagation::HostToContainer,
+            // Earlier releases have stored this value for any container, and their workloads still create such pods.
+            Some("Bidirectional") if is_privileged => MountPropagation::Bidirectional,
+            Some(_) | None => continue,
+        };
+        mounts.push((PathBuf::from(mount.mount_path.as_str()), propagation));
+    }
+    mounts
 }
 
 /// Returns the user and group ids: the container's security context overrides that of the pod.
@@ -170,6 +188,21 @@ fn mounts(pod: &Pod, container: &Container, variables: &Variables<'_>) -> Result
 mod tests {
     use super::*;
     use steersman_domain::{PodSecurityContext, SecurityContext, Shared};
+
+    #[test]
+    fn only_the_mounts_of_privileged_containers_reach_the_host() {
+        let propagation = |is_privileged: bool| {
+            let container = serde_json::json!({"securityContext": {"privileged": is_privileged}, "volumeMounts": [
+                {"mountPath": "/none", "mountPropagation": "None"},
+                {"mountPath": "/in", "mountPropagation": "HostToContainer"},
+                {"mountPath": "/both", "mountPropagation": "Bidirectional"}]});
+            start_options(&serde_json::from_value(container).unwrap()).propagation
+        };
+        let inward = (PathBuf::from("/in"), MountPropagation::HostToContainer);
+        let both = (PathBuf::from("/both"), MountPropagation::Bidirectional);
+        assert_eq!(propagation(true), [inward.clone(), both]);
+        assert_eq!(propagation(false), [inward]);
+    }
 
     #[test]
     fn an_expanded_sub_path_stays_in_its_volume() {

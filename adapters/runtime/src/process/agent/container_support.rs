@@ -1,14 +1,16 @@
 //! Detects the container features of this host, and derives the isolation settings of a pod.
 
-use super::Inner;
 use super::conditions::condition;
 use super::low_ports::lowest_service_port;
+use super::{Inner, kubelet_mounts};
 use crate::image::LocalImages;
 use crate::process::helper::HelperTask;
 use crate::process::id_map::IdMap;
 use crate::process::record::Isolation;
 use rustix::fs::StatVfsMountFlags;
 use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 use steersman_domain::Condition;
 use steersman_domain::ports::{RuntimeError, SandboxOptions};
 
@@ -27,6 +29,10 @@ fn check_network() -> Result<(), String> {
     File::options().read(true).write(true).open(TUN_DEVICE).map(drop).map_err(|error| {
         format!("only pods with hostNetwork can run: {TUN_DEVICE}: {error}; load the module tun, and give that file the mode 666")
     })
+}
+
+fn create_if_missing(file: &Path) -> io::Result<()> {
+    if file.exists() { Ok(()) } else { File::options().append(true).create(true).open(file).map(drop) }
 }
 
 impl Inner {
@@ -83,8 +89,8 @@ impl Inner {
         if options.host_network.is_none() {
             check_network().map_err(RuntimeError::Unavailable)?;
         }
-        for path in options.host_files.iter().filter(|path| !path.exists()) {
-            let created = File::options().append(true).create(true).open(path);
+        for path in &options.host_files {
+            let created = kubelet_mounts::redirect(self, path).and_then(|path| create_if_missing(&path));
             created.map_err(|error| RuntimeError::Unavailable(format!("hostPath {}: {error}", path.display())))?;
         }
         Ok(Isolation {

@@ -60,7 +60,7 @@ pub(super) async fn prepare(
         let point = if let Some(volume) = image_volumes.iter().find(|volume| volume.name == mount.volume) {
             MountPoint { read_only: true, ..mount_point(volume.source.clone(), mount)? }
         } else {
-            let (mut point, kind) = volume_mount(pod, mount)?;
+            let (mut point, kind) = volume_mount(inner, pod, options, mount)?;
             if let VolumeFile::Managed { files, pending_memory, .. } = kind {
                 point.read_only |= files;
                 memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));

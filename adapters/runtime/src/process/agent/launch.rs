@@ -5,7 +5,7 @@ use super::Inner;
 use super::lookup;
 use super::low_ports::{lowest_service_port, remap_api_port};
 use super::pod::Pod;
-use super::volumes;
+use super::{propagation, volumes};
 use crate::process::cgroup::Controller;
 use crate::process::identity;
 use crate::process::layout;
@@ -59,9 +59,15 @@ pub(super) fn distinct_variables<'a>(variables: impl Iterator<Item = (&'a str, &
 }
 
 /// Returns the mount of a prepared volume, and the type of the volume.
-pub(super) fn volume_mount(pod: &Pod, mount: &Mount) -> Result<(MountPoint, VolumeFile), RuntimeError> {
+pub(super) fn volume_mount(
+    inner: &Inner,
+    pod: &Pod,
+    options: &StartOptions,
+    mount: &Mount,
+) -> Result<(MountPoint, VolumeFile), RuntimeError> {
     let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
-    Ok((mount_point(source, mount)?, kind))
+    let propagation = propagation::prepare(inner, pod, options, mount, &source)?;
+    Ok((MountPoint { propagation, ..mount_point(source, mount)? }, kind))
 }
 
 /// Returns the mount of the volume at `source`.
@@ -70,8 +76,7 @@ pub(super) fn mount_point(source: PathBuf, mount: &Mount) -> Result<MountPoint, 
         return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
     }
     let sub_path = mount.sub_path.clone();
-    let target = mount.path.clone();
-    Ok(MountPoint { source, sub_path, target, read_only: mount.read_only, placeholder: false })
+    Ok(MountPoint { sub_path, read_only: mount.read_only, ..MountPoint::new(source, mount.path.clone()) })
 }
 
 /// Resolves everything that can be resolved before the program starts. `rewrite_binds`: whether the
@@ -127,7 +132,7 @@ pub(super) fn prepare(
         credentials,
         limits: spec.limits,
         pod_limits: options.pod_limits,
-        mounts: mounts(inner, pod, spec)?,
+        mounts: mounts(inner, pod, spec, options)?,
         read_only_root: spec.identity.read_only_root,
         hostname: inner.privileges.can_mount().then(|| pod.sandbox.spec.hostname.to_string()).filter(|n| !n.is_empty()),
         rewrite_binds,
@@ -184,10 +189,15 @@ fn missing_controllers(inner: &Inner, spec: &ContainerSpec) -> Vec<Controller> {
 
 /// As root, volumes are mounted in the container's mount namespace. Otherwise they are symbolic
 /// links below its working directory.
-fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoint>, RuntimeError> {
+fn mounts(
+    inner: &Inner,
+    pod: &Pod,
+    spec: &ContainerSpec,
+    options: &StartOptions,
+) -> Result<Vec<MountPoint>, RuntimeError> {
     let mut found = Vec::new();
     for mount in &spec.mounts {
-        let (point, kind) = volume_mount(pod, mount)?;
+        let (point, kind) = volume_mount(inner, pod, options, mount)?;
         let is_credentials = mount.volume == CREDENTIALS_VOLUME;
         if inner.privileges.can_mount() {
             if is_credentials {
@@ -225,7 +235,7 @@ fn resolver_mounts(pod: &Pod, spec: &ContainerSpec) -> Vec<MountPoint> {
         // If the host has a symbolic link there, programs read its target. Pods of an older release
         // lack these files.
         if let (false, true, Ok(target)) = (hidden, source.exists(), path.canonicalize()) {
-            found.push(MountPoint { source, sub_path: PathBuf::new(), target, read_only: false, placeholder: false });
+            found.push(MountPoint::new(source, target));
         }
     }
     found

@@ -6,6 +6,7 @@ use crate::process::wire::MountPoint;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use steersman_domain::ports::MountPropagation;
 
 /// The directory below the node's logs that stands in for a `/var/log` without mount points.
 const STAND_IN: &str = "host";
@@ -30,6 +31,10 @@ fn add_within(var_log: &Path, root: &Path, mounts: &mut Vec<MountPoint>) -> io::
         let source = mount.source.join(&mount.sub_path);
         if mount.source == var_log && [PODS, CONTAINERS].iter().any(|part| mount.sub_path.starts_with(part)) {
             mounts[at].source = root.to_owned();
+        }
+        // Further mounts inside this one would appear on the host.
+        if mount.propagation == MountPropagation::Bidirectional {
+            continue;
         }
         let Ok(below) = var_log.strip_prefix(&source) else { continue };
         let mut entries = Vec::new();
@@ -81,11 +86,9 @@ mod tests {
         let var_log = dir.path().join("var/log");
         host.iter().for_each(|name| fs::create_dir_all(var_log.join(name)).unwrap());
         let point = |(source, sub_path, target): &(&str, &str, &str)| MountPoint {
-            source: dir.path().join(source),
             sub_path: sub_path.into(),
-            target: target.into(),
             read_only: true,
-            placeholder: false,
+            ..MountPoint::new(dir.path().join(source), target.into())
         };
         let mut mounts = given.iter().map(point).collect();
         add_within(&var_log, &dir.path().join("node"), &mut mounts).unwrap();

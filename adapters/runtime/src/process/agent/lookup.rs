@@ -71,11 +71,8 @@ fn reachable_servers(text: &str) -> String {
 pub(super) fn container_mounts(dir: &Path, spec: &ContainerSpec) -> Vec<MountPoint> {
     let files = FILES.into_iter().chain([(layout::HOSTNAME, "/etc/hostname")]);
     let mount = |(name, path): (&str, &str)| MountPoint {
-        source: dir.join(name),
-        sub_path: Default::default(),
-        target: path.into(),
         read_only: spec.identity.read_only_root,
-        placeholder: false,
+        ..MountPoint::new(dir.join(name), path.into())
     };
     files.map(mount).filter(|file| spec.mounts.iter().all(|mount| mount.path != file.target)).collect()
 }

@@ -6,6 +6,7 @@ mod conditions;
 mod connection;
 mod container_support;
 mod image_launch;
+mod kubelet_mounts;
 mod launch;
 mod log_mounts;
 mod log_reader;
@@ -14,6 +15,7 @@ mod lookup;
 mod low_ports;
 mod network;
 mod pod;
+mod propagation;
 mod runtime;
 mod sandbox;
 mod shim_watch;
@@ -23,7 +25,7 @@ mod volumes;
 
 use super::address::AddressPool;
 use super::cgroup::{self, Detected};
-use super::config::{OpenError, ProcessConfig};
+use super::config::{NodeConfig, OpenError, ProcessConfig};
 use super::identity::Privileges;
 use super::layout;
 use crate::image::LocalImages;
@@ -59,6 +61,7 @@ impl fmt::Debug for ProcessRuntime {
 /// The state that all parts of the agent's side share.
 struct Inner {
     config: ProcessConfig,
+    node: NodeConfig,
     pods_dir: PathBuf,
     privileges: Privileges,
     detected: Detected,
@@ -84,7 +87,7 @@ impl ProcessRuntime {
     /// When the directory is unusable or the configuration is invalid. A pod with damaged records
     /// is skipped with a warning.
     pub async fn open(config: ProcessConfig) -> Result<Self, OpenError> {
-        Self::open_with(config, None).await
+        Self::open_with(config, None, NodeConfig::default()).await
     }
 
     /// Opens the runtime `container`, whose pods run in images. Its `pod_subnet`, for pods whose
@@ -94,10 +97,14 @@ impl ProcessRuntime {
     /// # Errors
     /// As [`open`](Self::open). A host that cannot run containers is reported by the conditions.
     pub async fn open_for_containers(config: ProcessConfig, images: LocalImages) -> Result<Self, OpenError> {
-        Self::open_with(config, Some(images)).await
+        Self::open_with(config, Some(images), NodeConfig::default()).await
     }
 
-    async fn open_with(config: ProcessConfig, images: Option<LocalImages>) -> Result<Self, OpenError> {
+    pub(super) async fn open_with(
+        config: ProcessConfig,
+        images: Option<LocalImages>,
+        node: NodeConfig,
+    ) -> Result<Self, OpenError> {
         check(&config, images.is_some())?;
         let pods_dir = config.data_dir.join("pods");
         make_private_dir(&config.data_dir)?;
@@ -120,6 +127,7 @@ impl ProcessRuntime {
             warned: AtomicBool::new(false),
             pods_dir,
             config,
+            node,
         });
         inner.adopt_all().await.map_err(|source| OpenError::Directory { path: inner.pods_dir.clone(), source })?;
         tokio::spawn(shim_watch::run(Arc::downgrade(&inner)));
@@ -191,6 +199,11 @@ impl Inner {
     /// Removes a directory of a pod. Succeeds if it is missing.
     fn remove_tree(&self, path: &Path) -> std::io::Result<()> {
         self.images.as_ref().map_or_else(|| remove_tree(path), |images| images.helper().remove_tree(path))
+    }
+
+    /// Returns the data directory of the node.
+    fn node_dir(&self) -> &Path {
+        self.node.data_dir.as_deref().unwrap_or(&self.config.data_dir)
     }
 
     fn pod_dir(&self, uid: &Uid) -> Result<PathBuf, RuntimeError> {

@@ -6,8 +6,8 @@ use crate::image::LocalImages;
 use crate::process::helper::HelperTask;
 use crate::process::id_map::IdMap;
 use crate::process::record::{self, VolumeFile};
-use crate::process::{fs_group, layout};
-use rustix::mount::{MountFlags, UnmountFlags};
+use crate::process::{fs_group, layout, mount_table};
+use rustix::mount::MountFlags;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -76,8 +76,9 @@ pub(super) fn prepare(
             let logs = inner.images.as_ref().map_or(Ok(None), |_| super::log_mounts::redirect(&pod.dir, path));
             let logs = logs.map_err(|e| unavailable(path, &e))?;
             let path = logs.as_ref().unwrap_or(path);
-            ensure_host_path(path, *create)?;
-            VolumeFile::Host { path: path.clone() }
+            let path = super::kubelet_mounts::redirect(inner, path).map_err(|e| unavailable(path, &e))?;
+            ensure_host_path(&path, *create)?;
+            VolumeFile::Host { path }
         }
     };
     fs::set_permissions(&dir, Permissions::from_mode(0o700)).map_err(|e| unavailable(&dir, &e))?;
@@ -257,15 +258,12 @@ fn is_mounted(path: &Path) -> bool {
     rustix::fs::stat(path).ok().zip(parent).is_some_and(|(stat, parent_stat)| stat.st_dev != parent_stat.st_dev)
 }
 
-/// Unmounts the memory volumes of a pod.
+/// Unmounts the volumes of a pod, and what its containers have mounted inside them. A mount that stays stops the
+/// removal of the pod's directory, which is then repeated.
 pub(super) fn unmount_all(pod: &Path) {
-    for entry in fs::read_dir(pod.join(layout::VOLUMES)).into_iter().flatten().flatten() {
-        let data = entry.path().join(layout::VOLUME_DATA);
-        if is_mounted(&data)
-            && let Err(error) = rustix::mount::unmount(&data, UnmountFlags::DETACH)
-        {
-            tracing::warn!(volume = %data.display(), %error, "cannot unmount a memory volume");
-        }
+    let volumes = pod.join(layout::VOLUMES);
+    if let Err(error) = mount_table::detach(|mount| mount.point.starts_with(&volumes)) {
+        tracing::warn!(%error, "cannot unmount the volumes of a pod");
     }
 }
 

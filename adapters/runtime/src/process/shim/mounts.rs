@@ -1,7 +1,8 @@
 //! The mounts of a container: a private mount namespace with its volumes.
 //!
 //! It is set up in the child, as root, before the process switches to the container's user. The
-//! host's mounts are unchanged, and these mounts are visible only to the container.
+//! host's mounts are unchanged, and these mounts are visible only to the container. Later mounts of the
+//! host reach the container, and those of the container reach the host only in a bidirectional volume.
 //!
 //! A mount point that the host lacks is created without touching the host. Its nearest existing
 //! parent is replaced, in this namespace, by a small tmpfs with all original entries and the
@@ -17,6 +18,7 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
+use steersman_domain::ports::MountPropagation;
 
 /// Maximum number of entries in a directory that is replaced by a tmpfs. `/` and `/etc` normally
 /// have fewer than 300.
@@ -25,13 +27,20 @@ const MAX_ENTRIES: usize = 1024;
 /// Enters a new mount namespace and creates all mounts.
 pub(super) fn build(mounts: &[MountPoint], read_only_root: bool, scratch: &Path) -> Result<(), Failure> {
     step("a private mount namespace", exec::new_mount_namespace())?;
-    let slave = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-    step("mount propagation", rustix::mount::mount_change("/", slave))?;
     let mut ordered: Vec<&MountPoint> = mounts.iter().collect();
     ordered.sort_by_key(|m| m.target.components().count());
+    // Until the next step, the mounts of this namespace are peers of the host's, and so are copies of them.
+    let mut peers = Vec::new();
+    for mount in &ordered {
+        let is_bidirectional = mount.propagation == MountPropagation::Bidirectional;
+        peers.push(if is_bidirectional { Some(Source::open(mount)?) } else { None });
+    }
+    let slave = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
+    step("mount propagation", rustix::mount::mount_change("/", slave))?;
     // Sources are opened first: a mount may hide the path of another source, and the read-only
     // remount below must not affect them.
-    let sources = ordered.iter().map(|m| Source::open(m)).collect::<Result<Vec<_>, _>>()?;
+    let sources = ordered.iter().zip(peers).map(|(mount, peer)| peer.map_or_else(|| Source::open(mount), Ok));
+    let sources = sources.collect::<Result<Vec<_>, _>>()?;
     for (mount, source) in ordered.iter().zip(&sources) {
         check_target(&mount.target)?;
         let nested = ordered.iter().any(|m| m.target != mount.target && mount.target.starts_with(&m.target));

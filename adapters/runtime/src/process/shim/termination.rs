@@ -6,7 +6,7 @@ use crate::process::wire::MountPoint;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use steersman_domain::ports::TerminationMessage;
 
 /// Name of the file in the directory of a container attempt.
@@ -29,9 +29,7 @@ pub(super) fn prepare(dir: &Path, config: &TerminationMessage) -> io::Result<Opt
     File::create(&source)?;
     // Any user of the container can write it.
     fs::set_permissions(&source, Permissions::from_mode(0o666))?;
-    let sub_path = PathBuf::new();
-    let target = config.path.clone();
-    Ok(Some(MountPoint { source, sub_path, target, read_only: false, placeholder: true }))
+    Ok(Some(MountPoint { placeholder: true, ..MountPoint::new(source, config.path.clone()) }))
 }
 
 /// Returns the message of a container that has ended. Its log must be complete.

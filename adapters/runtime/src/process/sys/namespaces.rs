@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use super::exec::Fork;
-use rustix::mount::MountAttrFlags;
+use rustix::mount::{MountAttrFlags, MountPropagationFlags};
 use rustix::thread::UnshareFlags;
 use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
@@ -55,8 +55,18 @@ pub(in crate::process) fn add_mount_attributes(
     attributes: MountAttrFlags,
     is_recursive: bool,
 ) -> io::Result<()> {
+    change_mount(mount, attributes, MountPropagationFlags::empty(), is_recursive)
+}
+
+/// Like [`add_mount_attributes`], and sets the propagation unless that is empty.
+pub(in crate::process) fn change_mount(
+    mount: BorrowedFd<'_>,
+    attributes: MountAttrFlags,
+    propagation: MountPropagationFlags,
+    is_recursive: bool,
+) -> io::Result<()> {
     // `struct mount_attr`: attributes to set and to clear, propagation, and a user namespace.
-    let request: [u64; 4] = [attributes.bits().into(), 0, 0, 0];
+    let request: [u64; 4] = [attributes.bits().into(), 0, propagation.bits().into(), 0];
     let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
     let fd = mount.as_raw_fd();
     let size = size_of_val(&request);

@@ -7,10 +7,8 @@
 
 use crate::api::Api;
 use steersman_domain::validate::{advice, deprecations, tolerated_in};
-use steersman_domain::{Container, Object, PodSpec, Shared, Str, VolumeMount};
+use steersman_domain::{Container, Object, PodSpec, Shared, Str};
 
-/// The runtime of images.
-const CONTAINER: &str = "container";
 /// The runtime of functions.
 const TASK: &str = "task";
 /// The runtimes whose pods run on the host.
@@ -85,12 +83,6 @@ fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
         fields.extend((!spec.sysctls().is_empty()).then(|| "securityContext.sysctls".to_owned()));
         let debuggers = spec.ephemeral_containers().into_iter().enumerate().filter(|(_, one)| one.has_image());
         fields.extend(debuggers.map(|(index, _)| format!("ephemeralContainers[{index}].image")));
-    }
-    for (index, container) in spec.containers.iter().enumerate() {
-        let is_shared = |mount: &VolumeMount| mount.mount_propagation().is_some_and(|mode| mode != "None");
-        let shared =
-            container.volume_mounts.iter().enumerate().filter(|(_, mount)| runtime == CONTAINER && is_shared(mount));
-        fields.extend(shared.map(|(mount, _)| format!("containers[{index}].volumeMounts[{mount}].mountPropagation")));
     }
     fields
 }

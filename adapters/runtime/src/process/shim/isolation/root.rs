@@ -20,6 +20,7 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
+use steersman_domain::ports::MountPropagation;
 
 fn step<T, E: Display>(context: impl Display, result: Result<T, E>) -> Result<T, Failure> {
     result.map_err(|error| Failure::Unavailable(format!("cannot mount {context}: {error}")))
@@ -44,6 +45,7 @@ pub(super) struct RootPlan<'a> {
 pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     let RootPlan { launch, image, .. } = plan;
     let flags = if image.is_privileged { MountFlags::empty() } else { MountFlags::NODEV };
+    let bidirectional = bidirectional_volumes(launch)?;
     let root = step("the image", stop_propagation().and_then(|()| overlay(&image.layers, plan.directory, flags)))?;
     for name in ["dev", "proc", "sys"] {
         // If one of these were a symbolic link, the container could later point the link at files of its own.
@@ -62,7 +64,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
             kept.and_then(|dir| tree::attach_to(tree::copy(&dir, "", MountAttrFlags::empty())?, dir)),
         )?;
     }
-    let mut read_only = volumes(&root, plan)?;
+    let mut read_only = volumes(&root, plan, bidirectional)?;
     if let Some(directory) = &launch.working_dir {
         // If the working directory cannot be created, the error is reported when the process changes to it.
         let _created = root.ensure(directory, true);
@@ -77,8 +79,23 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     step("the new root", pivot(&root.0))
 }
 
+/// Returns copies of the volumes whose mounts reach the host, by their targets. Call it before [`stop_propagation`],
+/// while the mounts of this namespace are still peers of the host's.
+fn bidirectional_volumes(launch: &Launch) -> Result<BTreeMap<&Path, OwnedFd>, Failure> {
+    let mut copies = BTreeMap::new();
+    for mount in launch.mounts.iter().filter(|mount| mount.propagation == MountPropagation::Bidirectional) {
+        let copy = tree::copy_propagating(open_source(mount)?, MountAttrFlags::empty());
+        copies.insert(mount.target.as_path(), step(mount.target.display(), copy)?);
+    }
+    Ok(copies)
+}
+
 /// Mounts the volumes, and returns those that must become read-only.
-fn volumes(root: &Tree, plan: &RootPlan<'_>) -> Result<Vec<OwnedFd>, Failure> {
+fn volumes(
+    root: &Tree,
+    plan: &RootPlan<'_>,
+    mut bidirectional: BTreeMap<&Path, OwnedFd>,
+) -> Result<Vec<OwnedFd>, Failure> {
     let is_privileged = plan.image.is_privileged;
     let images = image_volumes(plan)?;
     let attributes = if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
@@ -89,11 +106,15 @@ fn volumes(root: &Tree, plan: &RootPlan<'_>) -> Result<Vec<OwnedFd>, Failure> {
         check_target(&mount.target)?;
         let target = mount.target.display();
         let image = images.get(mount.source.as_path());
-        let source = match image {
-            Some(image) => open_in_image(image, mount)?,
-            None => open_source(mount)?,
+        let volume = match (bidirectional.remove(mount.target.as_path()), image) {
+            (Some(copy), _) => Ok(copy),
+            (None, Some(image)) => tree::copy(open_in_image(image, mount)?, "", attributes),
+            (None, None) if mount.propagation == MountPropagation::HostToContainer => {
+                tree::copy_propagating(open_source(mount)?, attributes)
+            }
+            (None, None) => tree::copy(open_source(mount)?, "", attributes),
         };
-        let volume = step(&target, tree::copy(source, "", attributes))?;
+        let volume = step(&target, volume)?;
         step(&target, root.attach(&volume, &mount.target))?;
         if !is_privileged && image.is_none() {
             let source = mount.source.join(&mount.sub_path);
@@ -167,9 +188,6 @@ pub(super) fn pivot(root: &OwnedFd) -> io::Result<()> {
     // The old root ends up on top of the new one.
     rustix::process::pivot_root(".", ".")?;
     rustix::mount::unmount(".", UnmountFlags::DETACH)?;
-    // Without this, a later mount of the host would appear inside a volume. It would lack the volume's restrictions,
-    // and could allow devices and writes.
-    rustix::mount::mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
     std::env::set_current_dir("/")
 }
 

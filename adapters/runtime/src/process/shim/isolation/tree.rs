@@ -3,10 +3,10 @@
 //! An image may have a symbolic link anywhere. So every path is resolved within the root, to a
 //! descriptor, and mounts are attached to descriptors.
 
-use crate::process::sys::namespaces::add_mount_attributes;
+use crate::process::sys::namespaces::change_mount;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
-use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags};
+use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags};
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -37,15 +37,29 @@ pub(super) fn create(kind: &str, options: &[(&str, &str)], attributes: MountAttr
 }
 
 /// Returns an unattached copy of the mounts at a path, with additional attributes.
+///
+/// The copy is private. A later mount of the host would lack these attributes, and could allow devices and writes.
 pub(super) fn copy(directory: impl AsFd, path: impl AsRef<Path>, attributes: MountAttrFlags) -> io::Result<OwnedFd> {
+    clone_tree(directory, path.as_ref(), attributes, MountPropagationFlags::PRIVATE)
+}
+
+/// Returns an unattached copy of the mounts at an open path. Later mounts propagate as they do for the original.
+pub(super) fn copy_propagating(source: impl AsFd, attributes: MountAttrFlags) -> io::Result<OwnedFd> {
+    clone_tree(source, Path::new(""), attributes, MountPropagationFlags::empty())
+}
+
+fn clone_tree(
+    directory: impl AsFd,
+    path: &Path,
+    attributes: MountAttrFlags,
+    propagation: MountPropagationFlags,
+) -> io::Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH
         | OpenTreeFlags::AT_RECURSIVE;
-    let tree = rustix::mount::open_tree(directory, path.as_ref(), flags)?;
-    if !attributes.is_empty() {
-        add_mount_attributes(tree.as_fd(), attributes, true)?;
-    }
+    let tree = rustix::mount::open_tree(directory, path, flags)?;
+    change_mount(tree.as_fd(), attributes, propagation, true)?;
     Ok(tree)
 }
 
