@@ -2,7 +2,9 @@
 
 #[cfg(test)]
 mod archive_tests;
+mod change_times;
 pub(crate) mod pack;
+pub(crate) mod rounds;
 mod transfer;
 pub(crate) mod unpack;
 
@@ -12,13 +14,23 @@ use crate::tree_removal::remove_tree;
 use crate::tree_size;
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use rounds::driver::Driver;
+use rounds::{Task, standby};
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steersman_domain::ports::{PodStream, RuntimeError, VolumeDirectories, VolumeUsage, is_directory_name};
+use steersman_domain::Time;
+use steersman_domain::ports::{
+    PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, VolumeUsage, is_directory_name,
+};
+
+/// The directory of the standbys, below the root. No volume can have this name.
+const STANDBYS: &str = ".standbys";
+/// The directory with the files of the sending ends of rounds. The kept table of a volume has the volume's name.
+const SCRATCH: &str = ".rounds";
 
 /// Returns the size in bytes of the file system of a directory, or `None` if it is unknown.
 pub fn disk_size(directory: &Path) -> Option<u64> {
@@ -78,17 +90,56 @@ impl Directories {
         }
     }
 
+    fn standby_path(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        self.path(name)?;
+        Ok(self.root.join(STANDBYS).join(name))
+    }
+
+    /// Performs a task on a standby.
+    async fn perform(&self, standby: &Path, task: Task) -> Result<(), RuntimeError> {
+        let helper = self.helper.clone();
+        let done = tokio::task::spawn_blocking(move || transfer::perform(helper.as_ref(), task, None)).await;
+        let done = done.map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+        done.map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", standby.display())))
+    }
+
+    /// Performs a task at the other end of a stream. Its errors name `path`.
+    fn open_task(&self, path: PathBuf, task: Task) -> Result<PodStream, RuntimeError> {
+        let helper = self.helper.clone();
+        transfer::open(path, move |_, socket| transfer::perform(helper.as_ref(), task, Some(socket)).map(|()| 0))
+    }
+
+    /// Removes the table that a volume has kept from its last round, if there is one.
+    async fn forget_table(&self, volume: &str) {
+        let _only_takes_space = tokio::fs::remove_file(self.root.join(SCRATCH).join(volume)).await;
+    }
+
     async fn run_blocking(
         &self,
         name: &str,
         operation: impl FnOnce(&Path) -> io::Result<bool> + Send + 'static,
     ) -> Result<bool, RuntimeError> {
-        let path = self.path(name)?;
-        let task = tokio::task::spawn_blocking(move || {
-            operation(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
-        });
-        task.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
+        blocking(self.path(name)?, operation).await
     }
+}
+
+async fn blocking<T: Send + 'static>(
+    path: PathBuf,
+    operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, RuntimeError> {
+    let task = tokio::task::spawn_blocking(move || {
+        operation(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
+    });
+    task.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
+}
+
+/// Returns the names in a directory that a volume or a standby can have, in order.
+fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+    let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
+    let mut names: Vec<String> = names.filter(|name| is_directory_name(name)).collect();
+    names.sort_unstable();
+    Ok(names)
 }
 
 #[async_trait]
@@ -116,7 +167,9 @@ impl VolumeDirectories for Directories {
         let remove = move |path: &Path| {
             helper.map_or_else(|| remove_tree(path), |helper| helper.remove_tree(path)).map(|()| true)
         };
-        self.run_blocking(name, remove).await.map(drop)
+        self.run_blocking(name, remove).await?;
+        self.forget_table(name).await;
+        Ok(())
     }
 
     async fn usage(&self, name: &str) -> Result<Option<VolumeUsage>, RuntimeError> {
@@ -127,15 +180,7 @@ impl VolumeDirectories for Directories {
     }
 
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {
-        let root = self.root.clone();
-        let listed = tokio::task::spawn_blocking(move || fs::read_dir(root)?.collect::<io::Result<Vec<_>>>()).await;
-        let entries = listed.map_err(io::Error::from).flatten();
-        let entries =
-            entries.map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", self.root.display())))?;
-        let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-        let mut names: Vec<String> = names.filter(|name| is_directory_name(name)).collect();
-        names.sort_unstable();
-        Ok(names)
+        blocking(self.root.clone(), names_in).await
     }
 
     async fn pack(&self, name: &str) -> Result<PodStream, RuntimeError> {
@@ -150,6 +195,64 @@ impl VolumeDirectories for Directories {
             transfer::restore(helper.as_ref(), path, socket)
         })
     }
+
+    async fn begin_round(&self, request: &RoundRequest, standby: PodStream) -> Result<Box<dyn Round>, RuntimeError> {
+        let volume = self.path(&request.volume)?;
+        let task = Task::Send {
+            volume: volume.clone(),
+            scratch: self.root.join(SCRATCH),
+            generation: request.generation,
+            keeps_table: request.keeps_table,
+        };
+        let sender = self.open_task(volume, task)?;
+        let driver = Driver::begin(sender, standby).await?;
+        Ok(Box::new(driver))
+    }
+
+    async fn receive_round(&self, name: &str) -> Result<PodStream, RuntimeError> {
+        let path = self.standby_path(name)?;
+        self.open_task(path.clone(), Task::Receive(path))
+    }
+
+    async fn standby(&self, name: &str) -> Result<Option<Standby>, RuntimeError> {
+        let path = self.standby_path(name)?;
+        if blocking(path.clone(), standby::is_unsettled).await? {
+            self.perform(&path, Task::Settle(path.clone())).await?;
+        }
+        blocking(path, standby::describe).await
+    }
+
+    async fn standbys(&self) -> Result<Vec<String>, RuntimeError> {
+        let list = |path: &Path| if path.try_exists()? { names_in(path) } else { Ok(Vec::new()) };
+        blocking(self.root.join(STANDBYS), list).await
+    }
+
+    async fn pack_standby(&self, name: &str) -> Result<PodStream, RuntimeError> {
+        let standby = self.standby(name).await?;
+        let standby = standby.ok_or_else(|| RuntimeError::Refused(format!("standby {name} shows no moment")))?;
+        let helper = self.helper.clone();
+        transfer::open(standby.path, move |path, socket| transfer::save(helper.as_ref(), path, socket))
+    }
+
+    async fn remove_standby(&self, name: &str) -> Result<(), RuntimeError> {
+        let path = self.standby_path(name)?;
+        self.perform(&path, Task::Remove(path.clone())).await
+    }
+
+    async fn promote(&self, standby: &str, volume: &str) -> Result<(), RuntimeError> {
+        let path = self.standby_path(standby)?;
+        let task = Task::Promote { standby: path.clone(), volume: self.path(volume)? };
+        self.perform(&path, task).await
+    }
+
+    async fn demote(&self, volume: &str, standby: &str, generation: u64, at: Time) -> Result<(), RuntimeError> {
+        let path = self.standby_path(standby)?;
+        let taken_at_micros = at.micros();
+        let task = Task::Demote { volume: self.path(volume)?, standby: path.clone(), generation, taken_at_micros };
+        self.perform(&path, task).await?;
+        self.forget_table(volume).await;
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -161,6 +264,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directories = Directories::open(&dir.path().join("deep/volumes")).unwrap();
         steersman_domain::testing::directories::conformance(&directories).await;
+        let directories = Directories::open(&dir.path().join("rounds")).unwrap();
+        steersman_domain::testing::directories::rounds(&directories).await;
     }
 
     #[tokio::test]

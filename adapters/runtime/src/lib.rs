@@ -8,8 +8,8 @@
 //! To act on a further field of a pod, add it to the start options in `steersman_domain::ports`, set
 //! it in `steersman_application::pod::config`, and apply it in `process/shim`.
 //!
-//! This is the only crate that may use `unsafe`. It does so for the system calls in `process::sys` and
-//! `time_sync`, and where the shim forks or closes descriptors that it has inherited.
+//! This is the only crate that may use `unsafe`. It does so for the system calls in `process::sys`,
+//! `portable` and `time_sync`, and where the shim forks or closes descriptors that it has inherited.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "its callers need Linux"))]

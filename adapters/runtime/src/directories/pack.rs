@@ -3,6 +3,8 @@
 //! All access is relative to descriptors and follows no link, so a pod cannot lead it to files of
 //! the host.
 
+use super::change_times::{MIN_AGE, write_back};
+use crate::portable::{FileSystem, file_system};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::fs::{Dir, Mode, OFlags};
@@ -11,13 +13,14 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::Hash as _;
 use std::io::{self, BufWriter, Read as _, Write};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
+use xxhash_rust::xxh3::Xxh3Default;
 
 /// Maximum nesting of directories. Each level takes a descriptor and a stack frame.
 pub(super) const MAX_DEPTH: usize = 256;
@@ -32,6 +35,7 @@ pub(crate) fn pack(directory: &Path, to: impl Write) -> io::Result<bool> {
         Mode::empty(),
     )?);
     let before = fingerprint(&top)?;
+    std::thread::sleep(MIN_AGE);
     let encoder = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(to, Compression::fast()));
     let mut packer = Packer { archive: tar::Builder::new(encoder), linked: HashMap::new() };
     walk(&top, Path::new("."), 0, &mut |path, file, metadata| packer.add(path, file, metadata))?;
@@ -41,12 +45,21 @@ pub(crate) fn pack(directory: &Path, to: impl Write) -> io::Result<bool> {
 
 /// Returns a number that changes with any file below a directory.
 fn fingerprint(top: &File) -> io::Result<u64> {
-    let mut hasher = DefaultHasher::new();
-    walk(top, Path::new("."), 0, &mut |path, _, metadata| {
+    // In memory, a write to a mapped file changes no time.
+    let reads_content = file_system(top)? == FileSystem::Memory;
+    let mut hasher = Xxh3Default::new();
+    let mut buffer = vec![0; BUFFER_BYTES];
+    walk(top, Path::new("."), 0, &mut |path, file, metadata| {
         (path, metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()).hash(&mut hasher);
+        if reads_content && metadata.is_file() {
+            let mut content = open_content(file)?.take(metadata.len());
+            while let length @ 1.. = content.read(&mut buffer)? {
+                hasher.update(&buffer[..length]);
+            }
+        }
         Ok(())
     })?;
-    Ok(hasher.finish())
+    Ok(hasher.digest())
 }
 
 /// Visits a file, and then all below it by name. The descriptors have `O_PATH`.
@@ -78,6 +91,10 @@ fn walk(
         }
     }
     Ok(())
+}
+
+fn open_content(file: &File) -> io::Result<File> {
+    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 fn names_in(directory: &File) -> rustix::io::Result<Vec<PathBuf>> {
@@ -124,7 +141,8 @@ impl<W: Write> Packer<W> {
         }
         match kind {
             EntryType::Regular => {
-                let content = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+                let content = open_content(file)?;
+                write_back(&content)?;
                 header.set_size(metadata.len());
                 // The size in the header holds, even if the file shrinks or grows now.
                 self.archive.append_data(&mut header, path, content.chain(io::repeat(0)).take(metadata.len()))
@@ -142,16 +160,21 @@ impl<W: Write> Packer<W> {
     }
 }
 
-/// Returns a header with the owner as containers see it: without root, the calling user is their root.
-fn header(kind: EntryType, metadata: &Metadata) -> Header {
+/// Returns the user and the group of a file as containers see them: without root, the calling user is their root.
+pub(super) fn owner_in_containers(metadata: &Metadata) -> (u32, u32) {
     let user = rustix::process::geteuid();
-    let in_containers = |id: u32, own: u32| if id == own && !user.is_root() { 0 } else { u64::from(id) };
+    let in_containers = |id: u32, own: u32| if id == own && !user.is_root() { 0 } else { id };
+    (in_containers(metadata.uid(), user.as_raw()), in_containers(metadata.gid(), rustix::process::getegid().as_raw()))
+}
+
+fn header(kind: EntryType, metadata: &Metadata) -> Header {
+    let (user, group) = owner_in_containers(metadata);
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_size(0);
     header.set_mode(metadata.mode() & 0o7777);
-    header.set_uid(in_containers(metadata.uid(), user.as_raw()));
-    header.set_gid(in_containers(metadata.gid(), rustix::process::getegid().as_raw()));
+    header.set_uid(user.into());
+    header.set_gid(group.into());
     header.set_mtime(metadata.mtime().try_into().unwrap_or(0));
     header
 }

@@ -1,7 +1,8 @@
-//! Archives of volumes as streams. A thread packs or unpacks at the other end of a socket. Without
+//! Archives and rounds of volumes as streams. A thread does the work at the other end of a socket. Without
 //! root it leaves that to a helper process, which has the users of containers.
 
 use super::pack::{BUFFER_BYTES, pack};
+use super::rounds::Task;
 use super::unpack::unpack;
 use crate::process::helper::{Helper, HelperError, HelperTask};
 use crate::tree_removal::remove_tree;
@@ -49,6 +50,14 @@ pub(super) fn save(helper: Option<&Helper>, volume: &Path, socket: File) -> Resu
     }
 }
 
+/// Performs a task of rounds.
+pub(super) fn perform(helper: Option<&Helper>, task: Task, socket: Option<File>) -> Result<(), HelperError> {
+    match helper.filter(|helper| helper.enters_namespace()) {
+        None => Ok(task.perform(socket)?),
+        Some(helper) => helper.run(&HelperTask::Round(task), socket),
+    }
+}
+
 /// Replaces a volume once its whole archive is unpacked, and keeps the former one beside it. One call
 /// at a time may run on a node.
 pub(super) fn restore(helper: Option<&Helper>, volume: &Path, socket: File) -> Result<i32, HelperError> {
@@ -67,7 +76,8 @@ pub(super) fn restore(helper: Option<&Helper>, volume: &Path, socket: File) -> R
     replaced.map(|()| 0)
 }
 
-fn replace(volume: &Path, new: &Path) -> io::Result<()> {
+/// Puts a directory in the place of a volume, whose former directory stays under another name.
+pub(super) fn replace(volume: &Path, new: &Path) -> io::Result<()> {
     let exists = |path: &Path| path.symlink_metadata().is_ok();
     let mut names = (1..u32::MAX).map(|number| volume.with_added_extension(format!("before-restore-{number}")));
     if let Some(aside) = names.find(|path| !exists(path)).filter(|_| exists(volume)) {

@@ -31,6 +31,8 @@ pub(crate) enum HelperTask {
     PackVolume(PathBuf),
     /// Creates a volume from the archive on standard input.
     UnpackVolume(PathBuf),
+    /// Works on a round or a standby, with the socket of a round as standard input.
+    Round(crate::directories::rounds::Task),
     /// Only enters the user namespace.
     Enter,
 }

@@ -44,6 +44,7 @@ fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
             is_unchanged.then_some(()).ok_or_else(|| HelperError::Invalid("files have changed".into()))
         }
         HelperTask::UnpackVolume(path) => Ok(directories::unpack::unpack(io::stdin().lock(), &path)?),
+        HelperTask::Round(task) => Ok(task.perform(Some(File::from(io::stdin().as_fd().try_clone_to_owned()?)))?),
         HelperTask::Enter => Ok(()),
     };
     done.map(|()| None)
