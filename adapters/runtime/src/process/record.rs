@@ -152,6 +152,9 @@ pub(super) struct ContainerState {
     /// True if its shim knows the request `Resize`. Earlier ones would close the connection.
     #[serde(default)]
     pub(super) is_resizable: bool,
+    /// The same for the requests `Pause` and `Resume`.
+    #[serde(default)]
+    pub(super) is_pausable: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) exit: Option<ExitRecord>,
 }

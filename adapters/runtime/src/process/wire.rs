@@ -72,6 +72,13 @@ pub(super) enum Request {
         within_ms: u64,
         grace_ms: u64,
     },
+    /// Freezes the running containers, which must be pausable, for at most this time. The response `Done` comes once they
+    /// stand still.
+    Pause {
+        limit_ms: u64,
+    },
+    /// Ends a pause. The response is `Resumed`.
+    Resume,
     /// The only request of a connection, without `Hello`. The responses are `StreamOpened` and later
     /// `StreamEnded`. Closing the connection ends the stream.
     OpenStream(StreamTarget),
@@ -95,6 +102,10 @@ pub(super) enum Reply {
     StreamOpened(StreamEnds),
     StreamEnded {
         exit_code: i32,
+    },
+    Resumed {
+        /// True if the containers have stood still from the response to `Pause` until this request.
+        has_lasted: bool,
     },
     Done,
     Failed(Failure),

@@ -235,6 +235,39 @@ impl Pod {
         }
     }
 
+    /// Freezes the running containers for at most `limit`.
+    pub(super) async fn pause(self: &Arc<Self>, inner: &Arc<Inner>, limit: Duration) -> Result<(), RuntimeError> {
+        if !self.has_running_containers() {
+            return Err(RuntimeError::NotFound(format!("a running container of pod {}", self.uid())));
+        }
+        if !self.knows_pauses() {
+            let name = &self.sandbox.spec.name;
+            return Err(RuntimeError::Refused(format!(
+                "an earlier release of steer has started pod {name}: recreate it"
+            )));
+        }
+        match self.request(inner, Request::Pause { limit_ms: millis(limit) }).await? {
+            Reply::Done => Ok(()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Ends a pause. Returns whether it has lasted until now.
+    pub(super) async fn resume(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<bool, RuntimeError> {
+        if !self.knows_pauses() {
+            return Ok(false);
+        }
+        match self.request(inner, Request::Resume).await? {
+            Reply::Resumed { has_lasted } => Ok(has_lasted),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns whether the shim has started a container since shims know pauses.
+    fn knows_pauses(&self) -> bool {
+        self.containers.lock().iter().any(|container| container.is_pausable)
+    }
+
     /// Handles a connection that the shim has closed, either after its shutdown or because it was
     /// killed.
     pub(super) async fn connection_closed(self: &Arc<Self>, inner: &Arc<Inner>) {

@@ -210,6 +210,14 @@ impl Runtime for ProcessRuntime {
         self.inner.pod(pod)?.resize(&self.inner, name, *limits, Some(*pod_limits)).await
     }
 
+    async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {
+        self.inner.pod(pod)?.pause(&self.inner, limit).await
+    }
+
+    async fn resume_pod(&self, pod: &Uid) -> Result<bool, RuntimeError> {
+        self.inner.pod(pod)?.resume(&self.inner).await
+    }
+
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
         let pod = self.inner.pod(pod)?;
         let known = pod.container(name).ok_or_else(|| RuntimeError::NotFound(format!("container {name}")))?;

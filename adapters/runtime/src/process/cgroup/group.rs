@@ -1,5 +1,6 @@
 //! The cgroups of one container, one in each hierarchy of the host.
 
+use super::freezer::Freezer;
 use super::pod::{kill_process, pod_group, remove_dir};
 use super::settings::{CPU_QUOTA, apply, at};
 use super::{Cgroups, Controller, Hierarchy};
@@ -75,6 +76,11 @@ impl Group {
     /// are exact.
     pub(in crate::process) fn tracks_processes(&self) -> bool {
         !self.dirs.is_empty()
+    }
+
+    /// Returns the freezer of the container. Only version 2 has one that lets SIGKILL through.
+    pub(in crate::process) fn freezer(&self) -> Option<Freezer> {
+        self.dirs.iter().find(|(_, hierarchy)| hierarchy.unified).and_then(|(dir, _)| Freezer::of(dir))
     }
 
     /// Sends SIGKILL to all processes.

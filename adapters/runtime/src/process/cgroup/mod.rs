@@ -15,11 +15,13 @@
 //! Shims of releases up to 0.1.2 are in `ROOT/pod-UID/shim`, and give their pod only a weight.
 
 mod detect;
+mod freezer;
 mod group;
 mod pod;
 mod settings;
 
 pub(super) use detect::{Detected, detect};
+pub(super) use freezer::Freezer;
 pub(super) use group::Group;
 pub(super) use pod::{join_shim_group, limit_pod, pod_groups, remove_groups};
 use serde::{Deserialize, Serialize};

@@ -127,6 +127,7 @@ impl Shim {
             started_at_micros,
             order,
             is_resizable: true,
+            is_pausable: true,
             exit: None,
         };
         if let Some(binds) = started.binds {

@@ -15,6 +15,7 @@ mod limits;
 mod log_writer;
 mod mounts;
 mod network;
+mod pause;
 mod probe;
 mod reports;
 mod router;

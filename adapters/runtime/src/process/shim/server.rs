@@ -4,6 +4,7 @@ use super::binds::{self, Outcome};
 use super::connection::{Connection, ResponseTarget};
 use super::lease::Lease;
 use super::network::Network;
+use super::pause::Pause;
 use super::running::Container;
 use super::session::{Session, is_held_up};
 use super::state::Shim;
@@ -59,6 +60,7 @@ impl Shim {
             if self.watch.is_none() {
                 self.check_directory();
             }
+            self.advance_pause(Instant::now());
             self.run_due_actions(Instant::now());
             self.update_idle_time();
         }
@@ -143,6 +145,7 @@ impl Shim {
         let commands = commands.chain(self.sessions.values().filter_map(|session| session.attachment()?.deadline));
         let unwatched = self.watch.is_none().then(|| Instant::now() + DIRECTORY_POLL_INTERVAL);
         let commands = commands.chain(self.network.as_ref().and_then(Network::next_deadline));
+        let commands = commands.chain(self.pause.as_ref().map(Pause::next_check));
         containers.chain(commands).chain(self.idle_deadline()).chain(unwatched).min()
     }
 
@@ -224,6 +227,11 @@ impl Shim {
 
     fn handle_request(&mut self, connection: u64, frame: Frame<Request>) {
         let waiter = ResponseTarget { connection, request: frame.id };
+        if let Some(pause) = &mut self.pause
+            && Pause::delays(&frame.body)
+        {
+            return pause.delayed.push((connection, frame));
+        }
         match frame.body {
             Request::Hello { version } if version != wire::VERSION => {
                 let ours = wire::VERSION;
@@ -274,7 +282,50 @@ impl Shim {
                     self.fail(waiter, failure);
                 }
             }
+            Request::Pause { limit_ms } => self.begin_pause(waiter, Duration::from_millis(limit_ms)),
+            Request::Resume => {
+                let has_lasted = self.pause.as_ref().is_some_and(|pause| pause.has_lasted(waiter, Instant::now()));
+                self.end_pause();
+                self.reply(waiter, Reply::Resumed { has_lasted });
+            }
             Request::Shutdown => self.shut_down(Some(waiter)),
+        }
+    }
+
+    fn begin_pause(&mut self, waiter: ResponseTarget, limit: Duration) {
+        self.end_pause();
+        let running = self.containers.values().filter_map(|container| container.running.as_ref());
+        match Pause::begin(waiter, running.map(|running| &running.group), limit) {
+            Ok(pause) => self.pause = Some(pause),
+            Err(failure) => self.fail(waiter, failure),
+        }
+    }
+
+    /// Responds once the containers stand still, and ends a pause whose time is up or whose agent is gone.
+    fn advance_pause(&mut self, now: Instant) {
+        let Some(pause) = &mut self.pause else { return };
+        let waiter = pause.waiter;
+        if pause.deadline <= now || !self.connections.contains_key(&waiter.connection) {
+            self.end_pause();
+        } else if pause.has_just_frozen() {
+            self.reply(waiter, Reply::Done);
+        }
+    }
+
+    /// Thaws the containers, and handles the requests that have waited for that.
+    fn end_pause(&mut self) {
+        let Some(mut pause) = self.pause.take() else { return };
+        let delayed = std::mem::take(&mut pause.delayed);
+        let unanswered = if pause.is_frozen { None } else { Some(pause.waiter) };
+        drop(pause);
+        if let Some(waiter) = unanswered {
+            let message = "a container did not stand still in time, as when it waits for a slow disk";
+            self.fail(waiter, Failure::Unavailable(message.to_owned()));
+        }
+        for (connection, frame) in delayed {
+            if self.connections.contains_key(&connection) {
+                self.handle_request(connection, frame);
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use super::connection::{Connection, ResponseTarget};
 use super::isolation::PodNamespaces;
 use super::lease::Lease;
 use super::network::Network;
+use super::pause::Pause;
 use super::running::{Container, RunningCommand};
 use super::session::Sessions;
 use crate::process::record::SandboxFile;
@@ -50,6 +51,8 @@ pub(super) struct Shim {
     pub(super) binder: Binder,
     /// Run limit of the pod without its agent.
     pub(super) lease: Option<Lease>,
+    /// Set while the containers are frozen for a copy of their volumes.
+    pub(super) pause: Option<Pause>,
     /// Time since when there is neither a container nor a connected agent.
     pub(super) idle_since: Option<Instant>,
     /// True if the last container that started is an init container.
@@ -90,6 +93,7 @@ impl Shim {
             binds: BTreeMap::new(),
             binder,
             lease: None,
+            pause: None,
             idle_since: None,
             is_initializing: false,
             shutdown_waiters: None,
