@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
 /// Active fields that the domain types keep as raw JSON.
-const UNTYPED_FIELDS: [&str; 14] = [
+const UNTYPED_FIELDS: [&str; 16] = [
     "ephemeralContainers",
     "externalName",
     "hostIPC",
@@ -16,6 +16,8 @@ const UNTYPED_FIELDS: [&str; 14] = [
     "hostPID",
     "imagePullPolicy",
     "imagePullSecrets",
+    "mountOptions",
+    "nfs",
     "pullPolicy",
     "reference",
     "seccompProfile",
@@ -26,8 +28,8 @@ const UNTYPED_FIELDS: [&str; 14] = [
 ];
 
 /// Active fields in raw JSON whose inner fields no domain type reads either.
-const UNTYPED_OBJECTS: [&str; 5] =
-    ["clusterTrustBundle", "imagePullSecrets", "podCertificate", "seccompProfile", "sysctls"];
+const UNTYPED_OBJECTS: [&str; 6] =
+    ["clusterTrustBundle", "imagePullSecrets", "nfs", "podCertificate", "seccompProfile", "sysctls"];
 
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 /// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.

@@ -405,11 +405,11 @@ mod tests {
             "spec": {
                 "dnsPolicy": "ClusterFirst", "hostNetwork": false, "hostPID": true, "hostUsers": false,
                 "containers": [{"name": "c", "tty": true, "stdin": false, "terminationMessagePolicy": "File"}],
-                "volumes": [{"name": "v", "nfs": {"path": "/x", "server": "s"}}, {"name": "w", "emptyDir": {}}],
+                "volumes": [{"name": "v", "fc": {"lun": 1}}, {"name": "w", "emptyDir": {}}],
             },
             "status": {"phase": "Running"},
         });
-        assert_eq!(carried_fields(POD, &object), ["spec.hostUsers", "spec.volumes[0].nfs"]);
+        assert_eq!(carried_fields(POD, &object), ["spec.hostUsers", "spec.volumes[0].fc"]);
     }
 
     #[test]

@@ -5,9 +5,9 @@ use super::data_source::DataSource;
 use super::resize::ResizePolicy;
 use super::restarts::RestartRule;
 use crate::{
-    Container, ContainerStatus, ImageVolumeSource, Map, PersistentVolumeClaimSpec, PodSecurityContext, PodSpec,
-    PodStatus, Quantity, ResourceRequirements, SecurityContext, ServiceAccount, ServiceSpec, Shared, Str, Volume,
-    VolumeMount,
+    Container, ContainerStatus, ImageVolumeSource, Map, NfsVolumeSource, PersistentVolumeClaimSpec,
+    PersistentVolumeSpec, PodSecurityContext, PodSpec, PodStatus, Quantity, ResourceRequirements, SecurityContext,
+    ServiceAccount, ServiceSpec, Shared, Str, Volume, VolumeMount,
 };
 use serde::Deserialize;
 
@@ -75,6 +75,7 @@ lazy! {
     }
     Volume {
         pub image: Option<ImageVolumeSource> = "image",
+        pub nfs: Option<NfsVolumeSource> = "nfs",
     }
     VolumeMount {
         pub sub_path_expr: Str = "subPathExpr",
@@ -92,6 +93,10 @@ lazy! {
         pub(crate) external_name: Str = "externalName",
         pub(crate) external_traffic_policy: Str = "externalTrafficPolicy",
         pub(crate) internal_traffic_policy: Str = "internalTrafficPolicy",
+    }
+    PersistentVolumeSpec {
+        pub nfs: Option<NfsVolumeSource> = "nfs",
+        pub mount_options: Vec<Str> = "mountOptions",
     }
     PersistentVolumeClaimSpec {
         pub volume_attributes_class_name: Str = "volumeAttributesClassName",

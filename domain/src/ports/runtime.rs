@@ -7,7 +7,7 @@ use super::{
     ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
     SandboxOptions, SandboxSpec, StartOptions, StreamRequest, VolumeContent, VolumeOptions,
 };
-use crate::{Condition, Str, Time, Uid};
+use crate::{Condition, NfsVolumeSource, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -230,6 +230,19 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         _options: &VolumeOptions,
     ) -> Result<(), RuntimeError> {
         self.prepare_volume(pod, name, content).await
+    }
+
+    /// Prepares a volume of the pod by mounting an NFS export, with options as in `mountOptions`. Succeeds if it is
+    /// mounted already. Releasing or removing the sandbox unmounts it. The default implementation refuses.
+    async fn mount_nfs(
+        &self,
+        _pod: &Uid,
+        _name: &str,
+        _source: &NfsVolumeSource,
+        _options: &[Str],
+    ) -> Result<(), RuntimeError> {
+        let handler = self.handler();
+        Err(RuntimeError::Refused(format!("the runtime {handler} mounts no nfs volumes: run the pod in containers")))
     }
 
     /// Returns whether containers can read [`CREDENTIALS_VOLUME`](super::CREDENTIALS_VOLUME). If so, the agent prepares and

@@ -5,7 +5,7 @@ use crate::ports::{
     Clock, ContainerRecord, ContainerSpec, ExitRecord, HealthAction, HealthCheck, LogQuery, Mount, Runtime,
     RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions,
 };
-use crate::{Str, Uid};
+use crate::{NfsVolumeSource, Str, Uid};
 use std::future::Future;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -49,6 +49,7 @@ where
     Suite { runtime: &*open().await, clock, programs }.check_deadline().await;
     Suite { runtime: &*open().await, clock, programs }.check_pause().await;
     Suite { runtime: &*open().await, clock, programs }.check_image_volume().await;
+    Suite { runtime: &*open().await, clock, programs }.check_nfs().await;
 }
 
 fn is_not_found<T>(result: &Result<T, RuntimeError>) -> bool {
@@ -161,6 +162,13 @@ impl Suite<'_> {
         let started = wait_for(self.clock, "a start with an image volume", start).await.expect("it starts");
         assert_eq!(started.exit, None);
         self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");
+    }
+
+    /// The suite has no server, and a runtime may refuse all such volumes.
+    async fn check_nfs(&self) {
+        let mounted = self.runtime.mount_nfs(&"unknown".into(), "v", &NfsVolumeSource::default(), &[]).await;
+        let is_refused = matches!(mounted, Err(RuntimeError::Refused(_)));
+        assert!(is_refused || is_not_found(&mounted), "an unknown pod gets no volume: {mounted:?}");
     }
 
     async fn check_exit(&self) {

@@ -1,5 +1,6 @@
 # `cargo xtask vm` on Debian's current kernel.
 source cluster.sh
+source nfs.sh
 
 prepare
 try_cluster ann 10080
@@ -7,6 +8,7 @@ try_memory_volumes
 stop ann
 try_cluster root 80
 try_memory_volumes
+try_nfs
 stop root
 
 step a module is missing

@@ -20,7 +20,7 @@ use steersman_domain::ports::{
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics,
     StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
 };
-use steersman_domain::{Condition, Uid};
+use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -297,6 +297,16 @@ impl Runtime for MailboxRuntime {
         options: &VolumeOptions,
     ) -> Result<(), RuntimeError> {
         self.0.inner.prepare_volume_with(pod, name, content, options).await
+    }
+
+    async fn mount_nfs(
+        &self,
+        pod: &Uid,
+        name: &str,
+        source: &NfsVolumeSource,
+        options: &[Str],
+    ) -> Result<(), RuntimeError> {
+        self.0.inner.mount_nfs(pod, name, source, options).await
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {

@@ -22,7 +22,7 @@ pub(crate) fn is_link_local_or_metadata(ip: IpAddr) -> bool {
 
 /// Returns whether an address leads to the programs on the loopback of this host. Services, process pods and the node
 /// have loopback addresses too, which every pod may reach.
-pub(crate) fn is_host_loopback(ip: IpAddr) -> bool {
+pub fn is_host_loopback(ip: IpAddr) -> bool {
     // The kernel takes the unspecified address for the loopback address.
     match ip.to_canonical() {
         IpAddr::V4(ip) => ip.is_unspecified() || is_private_to_host(ip),

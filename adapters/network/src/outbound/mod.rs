@@ -17,6 +17,7 @@ use bytes::Bytes;
 use connector::Connector;
 pub(crate) use connector::Dial;
 pub use error::Error;
+pub use host_addresses::is_host_loopback;
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;

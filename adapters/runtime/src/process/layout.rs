@@ -13,6 +13,7 @@
 //! DATA/pods/UID/hosts, resolv.conf, hostname  name resolution of its containers
 //! DATA/pods/UID/shm                      mount point of `/dev/shm`, in the namespace of the shim
 //! DATA/pods/UID/volumes/NAME/data        content of the volume; `volume.json` is beside it
+//! DATA/pods/UID/volumes/NAME/nfs         in place of `data`: mount point of an NFS export
 //! DATA/pods/UID/work/NAME                default working directory of a container
 //! DATA/pods/UID/mnt                      empty directory for preparing mounts
 //! ```
@@ -31,6 +32,7 @@ pub(super) const EXIT: &str = "exit.json";
 pub(super) const VOLUMES: &str = "volumes";
 pub(super) const VOLUME: &str = "volume.json";
 pub(super) const VOLUME_DATA: &str = "data";
+pub(super) const VOLUME_NFS: &str = "nfs";
 /// The source of a memory volume in the table of mounts.
 pub(super) const MEMORY_VOLUME_SOURCE: &str = "steersman-volume";
 pub(super) const LINKS: &str = "links.json";

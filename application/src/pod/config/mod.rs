@@ -33,4 +33,4 @@ pub use error::ConfigError;
 pub use expand::expand;
 pub use isolation::{host_seen_from, image_start_options, sandbox_options, with_image};
 pub use sources::{Sources, pull_credentials};
-pub use volumes::{NodeContext, container_volume_content, local_volume, volume_content};
+pub use volumes::{NodeContext, container_volume_content, local_volume, nfs_volume, volume_content};

@@ -13,7 +13,8 @@ use steersman_domain::certificates::{BUNDLE_SOURCE, BundleProjection, CERTIFICAT
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{
-    KeyToPath, Node, PersistentVolume, PersistentVolumeClaim, Pod, ProjectedVolumeSource, Quantity, Str, Volume,
+    KeyToPath, NfsVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, ProjectedVolumeSource, Quantity,
+    Str, Volume,
 };
 
 /// The node of the pod.
@@ -95,7 +96,7 @@ fn content(
     let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
     Err(ConfigError(format!(
         "volume {:?} has the unsupported type {kind}: use emptyDir, configMap, secret, downwardAPI, projected, \
-            hostPath, image or persistentVolumeClaim",
+            hostPath, image, nfs or persistentVolumeClaim",
         volume.name
     )))
 }
@@ -132,6 +133,24 @@ pub fn local_volume<'a>(
     bound_volume(pod, volume, sources).ok().filter(|volume| volume.made_by() == Some(context.node))
 }
 
+/// Returns the export and the mount options of a volume that is on an NFS server. Such a volume has no content. `None`
+/// also if the node cannot use the volume of a claim: [`volume_content`] then says why.
+pub fn nfs_volume(
+    pod: &Pod,
+    volume: &Volume,
+    sources: &Sources,
+    context: &NodeContext<'_>,
+) -> Option<(NfsVolumeSource, Vec<Str>)> {
+    if volume.claim_of(&pod.metadata.name).is_none() {
+        return Some((volume.nfs()?, Vec::new()));
+    }
+    let bound = bound_volume(pod, volume, sources).ok()?;
+    let source = bound.spec.nfs()?;
+    let node = sources.get::<Node>("", context.node);
+    let is_reachable = node.is_none_or(|node| bound.is_reachable_from(context.node, &node.metadata.labels));
+    (is_reachable && bound.spec.volume_mode != "Block").then(|| (source, bound.spec.mount_options()))
+}
+
 fn persistent(
     volume: &PersistentVolume,
     sources: &Sources,
@@ -156,7 +175,7 @@ fn persistent(
         (None, None, Some(host)) => host_path(&host.path, &host.kind, creates_untyped),
         (None, None, None) => {
             let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
-            error(format!("has the unsupported type {kind}: use local or hostPath"))
+            error(format!("has the unsupported type {kind}: use local, hostPath or nfs"))
         }
     }
 }
@@ -297,11 +316,11 @@ mod tests {
 
     #[test]
     fn other_kinds_are_refused_by_name() {
-        let volume: Volume = serde_json::from_str(r#"{"name":"v","nfs":{"path":"/"}}"#).expect("valid");
+        let volume: Volume = serde_json::from_str(r#"{"name":"v","iscsi":{"lun":0}}"#).expect("valid");
         let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
         let error =
             volume_content(&Pod::default(), &volume, &Sources::default(), &context).expect_err("cannot be mounted");
-        assert!(error.0.contains("nfs"), "{error}");
+        assert!(error.0.contains("iscsi"), "{error}");
     }
 
     #[test]
@@ -384,7 +403,7 @@ b="2""#
         let elsewhere = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [
             {"key": "zone", "operator": "In", "values": ["b"]}]}]}});
         for (volume, expected) in [
-            (json!({"spec": {"nfs": {"path": "/"}}}), "has the unsupported type nfs: use local or hostPath"),
+            (json!({"spec": {"iscsi": {"lun": 0}}}), "has the unsupported type iscsi: use local"),
             (json!({"spec": {"volumeMode": "Block"}}), "is a block device"),
             (json!({"spec": {"nodeAffinity": elsewhere}}), "is not reachable from node n1"),
             (

@@ -10,10 +10,16 @@ use std::process::Command;
 
 /// The package that depends on the newest kernel of a release.
 const NEWEST: &str = "linux-image-cloud-amd64";
-/// The modules that containers and the router need, with their dependencies. The machine has no others.
-const MODULES: [&str; 20] = [
+/// The modules that containers, the router and NFS need, with their dependencies. The machine has no others.
+const MODULES: [&str; 31] = [
+    "auth_rpcgss",
+    "dns_resolver",
+    "fscache",
+    "grace",
     "inet_diag",
     "libcrc32c",
+    "lockd",
+    "netfs",
     "nf_conntrack",
     "nf_conntrack_netlink",
     "nf_defrag_ipv4",
@@ -23,12 +29,17 @@ const MODULES: [&str; 20] = [
     "nf_tproxy_ipv4",
     "nf_tproxy_ipv6",
     "nfnetlink",
+    "nfs",
+    "nfs_acl",
+    "nfsd",
+    "nfsv4",
     "nft_chain_nat",
     "nft_ct",
     "nft_nat",
     "nft_numgen",
     "nft_tproxy",
     "overlay",
+    "sunrpc",
     "tcp_diag",
     "tun",
     "veth",

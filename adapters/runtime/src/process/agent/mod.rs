@@ -14,6 +14,7 @@ mod logs;
 mod lookup;
 mod low_ports;
 mod network;
+mod nfs;
 mod pod;
 mod propagation;
 mod runtime;

@@ -1,7 +1,7 @@
 //! The implementation of the runtime port.
 
 use super::pod::unexpected;
-use super::{ProcessRuntime, image_launch, launch, logs, network, streams, volumes};
+use super::{ProcessRuntime, image_launch, launch, logs, network, nfs, streams, volumes};
 use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
 use crate::process::{cgroup, disk_usage, headroom, usage};
@@ -15,7 +15,7 @@ use steersman_domain::ports::{
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions,
     Statistics, StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
-use steersman_domain::{Condition, Uid};
+use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
 use steersman_network::health;
 use tokio::sync::mpsc;
 
@@ -137,6 +137,20 @@ impl Runtime for ProcessRuntime {
             volumes::prepare(&inner, &pod, &name, &content, &options)
         });
         prepared.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?
+    }
+
+    async fn mount_nfs(
+        &self,
+        pod: &Uid,
+        name: &str,
+        source: &NfsVolumeSource,
+        options: &[Str],
+    ) -> Result<(), RuntimeError> {
+        let pod = self.inner.pod(pod)?;
+        if !self.inner.privileges.can_mount() {
+            return Err(RuntimeError::Refused("nfs volumes need steer to run as root".to_owned()));
+        }
+        nfs::mount(pod, name, source, options).await
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    NodeContext, Sources, TOKEN_VOLUME, container_volume_content, local_volume, token_files, token_options,
+    NodeContext, Sources, TOKEN_VOLUME, container_volume_content, local_volume, nfs_volume, token_files, token_options,
     volume_content,
 };
 use steersman_application::pod::{Block, Observation};
@@ -114,6 +114,11 @@ async fn try_volumes(
     let budget = Budget::for_files();
     for volume in &context.pod.spec.volumes {
         let failed = |message: String, wait| mount_failure(context, &volume.name, &message, wait);
+        if let Some((source, options)) = nfs_volume(pod, volume, &sources, &node_context) {
+            let mounted = guarded(runtime.mount_nfs(&pod.metadata.uid, &volume.name, &source, &options)).await;
+            mounted.map_err(|error| failed(error.to_string(), DEPENDENCY_RETRY_INTERVAL))?;
+            continue;
+        }
         let mut content =
             content_of(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
         let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;

@@ -13,7 +13,7 @@ use steersman_domain::ports::{
     Limits, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
     SandboxRecord, SandboxSpec, Unhealthy, VolumeContent,
 };
-use steersman_domain::{Condition, Str, Time, Uid};
+use steersman_domain::{Condition, NfsVolumeSource, Str, Time, Uid};
 use tokio::sync::{mpsc, watch};
 
 /// Determines the behavior of an attempt; annotations of the pod override it.
@@ -330,6 +330,12 @@ impl Runtime for SimulatedRuntime {
         let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?;
         sandbox.volumes.insert(name.to_owned(), content.clone());
         Ok(())
+    }
+
+    /// No server is contacted. The volume appears as a directory of the host with the name `SERVER:PATH`.
+    async fn mount_nfs(&self, pod: &Uid, name: &str, source: &NfsVolumeSource, _: &[Str]) -> Result<(), RuntimeError> {
+        let path = format!("{}:{}", source.server, source.path).into();
+        self.prepare_volume(pod, name, &VolumeContent::Host { path, create: false }).await
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {

@@ -17,7 +17,7 @@ use steersman_domain::ports::{
     SandboxSpec, StartOptions, Unhealthy, VolumeContent,
 };
 use steersman_domain::testing::{ManualClock, SeededEntropy};
-use steersman_domain::{Condition, Key, Kind, Object, Pod, Uid};
+use steersman_domain::{Condition, Key, Kind, NfsVolumeSource, Object, Pod, Str, Uid};
 use tokio::sync::watch;
 
 pub(super) struct TokioSpawner;
@@ -128,6 +128,17 @@ impl Runtime for ScriptedRuntime {
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
         self.journal.record(format!("volume {name}"));
         self.inner.prepare_volume(pod, name, content).await
+    }
+
+    async fn mount_nfs(
+        &self,
+        pod: &Uid,
+        name: &str,
+        source: &NfsVolumeSource,
+        options: &[Str],
+    ) -> Result<(), RuntimeError> {
+        self.journal.record(format!("nfs {name} {}:{} {options:?}", source.server, source.path));
+        self.inner.mount_nfs(pod, name, source, options).await
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {

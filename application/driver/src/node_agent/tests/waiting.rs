@@ -65,7 +65,7 @@ async fn a_volume_is_ignored_until_a_container_mounts_it() {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     fixture.create(config_map(&[("k", "1")]));
     let spec = r#"{"containers":[{"name":"a"}],"volumes":[{"name":"absent","secret":{"secretName":"absent"}},
-        {"name":"unsupported","nfs":{"path":"/"}},{"name":"v","configMap":{"name":"conf"}}]}"#;
+        {"name":"unsupported","iscsi":{"lun":0}},{"name":"v","configMap":{"name":"conf"}}]}"#;
     fixture.create_pod("p", spec);
     let ready = fixture.until("p", |p| p.is_ready()).await;
     assert_eq!(fixture.runtime.inner.volume(&fixture.uid("p"), "v"), None);
@@ -77,6 +77,26 @@ async fn a_volume_is_ignored_until_a_container_mounts_it() {
     let runs = |status: &ContainerStatus| status.state.running.is_some();
     fixture.until("p", |p| p.status.ephemeral_container_statuses().iter().any(runs)).await;
     assert!(fixture.runtime.inner.volume(&fixture.uid("p"), "v").is_some());
+}
+
+#[tokio::test]
+async fn nfs_volumes_are_mounted_before_the_first_container() {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    let claim = serde_json::json!({"metadata": {"name": "c", "namespace": "default", "uid": "u"},
+        "spec": {"volumeName": "pv"}});
+    let volume = serde_json::json!({"metadata": {"name": "pv"}, "spec": {"mountOptions": ["soft"],
+        "claimRef": {"name": "c", "namespace": "default", "uid": "u"}, "nfs": {"server": "nas", "path": "/claimed"}}});
+    fixture.create(Object::from_value(Kind::PersistentVolumeClaim, claim).expect("a claim"));
+    fixture.create(Object::from_value(Kind::PersistentVolume, volume).expect("a volume"));
+    let spec = r#"{"containers":[{"name":"a","volumeMounts":[{"name":"v","mountPath":"/v"},{"name":"w","mountPath":"/w"}]}],
+        "volumes":[{"name":"v","nfs":{"server":"nas","path":"/inline"}},
+        {"name":"w","persistentVolumeClaim":{"claimName":"c"}}]}"#;
+    fixture.create_pod("p", spec);
+    fixture.until("p", |p| p.is_ready()).await;
+    let journal = &fixture.journal;
+    for line in ["nfs v nas:/inline []", r#"nfs w nas:/claimed ["soft"]"#] {
+        assert!(journal.position(line) < journal.position("start a 0"));
+    }
 }
 
 #[tokio::test]
