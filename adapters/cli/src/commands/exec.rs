@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 const STDIN: u8 = 0;
 pub const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
+pub const STDERR: u8 = 2;
 pub const RESULT: u8 = 3;
 const RESIZE: u8 = 4;
 

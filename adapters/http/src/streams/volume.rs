@@ -11,20 +11,37 @@ use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::ports::{PodStream, StdioOptions};
 use steersman_domain::{Key, Kind, PersistentVolume, Str};
-use steersman_driver::api::streams::VolumeTransfer;
+use steersman_driver::api::saves::SaveVolumes;
+use steersman_driver::api::streams::{VolumeCommand as _, VolumeTransfer};
 
 impl Call<'_> {
     /// Sends the archive of a volume over a WebSocket, like the output and exit code of a command.
     pub(crate) async fn volume_archive(&self, name: &str) -> Result<Response<Body>, Failure> {
+        let stdio = StdioOptions { stdout: true, ..StdioOptions::default() };
+        self.volume_stream(name, VolumeTransfer::Save.command(), stdio).await
+    }
+
+    /// Like [`Self::volume_archive`], for volumes of one node at one moment. Commas separate their names.
+    pub(crate) async fn volume_archives(&self, names: &str) -> Result<Response<Body>, Failure> {
+        let first = names.split(',').next().unwrap_or_default();
+        let request = SaveVolumes::new(names.split(',').map(Str::from).collect());
+        let words = vec![SaveVolumes::VERB.to_owned(), serde_json::json!(request).to_string()];
+        let stdio = StdioOptions { stdout: true, stderr: true, ..StdioOptions::default() };
+        self.volume_stream(first, words, stdio).await
+    }
+
+    /// Runs a command on the node of a volume.
+    async fn volume_stream(
+        &self,
+        name: &str,
+        words: Vec<String>,
+        stdio: StdioOptions,
+    ) -> Result<Response<Body>, Failure> {
         self.check_streams_allowed()?;
         let stored = self.api().get(&Key::cluster(Kind::PersistentVolume, name)).await?;
         let volume = stored.typed::<PersistentVolume>().ok_or_else(Failure::no_such_path)?;
-        let command = Command {
-            dialer: Dialer::for_volume(self.service, volume)?,
-            container: Str::default(),
-            words: Some(VolumeTransfer::Save.command()),
-            stdio: StdioOptions { stdout: true, ..StdioOptions::default() },
-        };
+        let dialer = Dialer::for_volume(self.service, volume)?;
+        let command = Command { dialer, container: Str::default(), words: Some(words), stdio };
         let upgrade = Upgrade::of(self.headers, self.extensions)?;
         let protocol = upgrade.negotiate(&[V5])?;
         Ok(upgrade

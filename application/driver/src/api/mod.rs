@@ -12,6 +12,8 @@ mod history;
 pub mod logs;
 mod prediction;
 pub(crate) mod read;
+#[doc(hidden)]
+pub mod saves;
 mod state_metrics;
 pub mod streams;
 #[cfg(test)]

@@ -6,6 +6,7 @@
 
 pub(super) mod clone;
 mod events;
+mod save;
 mod stray;
 pub(super) mod transfer;
 pub(super) mod usage;

@@ -3,12 +3,13 @@
 mod trials;
 
 use super::shared::Shared;
+use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind};
 
 /// Opens a stream in the runtime of the pod.
-pub(super) async fn open(shared: &Shared, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+pub(super) async fn open(shared: &Arc<Shared>, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
     if pod.kind == Kind::PersistentVolume {
         return super::claim_directories::transfer::open(shared, pod, request).await;
     }

@@ -1,18 +1,28 @@
 //! Opens the streams that save and restore the node's volumes.
 
-use crate::api::streams::{RESTORING, VolumeTransfer, mounts};
+use super::{Volume, save};
+use crate::api::saves::SaveVolumes;
+use crate::api::streams::{RESTORING, VolumeCommand as _, VolumeTransfer, mounts};
 use crate::node_agent::registry::PodView;
 use crate::node_agent::shared::Shared;
+use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
-use steersman_domain::{Key, PersistentVolume};
+use steersman_domain::{Key, Kind, PersistentVolume, Str};
 
 /// Opens a stream from or to the directory of a volume.
 pub(in crate::node_agent) async fn open(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     key: &Key,
     request: &StreamRequest,
 ) -> Result<PodStream, ApiError> {
+    if let Some(command) = SaveVolumes::of(&request.target) {
+        let mut volumes = Vec::new();
+        for name in &command.volumes {
+            volumes.push(volume_to_save(shared, name).await?);
+        }
+        return Ok(save::open(shared, volumes, true));
+    }
     let node = &shared.config.node_name;
     let name = &key.name;
     let refused = |reason: &str| ApiError::BadRequest(format!("volume {name} on node {node}: {reason}"));
@@ -25,7 +35,7 @@ pub(in crate::node_agent) async fn open(
     let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
         (None, _) => return Err(refused("this version of steer does not know the requested stream")),
         (Some(VolumeTransfer::Save), true) => return Err(refused("its restore is not complete")),
-        (Some(VolumeTransfer::Save), false) => claims.directories.pack(name).await,
+        (Some(VolumeTransfer::Save), false) => Ok(save::open(shared, vec![Arc::clone(volume)], false)),
         // Only the annotation keeps pods from starting meanwhile.
         (Some(VolumeTransfer::Restore), false) => return Err(refused("it is not marked for a restore")),
         (Some(VolumeTransfer::Restore), true) => {
@@ -40,6 +50,17 @@ pub(in crate::node_agent) async fn open(
         RuntimeError::Unavailable(message) => ApiError::Unavailable(format!("node {node}: {message}")),
         error => refused(&error.to_string()),
     })
+}
+
+async fn volume_to_save(shared: &Shared, name: &Str) -> Result<Volume, ApiError> {
+    let node = &shared.config.node_name;
+    let stored = shared.client.get(&Key::cluster(Kind::PersistentVolume, name)).await?;
+    let reason = match stored.typed::<PersistentVolume>().filter(|volume| volume.made_by() == Some(node)) {
+        None => "this node did not provision it",
+        Some(volume) if volume.metadata.annotations.contains_key(RESTORING) => "its restore is not complete",
+        Some(volume) => return Ok(Arc::clone(volume)),
+    };
+    Err(ApiError::BadRequest(format!("volume {name} on node {node}: {reason}")))
 }
 
 /// Returns whether a pod has the claim of a volume, and a running container.

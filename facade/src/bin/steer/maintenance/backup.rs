@@ -1,6 +1,7 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 mod download;
+mod groups;
 mod node_names;
 mod volumes;
 
@@ -153,7 +154,8 @@ async fn save_backup(Save { name, volumes, backup_dir, client, place: store_opti
         );
         return Ok(());
     };
-    download::save_all(&source, volumes, &VolumeArchives::of(&saved.path)).await
+    let sets = groups::shared_by_pods(&state)?;
+    download::save_all(&source, volumes, &sets, &VolumeArchives::of(&saved.path)).await
 }
 
 fn list(dir: &BackupFolder) -> anyhow::Result<()> {
