@@ -3,6 +3,7 @@
 use super::messages::{before, mentions};
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
+use steersman_application::claims::usage::Concern;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Key, Kind, Pod, Resource as _, Time};
 
@@ -112,7 +113,9 @@ impl View<'_> {
             {
                 findings.push(self.blame_template(missing, pod, &["volumes"]));
             } else {
-                findings.extend(self.check_key(&key));
+                // A claim that holds too much does not keep a pod from a node.
+                let of_claim = self.check_key(&key).into_iter();
+                findings.extend(of_claim.filter(|finding| Concern::of_reason(&finding.reason).is_none()));
             }
         }
         findings
