@@ -49,7 +49,7 @@ impl ApiRequest {
     }
 
     /// Creates a request that patches a path; `content_type` selects the patch type.
-    pub(crate) fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
+    pub fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
         Self::new(Method::PATCH, path).body(content_type, body)
     }
 

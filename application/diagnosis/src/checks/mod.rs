@@ -25,6 +25,7 @@ mod images;
 mod ingresses;
 mod limits;
 mod logs;
+mod lost_data;
 mod messages;
 mod network_policies;
 mod nodes;

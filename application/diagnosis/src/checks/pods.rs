@@ -62,6 +62,9 @@ impl View<'_> {
         if !lost_node.is_empty() {
             return lost_node;
         }
+        if let Some(lost) = self.waits_for_lost_directory(pod) {
+            return vec![lost];
+        }
         let configuration = self.configuration(pod);
         if !configuration.is_empty() {
             return configuration;

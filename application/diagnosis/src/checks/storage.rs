@@ -1,6 +1,6 @@
 //! Claims without a volume, and volumes that cannot be used.
 
-use crate::finding::{Finding, argument, named};
+use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use steersman_application::claims::source::{creator, local_source};
 use steersman_domain::meta::condition;
@@ -38,15 +38,6 @@ fn absent_nodes(required: &NodeSelector) -> Option<String> {
     }
 }
 
-/// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
-fn unreachable_data(claim: &PersistentVolumeClaim, place: &str, lost: Option<&Node>) -> Finding {
-    let key = claim.key();
-    let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
-    let delete = format!("kubectl delete {node}{}", argument(&key));
-    Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}"))
-        .remedy(format!("Start that node, or begin empty: `{delete}`, and then its pod."))
-}
-
 impl View<'_> {
     pub(super) fn volume(&self, volume: &PersistentVolume) -> Option<Finding> {
         let key = volume.key();
@@ -79,6 +70,9 @@ impl View<'_> {
         if claim.status.phase != "Bound" {
             return volume_mismatch(claim, volume);
         }
+        if let Some(lost) = self.lost_directory(claim, volume) {
+            return Some(lost);
+        }
         self.stranded(claim, volume).or_else(|| self.claim_usage(claim))
     }
 
@@ -93,10 +87,12 @@ impl View<'_> {
         if let Some(finding) = nodes.iter().find_map(|node| self.cut_off(node)) {
             return Some(finding);
         }
-        let Some(node) = nodes.first() else { return Some(unreachable_data(claim, &absent_nodes(required)?, None)) };
+        let Some(node) = nodes.first() else {
+            return Some(self.unreachable_data(claim, volume, &absent_nodes(required)?, None));
+        };
         let since = condition(&node.status.conditions, "Ready").and_then(|ready| ready.last_transition_time);
         let place = format!("node {}, which has been unreachable for {}", node.metadata.name, self.age(since));
-        Some(unreachable_data(claim, &place, Some(*node)).since(since))
+        Some(self.unreachable_data(claim, volume, &place, Some(*node)).since(since))
     }
 
     fn missing_class(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {

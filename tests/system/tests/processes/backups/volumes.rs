@@ -59,6 +59,8 @@ fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
     assert!(without.contains("not included") && without.contains("claim default/db"), "{without}");
     let with = ok(&backup(&up, &["save", "--volumes", "--backup-dir", &text(&folder)]));
     assert!(with.contains("1 of 1 volumes saved") && with.contains("MiB saved"), "{with}");
+    let recorded = k.json(&["get", "pv", &volume])["metadata"]["annotations"]["steersman.io/last-backup"].to_string();
+    assert!(recorded.contains(&format!(".volumes/{volume}.tar.gz")), "{recorded}");
     fs::write(directory.join("word"), "late").expect("written");
     fs::remove_file(directory.join("large")).expect("removed");
     start_reader(&k, "later", mounts.path());

@@ -3,15 +3,17 @@
 use super::groups::group;
 use super::volumes::{Progress, Volume, print_list};
 use anyhow::{Context as _, anyhow, bail, ensure};
+use serde_json::json;
 use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use steersman::VolumeArchives;
-use steersman::domain::Str;
-use steersman::domain::ports::{StreamOutput, VolumeDirectories as _};
+use steersman::domain::ports::{Clock as _, StreamOutput, VolumeDirectories as _};
+use steersman::domain::{Str, Time};
+use steersman::{SystemClock, VolumeArchives};
+use steersman_application::claims::last_backup::{BackupPlace, LAST_BACKUP, LastBackup};
 use steersman_cli::client::{Api, ApiRequest, has_status};
 use steersman_cli::commands::exec::{RESULT, STDERR, STDOUT, exit_code};
 use steersman_cli::out;
@@ -56,11 +58,14 @@ pub(super) async fn save_all(
     let total = provisioned.len();
     let mut failures = 0;
     for volumes in group(provisioned, sets) {
+        let started = SystemClock::new().now();
         if let Err(error) = save(source, &volumes, archives).await {
             for volume in &volumes {
                 out::eprintln(format!("{} is not saved: {error:#}", volume.title));
             }
             failures += volumes.len();
+        } else if let Source::Running(api) = source {
+            record(api, &volumes, archives, started).await;
         }
     }
     File::open(directory).and_then(|directory| directory.sync_all()).with_context(context)?;
@@ -68,6 +73,18 @@ pub(super) async fn save_all(
     out::println(format!("{} of {total} volumes saved in {}", total - failures, directory.display()))?;
     ensure!(failures == 0, "the backup lacks {failures} of {total} volumes");
     Ok(())
+}
+
+/// Notes their archives in the objects of saved volumes, for `steer why`.
+async fn record(api: &Api, volumes: &[Volume], archives: &VolumeArchives, time: Time) {
+    for volume in volumes {
+        let backup = LastBackup::new(time, BackupPlace::Archive(archives.file(&volume.name).display().to_string()));
+        let patch = json!({"metadata": {"annotations": {LAST_BACKUP: backup.to_annotation()}}});
+        let path = format!("/api/v1/persistentvolumes/{}", volume.name);
+        if let Err(error) = api.json(ApiRequest::patch(path, "application/merge-patch+json", &patch)).await {
+            out::eprintln(format!("warning: {} is saved, but `steer why` will not know: {error:#}", volume.title));
+        }
+    }
 }
 
 async fn save(source: &Source, volumes: &[Volume], archives: &VolumeArchives) -> anyhow::Result<()> {

@@ -1,0 +1,73 @@
+//! Claims whose files are gone or out of reach, and the backup that has them.
+
+use super::pods::container_statuses;
+use crate::finding::{Finding, argument};
+use crate::view::View;
+use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
+use steersman_domain::{Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _};
+
+/// Returns the name and the path of a volume whose directory the node of a pod does not find.
+fn missing_directory(pod: &Pod) -> Option<(&str, &str)> {
+    container_statuses(pod).find_map(|status| {
+        let (start, rest) = status.state.waiting.as_ref()?.message.split_once(": directory ")?;
+        let (_, volume) = start.rsplit_once(" volume ")?;
+        let (path, _) = rest.split_once(" is missing: ")?;
+        Some((volume, path))
+    })
+}
+
+impl View<'_> {
+    /// Explains a pod that waits for a lost directory.
+    pub(super) fn waits_for_lost_directory(&self, pod: &Pod) -> Option<Finding> {
+        let (name, _) = missing_directory(pod)?;
+        let volume = self.get::<PersistentVolume>("", name)?;
+        let claim =
+            self.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &volume.spec.claim_ref.as_ref()?.name)?;
+        self.lost_directory(claim, volume)
+    }
+
+    /// Explains a claim whose directory its node has not found for one of its pods.
+    pub(super) fn lost_directory(&self, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
+        let node = volume.made_by()?;
+        let key = claim.key();
+        self.load(Kind::Pod, &key.namespace);
+        let mut missing =
+            self.scene.snapshot.pods_with(&key.namespace, &key.name).filter_map(|pod| missing_directory(pod));
+        let (_, path) = missing.find(|(name, _)| volume.metadata.name == *name)?;
+        let delete = format!("kubectl delete {}", argument(&key));
+        let remedy = match LastBackup::of(volume) {
+            Some(backup) => {
+                let age = self.age(Some(backup.time));
+                match backup.place {
+                    BackupPlace::Archive(file) => {
+                        format!("Its last backup is {age} old: unpack {file} beside that path, and then rename it.")
+                    }
+                    _ => format!("Restore its last backup, which is {age} old."),
+                }
+            }
+            None => format!(
+                "No backup of it is recorded. Put the files back, or begin empty: `{delete}`, and then its pod."
+            ),
+        };
+        let cause = format!("its directory {path} is missing on node {node}");
+        Some(Finding::error(&key, "VolumeLost", cause).remedy(remedy))
+    }
+
+    /// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
+    pub(super) fn unreachable_data(
+        &self,
+        claim: &PersistentVolumeClaim,
+        volume: &PersistentVolume,
+        place: &str,
+        lost: Option<&Node>,
+    ) -> Finding {
+        let key = claim.key();
+        let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
+        let mut remedy =
+            format!("Start that node, or begin empty: `kubectl delete {node}{}`, and then its pod.", argument(&key));
+        if let Some(LastBackup { time, place: BackupPlace::Archive(file), .. }) = LastBackup::of(volume) {
+            remedy = format!("{remedy} Its last backup, {} old, is {file}.", self.age(Some(time)));
+        }
+        Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}")).remedy(remedy)
+    }
+}
