@@ -127,11 +127,14 @@ fn down_deletes_a_data_directory_on_request_and_nothing_else() {
 
 #[test]
 #[ignore = "needs root"]
-fn down_unmounts_memory_volumes_and_refuses_other_mounts() {
+fn down_unmounts_the_volumes_of_pods_and_refuses_other_mounts() {
     let user = User::new();
     let script = r#"
         cd "$HOME"; mkdir -p data/backups data/volume outside; echo 1 | tee data/lock data/addresses outside/file
         mount -t tmpfs steersman-volume data/volume; touch data/volume/secret
+        for point in data/nodes/n/containers/pods/u/volumes/v/nfs data/nodes/n/kubelet/pods/u; do
+            mkdir -p $point; mount --bind outside $point
+        done
         mount --bind outside data/backups
         if "$0" down --delete-data --data-dir data; then exit 1; fi
         test -e data/volume/secret
