@@ -152,7 +152,7 @@ pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
 pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
 pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
 pub use steersman_gateway::acme::AcmeSettings;
-pub use steersman_runtime::{ImageSettings, LocalImages, RegistryMirror};
+pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
 #[doc(hidden)]
 pub use steersman_store::write_whole;
 pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};

@@ -7,10 +7,13 @@ use super::{
     ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
     SandboxOptions, SandboxSpec, StartOptions, StreamRequest, VolumeContent, VolumeOptions,
 };
-use crate::{Condition, NfsVolumeSource, Str, Time, Uid};
+use crate::{Condition, Map, NfsVolumeSource, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The condition by which a runtime says whether it has found all its [devices](Runtime::devices).
+pub const DEVICES_CONDITION: &str = "Devices";
 
 /// A volume that exceeds its size limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,6 +216,13 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// default is true.
     async fn is_available(&self) -> bool {
         true
+    }
+
+    /// Returns the extended resources for which containers get devices, with the amounts that the host has now, in use
+    /// or not. The node offers them, and passes the requests in [`StartOptions::devices`]. It is called with every
+    /// heartbeat. The default is none.
+    async fn devices(&self) -> Map<i64> {
+        Map::new()
     }
 
     /// Returns all sandboxes, including ended ones.

@@ -257,6 +257,9 @@ pub struct StartOptions {
     /// The weight and the limits of all containers of the pod together, with what they leave in memory volumes. It has
     /// no `pids_limit`. `None`: those of the pod stay as they are.
     pub pod_limits: Option<Limits>,
+    /// The extended resources in the limits of the container, with their amounts. A runtime ignores those that are not
+    /// among its [`devices`](super::Runtime::devices).
+    pub devices: Vec<(Str, i64)>,
     /// The mounts that propagate, by their [`Mount::path`].
     pub propagation: Vec<(PathBuf, MountPropagation)>,
     /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.

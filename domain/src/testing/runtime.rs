@@ -50,6 +50,7 @@ where
     Suite { runtime: &*open().await, clock, programs }.check_pause().await;
     Suite { runtime: &*open().await, clock, programs }.check_image_volume().await;
     Suite { runtime: &*open().await, clock, programs }.check_nfs().await;
+    Suite { runtime: &*open().await, clock, programs }.check_devices().await;
 }
 
 fn is_not_found<T>(result: &Result<T, RuntimeError>) -> bool {
@@ -169,6 +170,20 @@ impl Suite<'_> {
         let mounted = self.runtime.mount_nfs(&"unknown".into(), "v", &NfsVolumeSource::default(), &[]).await;
         let is_refused = matches!(mounted, Err(RuntimeError::Refused(_)));
         assert!(is_refused || is_not_found(&mounted), "an unknown pod gets no volume: {mounted:?}");
+    }
+
+    async fn check_devices(&self) {
+        for (name, amount) in self.runtime.devices().await.iter() {
+            assert!(name.contains('/') && *amount >= 0, "devices are extended resources: {amount} of {name}");
+        }
+        self.run_sandbox("a").await;
+        let spec = ContainerSpec { pod: "a".into(), name: "main".into(), ..self.programs.stays.clone() };
+        let mut options = StartOptions::default();
+        options.devices.push(("conformance.example/licence".into(), 1));
+        let start = self.runtime.start_container_with(&spec, &options);
+        let started = wait_for(self.clock, "a start with an extended resource", start).await;
+        started.expect("a resource without devices is only counted");
+        self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");
     }
 
     async fn check_exit(&self) {

@@ -24,7 +24,7 @@ use steersman_domain::ports::Store;
 #[cfg(feature = "raft")]
 use steersman_http::JoinToken;
 use steersman_http::{AuditLog, TokenTable};
-use steersman_runtime::ImageSettings;
+use steersman_runtime::{DeviceSetting, ImageSettings};
 
 /// Configures and starts a [`Cluster`](super::Cluster).
 ///
@@ -59,6 +59,7 @@ pub struct ClusterBuilder {
     pub(super) max_pods: Option<u16>,
     pub(super) pod_max_pids: Option<u32>,
     pub(super) allowed_unsafe_sysctls: Vec<AllowedSysctl>,
+    pub(super) devices: Vec<DeviceSetting>,
     pub(crate) simulated_nodes: u16,
     pub(crate) provisioned: Option<(u16, Provisioner)>,
     pub(crate) declared: Vec<SimulatedNode>,
@@ -120,6 +121,7 @@ impl ClusterBuilder {
             max_pods: None,
             pod_max_pids: None,
             allowed_unsafe_sysctls: Vec::new(),
+            devices: Vec::new(),
             simulated_nodes: 0,
             provisioned: None,
             declared: Vec::new(),
@@ -282,6 +284,20 @@ impl ClusterBuilder {
     #[must_use]
     pub fn allowed_unsafe_sysctls(mut self, allowed: impl IntoIterator<Item = AllowedSysctl>) -> Self {
         self.allowed_unsafe_sysctls = allowed.into_iter().collect();
+        self
+    }
+
+    /// Offers devices of this host to the containers on the first node, as extended resources.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), steersman::InvalidDeviceSetting> {
+    /// let builder = steersman::Cluster::builder().devices(["example.com/dri:4=/dev/dri".parse()?]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn devices(mut self, devices: impl IntoIterator<Item = DeviceSetting>) -> Self {
+        self.devices = devices.into_iter().collect();
         self
     }
 

@@ -204,6 +204,7 @@ pub(super) async fn start_nodes(
         eviction: options.eviction.clone(),
         max_pods: options.max_pods,
         pod_max_pids: options.pod_max_pids,
+        devices: options.devices.clone(),
         allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
         program_name: options.program_name.clone(),
         api_server: cluster.endpoint.as_ref().map(|endpoint| {

@@ -34,7 +34,7 @@ use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_http::PodKeys;
 use steersman_network::AddressRange;
 use steersman_runtime::{
-    Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig, ProcessMetrics,
+    DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig, ProcessMetrics,
 };
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -88,6 +88,8 @@ pub(crate) struct NodePorts {
     /// Maximum number of processes and threads per container; 0: no limit.
     pub(crate) pod_max_pids: Option<u32>,
     pub(crate) allowed_unsafe_sysctls: Vec<AllowedSysctl>,
+    /// The devices of the first node.
+    pub(crate) devices: Vec<DeviceSetting>,
     /// Name by which pods run this program. `None`: its file name.
     pub(crate) program_name: Option<Str>,
     /// Host and port of the API for pods.
@@ -202,7 +204,9 @@ impl NodePorts {
         let volumes = config.data_dir.join("volumes");
         let scratch = config.data_dir.join("functions");
         let mailboxes = config.data_dir.join("mailboxes");
-        let containers = self.containers(data_dir, &config).await?;
+        // Each node assigns its devices by itself, so two nodes would give the same one twice.
+        let devices = if share.index == 0 { self.devices.clone() } else { Vec::new() };
+        let containers = self.containers(data_dir, &config, devices).await?;
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
             true => Some(self.mailboxes.wrap(steersman_runtime::open(config, None).await?, mailboxes)),
             false => None,
@@ -228,8 +232,12 @@ impl NodePorts {
         &self,
         data_dir: &Path,
         processes: &ProcessConfig,
+        devices: Vec<DeviceSetting>,
     ) -> Result<Option<(Arc<dyn Runtime>, LocalImages)>, OpenError> {
         if !self.offers("container") {
+            if !devices.is_empty() {
+                return Err(OpenError::Invalid("devices need the runtime container: offer it, or remove them".into()));
+            }
             return Ok(None);
         }
         let images = LocalImages::open(data_dir, self.images.clone(), processes.shim.clone());
@@ -241,6 +249,7 @@ impl NodePorts {
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
         let mut node = NodeConfig::default();
         node.data_dir = Some(processes.data_dir.clone());
+        node.devices = devices;
         Ok(Some((steersman_runtime::open_in_node(config, Some(images.clone()), node).await?, images)))
     }
 

@@ -35,7 +35,7 @@ use steersman_driver::supervision::Supervisor;
 use steersman_http::auth::pki::{PkiError, cluster_id};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig};
-use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
+use steersman_runtime::{DeviceSetting, ImageSettings, OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -81,6 +81,8 @@ pub struct NodeSettings {
     pub pod_max_pids: Option<u32>,
     /// See [`crate::ClusterBuilder::allowed_unsafe_sysctls`].
     pub allowed_unsafe_sysctls: Vec<AllowedSysctl>,
+    /// See [`crate::ClusterBuilder::devices`].
+    pub devices: Vec<DeviceSetting>,
     /// See [`crate::ClusterBuilder::program_name`].
     pub program_name: Option<String>,
     /// Declared resources and labels of the node, which replace those of the machine. Its name is
@@ -270,6 +272,7 @@ impl JoinedNode {
             images: settings.images,
             pod_max_pids: settings.pod_max_pids,
             allowed_unsafe_sysctls: settings.allowed_unsafe_sysctls,
+            devices: settings.devices,
             max_pods: settings.max_pods,
             eviction: settings.eviction,
             program_name: settings.program_name.map(Str::from),

@@ -1,5 +1,6 @@
 //! The configuration of a process runtime.
 
+use crate::device_setting::DeviceSetting;
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -73,6 +74,8 @@ pub struct NodeConfig {
     /// The directory that holds the node's [`KubeletDirectory`](crate::KubeletDirectory). `None`: the data directory
     /// of the runtime.
     pub data_dir: Option<PathBuf>,
+    /// The devices that containers can request. No other runtime of the host may offer them.
+    pub devices: Vec<DeviceSetting>,
 }
 
 /// The reason why a runtime could not be opened.

@@ -5,6 +5,7 @@
 //! DATA/disk-check                        rewritten to see whether the disk works
 //! DATA/log                               the logs once more, for collectors: see `node_logs`
 //! DATA/pods/UID/sandbox.json             spec and address of the pod
+//! DATA/pods/UID/devices.json             the devices of its containers
 //! DATA/pods/UID/shim.json                process of the shim
 //! DATA/pods/UID/shim.sock, shim.lock, shim.log
 //! DATA/pods/UID/containers/NAME/ATTEMPT/ container.json, exit.json, 0.log, 1.log …
@@ -21,6 +22,7 @@
 use std::path::{Path, PathBuf};
 
 pub(super) const SANDBOX: &str = "sandbox.json";
+pub(super) const DEVICES: &str = "devices.json";
 pub(super) const SHIM: &str = "shim.json";
 pub(super) const SOCKET: &str = "shim.sock";
 pub(super) const LOCK: &str = "shim.lock";

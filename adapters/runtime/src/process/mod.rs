@@ -19,6 +19,7 @@ mod cgroup;
 mod claim;
 mod config;
 mod data_removal;
+mod devices;
 mod disk_check;
 mod disk_usage;
 mod fs_group;

@@ -8,6 +8,7 @@
 
 use super::identity::Credentials;
 use super::record::ContainerState;
+use crate::device_setting::DeviceFile;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -198,12 +199,23 @@ pub(super) struct ImageRoot {
     pub(super) memory_volumes: Vec<(PathBuf, u64)>,
     /// Sources of mounts that stand for an image.
     pub(super) image_volumes: Vec<ImageVolume>,
+    /// Files of the host that the container may open as devices.
+    pub(super) devices: Vec<DeviceFile>,
+    /// Symbolic links that those devices need in the root.
+    pub(super) links: Vec<Link>,
     /// Replaces SIGTERM.
     pub(super) stop_signal: Option<i32>,
     pub(super) is_privileged: bool,
     pub(super) is_unconfined: bool,
     /// The container whose PID namespace it joins; empty if there is none.
     pub(super) target_container: Str,
+}
+
+/// A symbolic link in the root of a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Link {
+    pub(super) path: PathBuf,
+    pub(super) target: PathBuf,
 }
 
 /// An image that a container mounts as a volume.

@@ -11,6 +11,7 @@ mod certificate_state;
 mod claim_directories;
 mod config;
 mod context;
+mod devices;
 mod disk_monitor;
 mod disk_state;
 mod effects;

@@ -3,9 +3,9 @@
 
 use super::config::{AgentConfig, resource_list};
 use super::lease_fence::Renewal;
-use super::parts;
 use super::shared::Shared;
 use super::usage::Sampler;
+use super::{devices, parts};
 use crate::supervision::within;
 use std::path::Path;
 use std::pin::pin;
@@ -165,6 +165,7 @@ struct StatusInput {
     revision: Revision,
     conditions: Vec<Condition>,
     handlers: Vec<&'static str>,
+    offered: Map<i64>,
 }
 
 /// Registers the node, then renews its lease and status. Never returns.
@@ -256,12 +257,18 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     conditions.extend(shared.traffic.conditions());
     conditions.extend(shared.disk_state.failure().as_ref().map(disk_health::node_condition));
     let mut handlers = Vec::new();
+    let mut offered = Map::new();
     for (handler, runtime) in &shared.runtimes {
-        let status = async { (runtime.conditions().await, runtime.is_available().await) };
+        let status = async { (runtime.conditions().await, runtime.is_available().await, runtime.devices().await) };
         // A runtime without a status gets no new pods.
-        if let Some((reported, is_available)) = within(&*shared.clock, RUNTIME_TIMEOUT, "Runtime", status).await {
+        if let Some((reported, is_available, amounts)) =
+            within(&*shared.clock, RUNTIME_TIMEOUT, "Runtime", status).await
+        {
             conditions.extend(reported);
             handlers.extend(is_available.then_some(*handler));
+            for (name, amount) in amounts {
+                offered.insert(name, amount);
+            }
         }
     }
     conditions.extend(shared.supervisor.conditions());
@@ -272,12 +279,14 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
         && revision == Some(last.revision)
         && last.conditions == conditions
         && last.handlers == handlers
+        && last.offered == offered
     {
         return Ok(Arc::clone(node));
     }
     let now = shared.clock.now();
     let directories = shared.directories.as_ref().map(|directories| directories.root());
     let mut node = desired_node(&shared.config, &handlers, &conditions, directories, existing.as_deref(), now);
+    devices::publish(&mut node, &offered);
     let stored = match &existing {
         None => shared.client.create(Object::Node(Arc::new(node.clone())), &options()).await?.object.clone(),
         Some(old)
@@ -289,7 +298,7 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     };
     let stored = typed::<Node>(&stored)?;
     if !due && !differs(&stored.status, &node.status) {
-        state.unchanged = revision.map(|revision| StatusInput { revision, conditions, handlers });
+        state.unchanged = revision.map(|revision| StatusInput { revision, conditions, handlers, offered });
         return Ok(stored);
     }
     node.metadata = stored.metadata.clone();

@@ -84,6 +84,8 @@ pub fn start_options(container: &Container) -> StartOptions {
     };
     options.stdio = container.stdio();
     options.propagation = propagating_mounts(container);
+    let extended = container.resources.limits.iter().filter(|(name, _)| name.contains('/'));
+    options.devices = extended.map(|(name, amount)| (name.clone(), amount.value())).collect();
     options
 }
 

@@ -58,7 +58,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 const OPTIONS: [(&str, &str); 9] = [
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
-    ("Resources", "eviction system-reserved metrics usage horizontal rebalance"),
+    ("Resources", "eviction system-reserved devices metrics usage horizontal rebalance"),
     ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),
     ("Images", "image registry insecure"),
     ("Storage", "store encryption history event continue backup"),

@@ -6,6 +6,7 @@ pub(crate) mod admission_file;
 pub(crate) mod agent;
 pub(crate) mod authentication_flags;
 mod data_removal;
+mod device_flags;
 pub(crate) mod down;
 mod eviction_flags;
 pub(crate) mod host_check;

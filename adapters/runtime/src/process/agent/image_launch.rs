@@ -105,6 +105,8 @@ pub(super) async fn prepare(
             volumes,
             memory_volumes,
             image_volumes,
+            devices: Vec::new(),
+            links: Vec::new(),
             is_privileged: spec.identity.privileged,
             is_unconfined: options.is_unconfined,
             target_container: options.target_container.clone(),

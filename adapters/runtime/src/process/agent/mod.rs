@@ -5,6 +5,7 @@ mod accounts;
 mod conditions;
 mod connection;
 mod container_support;
+mod devices;
 mod image_launch;
 mod kubelet_mounts;
 mod launch;
@@ -69,6 +70,8 @@ struct Inner {
     _roots: cgroup::Roots,
     pods: Mutex<BTreeMap<Uid, Arc<Pod>>>,
     addresses: Mutex<AddressPool>,
+    /// Locked while a container gets its devices.
+    assigning: Mutex<()>,
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
     /// Set if containers run in images.
     images: Option<LocalImages>,
@@ -121,6 +124,7 @@ impl ProcessRuntime {
             detected,
             privileges: Privileges::current(),
             pods: Mutex::default(),
+            assigning: Mutex::default(),
             subscribers: Mutex::default(),
             images,
             template: tokio::sync::Mutex::default(),

@@ -1,7 +1,7 @@
 //! The implementation of the runtime port.
 
 use super::pod::unexpected;
-use super::{ProcessRuntime, image_launch, launch, logs, network, nfs, streams, volumes};
+use super::{ProcessRuntime, devices, image_launch, launch, logs, network, nfs, streams, volumes};
 use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
 use crate::process::{cgroup, disk_usage, headroom, usage};
@@ -15,7 +15,7 @@ use steersman_domain::ports::{
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions,
     Statistics, StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
-use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
+use steersman_domain::{Condition, Map, NfsVolumeSource, Str, Uid};
 use steersman_network::health;
 use tokio::sync::mpsc;
 
@@ -100,7 +100,12 @@ impl Runtime for ProcessRuntime {
     async fn conditions(&self) -> Vec<Condition> {
         let mut conditions = self.inner.conditions().await;
         conditions.extend(self.inner.silent_shims());
+        conditions.extend(devices::node_condition(&self.inner).await);
         conditions
+    }
+
+    async fn devices(&self) -> Map<i64> {
+        devices::inventory(&self.inner).await.amounts
     }
 
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
@@ -173,10 +178,11 @@ impl Runtime for ProcessRuntime {
             return Err(RuntimeError::NotFound(format!("the shim of pod {}", spec.pod)));
         }
         launch::check(&self.inner, spec)?;
-        let launch = match &self.inner.images {
+        let mut launch = match &self.inner.images {
             Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
+        devices::add(&self.inner, &pod, &options.devices, &mut launch).await?;
         match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {
                 pod.record_state(&self.inner, state.clone());

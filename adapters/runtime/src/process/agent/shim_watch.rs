@@ -3,8 +3,8 @@
 //! A shim is never killed, since its containers would end with it, and it may only be waiting for one that starts slowly. A
 //! stopped shim is continued, and any other is reported in a condition of the node.
 
-use super::Inner;
 use super::pod::Pod;
+use super::{Inner, devices};
 use crate::process::record::ProcessId;
 use crate::process::wire::{Request, VERSION};
 use rustix::process::Signal;
@@ -20,12 +20,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// instead of time, because none happens while the machine is suspended.
 const REPORT_AT: u32 = 7;
 
-/// Checks all shims until the runtime is dropped.
+/// Checks all shims, and the devices of their containers, until the runtime is dropped.
 pub(super) async fn run(runtime: Weak<Inner>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(inner) = runtime.upgrade() else { return };
         for pod in inner.unreleased_pods() {
+            devices::stop_unplugged(&inner, &pod);
             check(&inner, pod);
         }
     }
@@ -69,7 +70,7 @@ impl Inner {
         conditions
     }
 
-    fn unreleased_pods(&self) -> Vec<Arc<Pod>> {
+    pub(super) fn unreleased_pods(&self) -> Vec<Arc<Pod>> {
         self.pods.lock().values().filter(|pod| !pod.released.load(Ordering::Acquire)).cloned().collect()
     }
 }

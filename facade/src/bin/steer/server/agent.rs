@@ -1,6 +1,7 @@
 //! `steer agent`: a node that joins a cluster.
 
 use crate::config::Start;
+use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::network::NetworkFlags;
@@ -81,6 +82,8 @@ pub(crate) struct Agent {
     eviction: EvictionFlags,
     #[command(flatten)]
     sysctls: SysctlFlags,
+    #[command(flatten)]
+    devices: DeviceFlags,
 }
 
 impl std::fmt::Debug for Agent {
@@ -120,6 +123,7 @@ pub(crate) struct AgentOptions {
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
     pub(crate) sysctls: SysctlFlags,
+    pub(crate) devices: DeviceFlags,
     /// Fate of the pods when the agent stops.
     pub(crate) pods: PodShutdown,
     /// True to run in the background.
@@ -185,6 +189,7 @@ impl Agent {
             images: self.images.settings()?,
             eviction: self.eviction.settings(),
             sysctls: self.sysctls,
+            devices: self.devices,
             pods,
             detach: self.detach,
         })
@@ -221,6 +226,7 @@ pub(crate) fn run_agent(options: AgentOptions, start: Option<Start>) -> anyhow::
     (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);
     settings.eviction = options.eviction;
     settings.allowed_unsafe_sysctls = options.sysctls.allowed_unsafe_sysctls;
+    settings.devices = options.devices.devices;
     settings.program_name = Some(PROGRAM.to_owned());
     stop::block_on(async move |mut stop| {
         let mut joined = tokio::select! {

@@ -5,6 +5,7 @@ pub(crate) mod check;
 
 use crate::config::Start;
 use crate::dashboard;
+use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
 use crate::server::network::NetworkFlags;
@@ -89,6 +90,8 @@ pub(crate) struct Up {
     #[command(flatten)]
     sysctls: SysctlFlags,
     #[command(flatten)]
+    devices: DeviceFlags,
+    #[command(flatten)]
     serve: Serve,
 }
 
@@ -106,6 +109,7 @@ pub(crate) struct UpOptions {
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
     pub(crate) sysctls: SysctlFlags,
+    pub(crate) devices: DeviceFlags,
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
     /// Number of simulated nodes, 0 to 10,000.
@@ -166,6 +170,7 @@ impl Up {
             images,
             eviction: self.eviction.settings(),
             sysctls: self.sysctls,
+            devices: self.devices,
             metrics_source,
             simulated_nodes,
             max_pods,
@@ -219,6 +224,7 @@ pub(crate) fn run_up(options: UpOptions, start: Option<Start>) -> anyhow::Result
             .images(options.images.clone())
             .eviction(options.eviction.clone())
             .allowed_unsafe_sysctls(options.sysctls.allowed_unsafe_sysctls.clone())
+            .devices(options.devices.devices.clone())
             .nodes(in_process)
             .provisioned_nodes(provisioned, Provisioner::Processes(agent));
         let builder = builder.simulated_nodes(options.simulated_nodes);

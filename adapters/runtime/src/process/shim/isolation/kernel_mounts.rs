@@ -147,8 +147,8 @@ fn host_devices(root: &Tree, directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// No mount of an unprivileged container allows device files, except the single files of [`DEVICES`] and its own
-/// terminals. That takes the place of a device cgroup.
+/// No mount of an unprivileged container allows device files, except the single files of [`DEVICES`], its own
+/// terminals, and the devices that it has requested. That takes the place of a device cgroup.
 pub(super) fn dev(root: &Tree, is_privileged: bool, shared_memory: &OwnedFd) -> io::Result<()> {
     let nodev = if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
     let dev = create("tmpfs", &[("mode", "755"), ("size", "64m")], MountAttrFlags::MOUNT_ATTR_NOSUID | nodev)?;

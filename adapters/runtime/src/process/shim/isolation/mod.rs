@@ -13,6 +13,7 @@
 //! another child of the shim, and exits. That process builds the `root`, and is confined by the
 //! seccomp `profile` and its capabilities before it runs anything of the image.
 
+mod devices;
 mod implied;
 mod kernel_mounts;
 mod profile;

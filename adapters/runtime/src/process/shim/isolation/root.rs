@@ -2,7 +2,7 @@
 //! volumes. It is built by the container's first process, in a mount namespace of its own.
 
 use super::tree::{self, INERT, READ_ONLY, Tree};
-use super::{implied, kernel_mounts};
+use super::{devices, implied, kernel_mounts};
 use crate::process::id_map::is_in_user_namespace;
 use crate::process::layout;
 use crate::process::shim::mounts::{check_target, open_source};
@@ -65,6 +65,13 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
         )?;
     }
     let mut read_only = volumes(&root, plan, bidirectional)?;
+    // Devices come after the volumes. Charts often mount the same path as a `hostPath`, which allows no device.
+    for file in &image.devices {
+        step(file.target.display(), devices::attach(&root, file))?;
+    }
+    for link in &image.links {
+        step(link.path.display(), devices::link(&root, link))?;
+    }
     if let Some(directory) = &launch.working_dir {
         // If the working directory cannot be created, the error is reported when the process changes to it.
         let _created = root.ensure(directory, true);

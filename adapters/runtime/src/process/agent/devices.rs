@@ -1,0 +1,162 @@
+//! Gives devices to containers, and stops a container whose device is gone.
+//!
+//! The directory of each pod records what its containers have. So the assignments survive the agent, and end with the pod.
+
+use super::conditions::condition;
+use super::pod::Pod;
+use super::{Inner, ProcessRuntime};
+use crate::process::devices::{DeviceError, Edits, Inventory, SeenFile, Share, choose};
+use crate::process::id_map::is_in_user_namespace;
+use crate::process::wire::Launch;
+use crate::process::{layout, record};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::ports::{DEVICES_CONDITION, Runtime as _, RuntimeError, RuntimeEvent};
+use steersman_domain::{Condition, Str};
+
+/// The grace period of a container whose device is gone. It ends before the next check.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// An entry of `devices.json`: the devices of the latest attempt of a container.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Assignment {
+    container: Str,
+    attempt: u32,
+    /// True if the container ends before the others start, which can then have its devices.
+    is_init: bool,
+    shares: Vec<Share>,
+    files: Vec<SeenFile>,
+}
+
+fn read(pod: &Pod) -> Result<Vec<Assignment>, DeviceError> {
+    Ok(record::read_json(&pod.dir.join(layout::DEVICES)).map_err(DeviceError::Record)?.unwrap_or_default())
+}
+
+impl Assignment {
+    fn is_running(&self, pod: &Pod) -> bool {
+        pod.container(&self.container).is_some_and(|state| state.attempt == self.attempt && state.exit.is_none())
+    }
+}
+
+/// Returns the devices that the host has now.
+pub(super) async fn inventory(inner: &Inner) -> Inventory {
+    if inner.node.devices.is_empty() {
+        return Inventory::default();
+    }
+    let settings = inner.node.devices.clone();
+    tokio::task::spawn_blocking(move || Inventory::read(&settings)).await.unwrap_or_default()
+}
+
+/// Returns the condition of a node with devices in its settings.
+pub(super) async fn node_condition(inner: &Inner) -> Option<Condition> {
+    let Inventory { amounts, problems, .. } = inventory(inner).await;
+    if amounts.is_empty() {
+        return None;
+    }
+    Some(match problems.is_empty() {
+        true => condition(DEVICES_CONDITION, true, "the files of all devices exist".to_owned()),
+        false => condition(DEVICES_CONDITION, false, format!("devices are missing: {}", problems.join("; "))),
+    })
+}
+
+/// Adds the devices that a container requests to its launch. Resources that are not in the settings are only counted.
+pub(super) async fn add(
+    inner: &Arc<Inner>,
+    pod: &Arc<Pod>,
+    requests: &[(Str, i64)],
+    launch: &mut Launch,
+) -> Result<(), RuntimeError> {
+    if requests.is_empty() || launch.image.is_none() {
+        return Ok(());
+    }
+    let assignment = Assignment {
+        container: launch.name.clone(),
+        attempt: launch.attempt,
+        is_init: launch.is_init,
+        ..Assignment::default()
+    };
+    let assigned = tokio::task::spawn_blocking({
+        let inner = inner.clone();
+        let pod = pod.clone();
+        let requests = requests.to_vec();
+        move || assign(&inner, &pod, &requests, assignment)
+    });
+    let mut edits = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
+    if !edits.skipped.is_empty() {
+        let message = format!("The container starts without these parts of a CDI file: {}", edits.skipped.join(", "));
+        warn(inner, pod, &launch.name, "DeviceEditsSkipped", message);
+    }
+    // The groups of the host do not exist in a user namespace.
+    if !inner.privileges.can_mount() || is_in_user_namespace() {
+        edits.groups.clear();
+    }
+    edits.apply(launch);
+    Ok(())
+}
+
+/// Fills an assignment and records it. Returns the edits of its devices. Blocks.
+fn assign(inner: &Inner, pod: &Pod, requests: &[(Str, i64)], mut assignment: Assignment) -> Result<Edits, DeviceError> {
+    let _only_one = inner.assigning.lock();
+    let inventory = Inventory::read(&inner.node.devices);
+    let mut of_pod = read(pod)?;
+    let earlier = of_pod.extract_if(.., |other| other.container == assignment.container);
+    let before: Vec<Share> = earlier.flat_map(|earlier| earlier.shares).collect();
+    if let Some(share) = before.iter().find(|share| !inventory.amounts.contains_key(&share.resource)) {
+        return Err(DeviceError::Withdrawn(share.resource.clone()));
+    }
+    let offered: Vec<_> = requests.iter().filter(|(resource, _)| inventory.amounts.contains_key(resource)).collect();
+    if offered.is_empty() {
+        return Ok(Edits::default());
+    }
+    // The scheduler counts the devices of init containers and of the others only once, since they run in turn.
+    of_pod.retain(|other| if assignment.is_init { other.is_running(pod) } else { !other.is_init });
+    let mut taken = shares_of_other_pods(inner, pod)?;
+    taken.extend(of_pod.iter().flat_map(|other| other.shares.iter().cloned()));
+    for (resource, amount) in offered {
+        let shares = choose(&inventory.offers, resource, *amount, &taken, &before);
+        let shares = shares.ok_or_else(|| DeviceError::NoneFree { resource: resource.clone(), amount: *amount })?;
+        taken.extend(shares.iter().cloned());
+        assignment.shares.extend(shares);
+    }
+    let mut edits = Edits::default();
+    for share in &assignment.shares {
+        edits.merge(inventory.edits(&share.resource, &share.device).cloned().unwrap_or_default());
+    }
+    edits.link_libraries();
+    assignment.files.clone_from(&edits.seen);
+    of_pod.push(assignment);
+    record::write_json(&pod.dir.join(layout::DEVICES), &of_pod, true).map_err(DeviceError::Record)?;
+    Ok(edits)
+}
+
+fn shares_of_other_pods(inner: &Inner, pod: &Pod) -> Result<Vec<Share>, DeviceError> {
+    let mut shares = Vec::new();
+    for other in inner.unreleased_pods().iter().filter(|other| other.uid() != pod.uid()) {
+        shares.extend(read(other)?.into_iter().flat_map(|assignment| assignment.shares));
+    }
+    Ok(shares)
+}
+
+/// Stops the containers of a pod whose device was unplugged. Their open files are dead even after it has returned, and
+/// the kernel may give its number to another device. The pod's restart policy applies.
+pub(super) fn stop_unplugged(inner: &Arc<Inner>, pod: &Pod) {
+    if inner.node.devices.is_empty() {
+        return;
+    }
+    for assignment in read(pod).unwrap_or_default().into_iter().filter(|assignment| assignment.is_running(pod)) {
+        let Some(file) = assignment.files.iter().find(|file| !file.is_current()) else { continue };
+        let message = format!("Stopping the container, since {} was unplugged or replaced", file.path.display());
+        warn(inner, pod, &assignment.container, "DeviceChanged", message);
+        let runtime = ProcessRuntime { inner: inner.clone() };
+        let uid = pod.uid().clone();
+        let container = assignment.container;
+        tokio::spawn(async move {
+            let _repeated_by_the_next_check = runtime.stop_container(&uid, &container, GRACE).await;
+        });
+    }
+}
+
+fn warn(inner: &Inner, pod: &Pod, container: &Str, reason: &'static str, message: String) {
+    inner.publish(&RuntimeEvent::Warned { pod: pod.uid().clone(), container: container.clone(), reason, message });
+}

@@ -1,0 +1,36 @@
+//! The errors of devices.
+
+use std::io;
+use std::path::PathBuf;
+use steersman_domain::Str;
+use steersman_domain::ports::RuntimeError;
+
+/// The reason why a device is not offered, or a container does not get it.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::process) enum DeviceError {
+    #[error("{}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
+    #[error("{} is neither a device nor a directory with devices", .0.display())]
+    NotADevice(PathBuf),
+    #[error("{} is not a CDI file: {reason}", path.display())]
+    InvalidCdi { path: PathBuf, reason: String },
+    #[error("no CDI file has a device of the kind {0}: generate one with the tool of its vendor")]
+    UnknownKind(String),
+    #[error(
+        "the node has no {amount} of {resource} free: wait for another container to end, or see its condition Devices"
+    )]
+    NoneFree { resource: Str, amount: i64 },
+    #[error("the node no longer offers {0}: add it to --devices, or create the pod again")]
+    Withdrawn(Str),
+    #[error("cannot record the devices of a pod: {0}")]
+    Record(io::Error),
+}
+
+impl From<DeviceError> for RuntimeError {
+    fn from(error: DeviceError) -> Self {
+        match error {
+            DeviceError::Withdrawn(_) => RuntimeError::Refused(error.to_string()),
+            _ => RuntimeError::Unavailable(error.to_string()),
+        }
+    }
+}
