@@ -13,6 +13,7 @@ mod identity;
 mod lifecycle;
 mod limits;
 mod logs;
+mod pauses;
 mod ports;
 mod unprivileged;
 mod volumes;

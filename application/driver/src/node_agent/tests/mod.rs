@@ -13,6 +13,7 @@ mod drain;
 mod fixture;
 mod images;
 mod lifecycle;
+mod rounds;
 mod scale;
 mod takeover;
 mod tokens;
