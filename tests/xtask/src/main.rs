@@ -13,6 +13,7 @@ mod compare;
 mod conda;
 mod conformance;
 mod controller_runtime;
+mod copies;
 mod crates;
 mod dist;
 mod features;
@@ -89,6 +90,9 @@ usage: cargo xtask TASK
   soak [--minutes N] [--round-seconds N] [--memory MIB]
                     as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
                     files still grow in the second half
+  copies [--copies N] [--fault NAME]...
+                    as root, save the volumes of PostgreSQL, SQLite and a mapped file 1,000 times under load, while parts are
+                    killed and disks are full, and fail if a copy shows no single moment
   gateway [--test NAME]
                     as root, run the conformance tests of the Gateway API on two hosts
   kubernetes [--seed N] [--pods N] [--steer FILE]
@@ -128,6 +132,7 @@ fn main() -> ExitCode {
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
         ["soak", options @ ..] => soak::soak(options),
+        ["copies", options @ ..] => copies::copies(options),
         ["gateway", options @ ..] => gateway::gateway(options),
         ["kubernetes", options @ ..] => kubernetes::kubernetes(options),
         ["vm", options @ ..] => vm::vm(options),

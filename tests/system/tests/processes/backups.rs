@@ -1,5 +1,6 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
+mod moments;
 mod volumes;
 
 use super::TIMEOUT;
