@@ -19,6 +19,7 @@ mod address_range;
 pub mod descriptors;
 pub mod dns;
 pub mod echo;
+pub mod grpc;
 pub mod health;
 pub mod host_addresses;
 pub mod host_routes;
