@@ -18,6 +18,8 @@ mod backoff;
 pub mod certificates;
 pub mod container_network;
 pub mod cron;
+#[doc(hidden)]
+pub mod csi;
 mod deprecated;
 mod docker_config;
 pub mod dynamic;

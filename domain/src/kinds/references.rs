@@ -1,5 +1,6 @@
 //! References of a pod to other objects. A node's agent may read these objects, and no others.
 
+use crate::csi::CsiSource;
 use crate::{Container, Key, Kind, Pod, Str};
 
 impl Container {
@@ -49,6 +50,9 @@ impl Pod {
         let ephemeral = self.spec.ephemeral_containers();
         for container in self.spec.init_containers.iter().chain(&self.spec.containers).chain(&ephemeral) {
             keys.extend(container.env_references(namespace));
+        }
+        for source in self.spec.volumes.iter().filter_map(|volume| CsiSource::inline(self, volume)) {
+            keys.extend(source.secrets());
         }
         keys.extend(self.spec.image_pull_secrets().iter().map(|name| Key::new(Kind::Secret, namespace, name)));
         if !self.spec.service_account_name.is_empty() {

@@ -20,6 +20,8 @@ pub mod runtime;
 pub mod spawner;
 pub mod store;
 mod time;
+#[doc(hidden)]
+pub mod volume_drivers;
 
 use crate::ports::Clock;
 pub use differential::differential;

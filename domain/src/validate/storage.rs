@@ -145,13 +145,17 @@ pub(super) fn update_claim(new: &PersistentVolumeClaim, old: &PersistentVolumeCl
     }
     if is_bound {
         as_new.resources = new.spec.resources.clone();
+        as_new.extra.copy_from(&new.spec.extra, "volumeAttributesClassName");
     }
     if as_new != new.spec {
         let detail = "spec is immutable after creation except resources.requests of bound claims: delete and recreate \
             the claim, or copy its data to another";
         return errors.forbidden(&path, detail);
     }
-    if new.size() < old.size() {
+    // A request that the driver's resizer has not met may be lowered again, so that a size can be corrected.
+    let is_unmet = old.status.extra.get("allocatedResources").is_some()
+        && old.status.capacity.get(STORAGE).is_some_and(|capacity| new.size() > capacity.value());
+    if new.size() < old.size() && !is_unmet {
         let resources = path.field("resources");
         errors.forbidden(&resources.field("requests").key(STORAGE), "a claim cannot shrink");
     }

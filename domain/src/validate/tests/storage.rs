@@ -76,6 +76,11 @@ fn claims() {
         request("1"),
         Some("spec.resources.requests[storage]: Forbidden: a claim cannot shrink"),
     );
+    check_update(kind, bound.clone(), json!({"spec": {"volumeAttributesClassName": "fast"}}), None);
+    let status = json!({"phase": "Bound", "capacity": {"storage": "1Ki"}, "allocatedResources": {"storage": "9Ti"}});
+    let unmet = json!({"spec": {"volumeName": "v", "resources": {"requests": {"storage": "9Ti"}}}, "status": status});
+    check_update(kind, unmet.clone(), request("2Ki"), None);
+    check_update(kind, unmet, request("1Ki"), Some("spec.resources.requests[storage]: Forbidden"));
     check_update(kind, bound, json!({"spec": {"volumeName": "w"}}), Some("spec: Forbidden: spec is immutable"));
 }
 

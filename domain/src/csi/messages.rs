@@ -1,0 +1,191 @@
+//! The input and the results of the calls of a driver.
+
+use crate::{Map, Str, Uid};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+/// A socket by which a driver asks to be registered.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RegistrationSocket {
+    /// The name of its file.
+    pub name: Str,
+    /// A number that changes when a restarted driver replaces the file.
+    pub instance: u64,
+}
+
+/// An optional part of a driver's node service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Capability {
+    /// A volume is staged once on a node, before it is published for pods.
+    Stage,
+    /// The driver reports the usage of volumes.
+    Usage,
+    /// The driver grows file systems.
+    Expand,
+    /// The driver tells one writer on a node from several.
+    MultiWriter,
+    /// The driver applies the `fsGroup` of a pod itself.
+    MountGroup,
+}
+
+/// A driver on a node, as it describes itself.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Driver {
+    /// The name by which volumes refer to it.
+    pub name: Str,
+    /// The socket of its node service.
+    pub endpoint: PathBuf,
+    /// Its name for this node.
+    pub node_id: Str,
+    /// The number of volumes that it can provide on this node; 0: no limit.
+    pub max_volumes: i64,
+    /// The labels by which volumes select this node.
+    pub topology: Map<Str>,
+    /// The optional calls that it serves.
+    pub capabilities: BTreeSet<Capability>,
+}
+
+impl Driver {
+    /// Returns whether the driver has a capability.
+    pub fn has(&self, capability: Capability) -> bool {
+        self.capabilities.contains(&capability)
+    }
+}
+
+/// The record of one volume of one pod. It is stored before each call that it may have to undo, and has all that is
+/// needed for that without the API. Its paths are those that drivers see. The names of its fields are a storage format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Publication {
+    /// The UID of the pod.
+    pub pod: Uid,
+    /// The name of the persistent volume, or of the pod's inline volume.
+    pub name: Str,
+    /// The name of the driver.
+    pub driver: Str,
+    /// The name by which the driver knows the volume.
+    pub handle: Str,
+    /// The path at which the driver publishes the volume for the pod.
+    pub target: PathBuf,
+    /// The path at which the driver stages the volume for all pods, if it does.
+    pub staging: Option<PathBuf>,
+    /// True if the volume has a VolumeAttachment, which must outlast this record.
+    pub needs_attachment: bool,
+    /// True if the volume has to be unstaged after its last pod.
+    pub may_be_staged: bool,
+    /// True if the volume has to be unpublished.
+    pub may_be_published: bool,
+}
+
+/// The users that a volume may have at once, with the numbers of the specification.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AccessMode {
+    /// Writers on one node, for drivers without [`Capability::MultiWriter`].
+    #[default]
+    SingleNodeWriter = 1,
+    /// Readers on any nodes.
+    MultiNodeReaderOnly = 3,
+    /// Writers on any nodes.
+    MultiNodeMultiWriter = 5,
+    /// One writer.
+    SingleNodeSingleWriter = 6,
+    /// Writers on one node.
+    SingleNodeMultiWriter = 7,
+}
+
+/// The way in which a volume is staged, published or expanded.
+#[derive(Clone, Default, PartialEq)]
+pub struct MountRequest {
+    /// True for a block device, which has no type, flags or group.
+    pub is_block: bool,
+    /// The type of the file system; empty: the driver's choice.
+    pub fs_type: Str,
+    /// The options of the mount.
+    pub mount_flags: Vec<Str>,
+    /// The group that the driver gives the files to.
+    pub group: Option<i64>,
+    /// The users that the volume may have.
+    pub mode: AccessMode,
+    /// True if the pod only reads.
+    pub read_only: bool,
+    /// The answer of the attacher.
+    pub publish_context: Map<Str>,
+    /// The attributes of the volume. They may include tokens.
+    pub volume_context: Map<Str>,
+    /// The content of the Secret for this call.
+    pub secrets: Map<Str>,
+}
+
+impl fmt::Debug for MountRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MountRequest").field("mode", &self.mode).finish_non_exhaustive()
+    }
+}
+
+/// The names of gRPC's status codes, by their numbers.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+fn code_name(code: usize) -> &'static str {
+    CODES.get(code).copied().unwrap_or("Unknown")
+}
+
+/// A failed call of a driver, or a failure of the files around it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DriverError {
+    /// The driver has answered with an error.
+    #[error("rpc error: code = {} desc = {message}", code_name(*code))]
+    Status {
+        /// The status code of gRPC.
+        code: usize,
+        /// The message of the driver.
+        message: String,
+    },
+    /// The plugin behind a socket is no CSI driver that a node can use.
+    #[error("{0}")]
+    Unsupported(String),
+    /// There is no answer, so the call may or may not have had its effect.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl DriverError {
+    fn has_code(&self, names: &[&str]) -> bool {
+        matches!(self, DriverError::Status { code, .. } if names.contains(&code_name(*code)))
+    }
+
+    /// Returns whether the call has ended without an effect, so that there is nothing to undo.
+    pub fn is_final(&self) -> bool {
+        let may_go_on = ["Canceled", "DeadlineExceeded", "Unavailable", "ResourceExhausted", "Aborted"];
+        matches!(self, DriverError::Status { .. }) && !self.has_code(&may_go_on)
+    }
+
+    /// Returns whether an expansion cannot succeed with the same size.
+    pub fn is_infeasible(&self) -> bool {
+        self.has_code(&["InvalidArgument", "OutOfRange", "NotFound"])
+    }
+
+    /// Returns whether the driver does not know the volume.
+    pub fn is_not_found(&self) -> bool {
+        self.has_code(&["NotFound"])
+    }
+}

@@ -1,0 +1,24 @@
+//! The Container Storage Interface: the objects that describe drivers and their volumes, and the port through which a
+//! node calls its drivers. Source of the terms: the CSI specification, and Kubernetes' `storage.k8s.io/v1`.
+
+mod messages;
+mod objects;
+mod port;
+
+use crate::dynamic::DynamicKind;
+use crate::dynamic::builtin::{CSI_DRIVER, CSI_NODE, CSI_STORAGE_CAPACITY};
+pub use messages::{AccessMode, Capability, Driver, DriverError, MountRequest, Publication, RegistrationSocket};
+pub use objects::{
+    Attachment, AttachmentError, AttachmentSource, AttachmentSpec, AttachmentStatus, CsiNodeSpec, CsiSource,
+    DriverSpec, DriverToken, NodeDriver, SecretReference, StorageCapacity, VolumeDevice, VolumeLimit, field, set_field,
+};
+pub use port::VolumeDrivers;
+
+/// The kinds that limit the nodes for a pod.
+pub static SCHEDULING_KINDS: [&DynamicKind; 3] = [&CSI_DRIVER, &CSI_NODE, &CSI_STORAGE_CAPACITY];
+/// The directory in which drivers expect their sockets and volumes.
+pub const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
+/// The field of a node's status with the attached volumes that it may have mounted.
+pub const VOLUMES_IN_USE: &str = "volumesInUse";
+/// The field of a claim's status that names the party whose turn it is in an expansion.
+pub const RESIZE_STATUSES: &str = "allocatedResourceStatuses";
