@@ -30,6 +30,8 @@ pub mod autoscaling;
 pub mod claims;
 pub mod client;
 pub mod controllers;
+#[doc(hidden)]
+pub mod csi;
 mod deprecated;
 #[doc(hidden)]
 pub mod disk_health;

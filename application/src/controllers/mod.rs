@@ -95,6 +95,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Bounded(disruption::Disruptions)),
         Box::new(storage::Storage::default()),
         Box::new(Bounded(EphemeralVolumes)),
+        Box::new(storage::attachments::Attachments),
         Box::new(Bounded(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported))),
         Box::new(Bounded(endpoints::EndpointsReconciler)),
         Box::new(LoadBalancers),

@@ -7,6 +7,7 @@ use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
 use crate::storage::{MatchingVolumes, ProvisioningMethod, SELECTED_NODE, bound, is_possible, is_settled, taken};
 use std::sync::Arc;
+use steersman_domain::csi::{CsiSource, field, set_field};
 use steersman_domain::meta::condition;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
@@ -353,12 +354,20 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         return;
     }
     outcome.why.push(format!("bound to volume {name}"));
-    let status = PersistentVolumeClaimStatus {
+    // The resizer of a driver and the node report a new size, once the file system has it too.
+    if claim.status.phase == "Bound" && CsiSource::of(volume).is_some() {
+        return;
+    }
+    let mut status = PersistentVolumeClaimStatus {
         phase: "Bound".into(),
         access_modes: volume.spec.access_modes.clone(),
         capacity: volume.spec.capacity.clone(),
         ..claim.status.clone()
     };
+    let attributes: Str = field(&volume.spec.extra, "volumeAttributesClassName");
+    if !attributes.is_empty() {
+        set_field(&mut status.extra, "currentVolumeAttributesClassName", &attributes);
+    }
     if status == claim.status {
         return;
     }

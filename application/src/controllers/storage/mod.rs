@@ -9,6 +9,7 @@
 //! Kubernetes `pkg/controller/volume/persistentvolume/pv_controller.go` and
 //! `pkg/controller/volume/{pvcprotection,pvprotection}`.
 
+pub(super) mod attachments;
 mod claim;
 mod clone;
 pub mod ephemeral;

@@ -68,6 +68,18 @@ fn reasons(cluster: &Cluster, name: &str) -> String {
 }
 
 #[test]
+fn the_claim_of_a_driver_keeps_its_size_until_its_file_system_has_grown() {
+    let mut cluster = Cluster::new();
+    cluster.put(volume("v", json!({"hostPath": null, "csi": {"driver": "d", "volumeHandle": "h"}})));
+    cluster.put(claim("c", json!({})));
+    cluster.converge(&mut Storage::default());
+    let larger = steersman_domain::Quantity::from_bytes(9 << 30);
+    cluster.edit::<PersistentVolume>("", "v", |volume| _ = volume.spec.capacity.insert("storage", larger));
+    cluster.converge(&mut Storage::default());
+    assert_eq!(json!(cluster.get::<PersistentVolumeClaim>("d", "c").status.capacity), json!({"storage": "5Gi"}));
+}
+
+#[test]
 fn a_claim_gets_a_volume_and_leaves_it_released() {
     let mut cluster = Cluster::new();
     cluster.put(volume("v", json!({})));

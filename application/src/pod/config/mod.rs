@@ -32,5 +32,7 @@ pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
 pub use isolation::{host_seen_from, image_start_options, sandbox_options, with_image};
+pub(crate) use sources::secret_texts;
 pub use sources::{Sources, pull_credentials};
+pub(crate) use volumes::bound_volume;
 pub use volumes::{NodeContext, container_volume_content, local_volume, nfs_volume, volume_content};

@@ -19,7 +19,7 @@ pub struct Sources {
 
 impl Sources {
     /// Returns an object of a kind, if it exists.
-    pub(super) fn get<T: Resource>(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
+    pub(crate) fn get<T: Resource>(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
         self.objects.get(&Key::new(T::KIND, namespace, name)).and_then(Option::as_ref)?.typed::<T>()
     }
 
@@ -80,7 +80,7 @@ pub(super) fn config_texts(map: &Arc<ConfigMap>) -> Vec<(String, String)> {
 }
 
 /// Returns the values of a Secret as text, by key.
-pub(super) fn secret_texts(secret: &Arc<Secret>) -> Result<Vec<(String, String)>, ConfigError> {
+pub(crate) fn secret_texts(secret: &Arc<Secret>) -> Result<Vec<(String, String)>, ConfigError> {
     let text = |(k, v): (&Str, &Str)| {
         let bytes = decode_base64("Secret", &secret.metadata.name, k, v)?;
         Ok((k.to_string(), String::from_utf8_lossy(&bytes).into_owned()))

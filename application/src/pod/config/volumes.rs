@@ -96,13 +96,13 @@ fn content(
     let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
     Err(ConfigError(format!(
         "volume {:?} has the unsupported type {kind}: use emptyDir, configMap, secret, downwardAPI, projected, \
-            hostPath, image, nfs or persistentVolumeClaim",
+            hostPath, csi, image, nfs or persistentVolumeClaim",
         volume.name
     )))
 }
 
 /// Returns the persistent volume of the claim that a pod's volume refers to.
-fn bound_volume<'a>(
+pub(crate) fn bound_volume<'a>(
     pod: &Pod,
     volume: &Volume,
     sources: &'a Sources,
@@ -166,7 +166,7 @@ fn persistent(
         return error(format!("is not reachable from node {node}: delete the pod, so that it is rescheduled"));
     }
     if spec.volume_mode == "Block" {
-        return error("is a block device, which this node does not support: use volumeMode Filesystem".into());
+        return error("is a block device, which only CSI drivers provide: use volumeMode Filesystem".into());
     }
     match (volume.made_by().and(context.root), &spec.local, &spec.host_path) {
         // Resolved by name instead of the stored path, because the data directory may have moved.
@@ -175,7 +175,7 @@ fn persistent(
         (None, None, Some(host)) => host_path(&host.path, &host.kind, creates_untyped),
         (None, None, None) => {
             let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
-            error(format!("has the unsupported type {kind}: use local, hostPath or nfs"))
+            error(format!("has the unsupported type {kind}: use local, hostPath, nfs or csi"))
         }
     }
 }

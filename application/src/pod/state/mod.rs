@@ -167,7 +167,7 @@ impl PodRuntimeState {
     }
 
     /// Returns whether a process of the pod runs or may be running.
-    pub(super) fn any_alive(&self) -> bool {
+    pub(crate) fn any_alive(&self) -> bool {
         self.containers.values().any(ContainerRun::is_alive)
     }
 
