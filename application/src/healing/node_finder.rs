@@ -4,6 +4,7 @@ use crate::scheduling::{Nodes, Profile, Scheduler, SchedulingContext};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use steersman_domain::csi::SCHEDULING_KINDS;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::Placement;
 use steersman_domain::{
@@ -73,7 +74,22 @@ impl NodeFinder {
         }
     }
 
+    fn catch_up_with_drivers(&mut self, snapshot: &Snapshot) {
+        for kind in SCHEDULING_KINDS {
+            if snapshot.dynamic(kind).eq(self.seen.dynamic(kind)) {
+                continue;
+            }
+            for object in self.seen.dynamic(kind) {
+                self.nodes.apply_driver_object(object, false);
+            }
+            for object in snapshot.dynamic(kind) {
+                self.nodes.apply_driver_object(object, true);
+            }
+        }
+    }
+
     fn catch_up(&mut self, snapshot: &Snapshot) {
+        self.catch_up_with_drivers(snapshot);
         if !snapshot.dynamic(&NETWORK_POLICY).eq(self.seen.dynamic(&NETWORK_POLICY)) {
             self.context.set_policies(snapshot.dynamic(&NETWORK_POLICY));
         }

@@ -8,6 +8,7 @@ use crate::supervision::within;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
+use steersman_domain::csi::SCHEDULING_KINDS;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::ObjectMeta;
 use steersman_domain::ports::{Change, Scope};
@@ -191,7 +192,10 @@ impl Api {
     /// would be scheduled first and change the result.
     async fn scheduler_objects(&self, mut at: Option<Revision>) -> Result<Vec<Arc<Stored>>, ApiError> {
         let mut all = Vec::new();
-        for scope in SCHEDULER_KINDS.into_iter().map(Scope::kind).chain([NETWORK_POLICY.scope()]) {
+        let mut scopes = Vec::from(SCHEDULER_KINDS.map(Scope::kind));
+        scopes.push(NETWORK_POLICY.scope());
+        scopes.extend(SCHEDULING_KINDS.iter().map(|kind| kind.scope()));
+        for scope in scopes {
             let selection = Selection { scope, ..Selection::default() };
             let page = self.list_page(&selection, &PageQuery { at, ..PageQuery::default() }).await?;
             at = at.or(Some(page.revision));

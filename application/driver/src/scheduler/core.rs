@@ -123,7 +123,7 @@ impl SchedulerCore {
                 self.put_heartbeat(lease);
                 false
             }
-            other => self.context.apply_policy(other, true),
+            other => self.context.apply_policy(other, true) || self.nodes.apply_driver_object(other, true),
         };
         if wake {
             self.queue.wake();
@@ -201,7 +201,7 @@ impl SchedulerCore {
                 self.nodes.remove_storage_class(&class.metadata.name);
                 false
             }
-            other => self.context.apply_policy(other, false),
+            other => self.context.apply_policy(other, false) || self.nodes.apply_driver_object(other, false),
         };
         if wake {
             self.queue.wake();

@@ -26,7 +26,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
-use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::dynamic::builtin::{CSI_DRIVER, CSI_NODE, CSI_STORAGE_CAPACITY, NETWORK_POLICY};
 use steersman_domain::ports::{Change, Clock, Scope, StoreError, WatchStream};
 use steersman_domain::{Kind, Revision};
 
@@ -51,6 +51,9 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
     let mut policies = open_scope(core, client, NETWORK_POLICY.scope()).await?;
     let mut budgets = open(core, client, Kind::PodDisruptionBudget).await?;
     let mut storage = StorageWatches {
+        drivers: open_scope(core, client, CSI_DRIVER.scope()).await?,
+        limits: open_scope(core, client, CSI_NODE.scope()).await?,
+        capacities: open_scope(core, client, CSI_STORAGE_CAPACITY.scope()).await?,
         classes: open(core, client, Kind::StorageClass).await?,
         volumes: open(core, client, Kind::PersistentVolume).await?,
         claims: open(core, client, Kind::PersistentVolumeClaim).await?,
@@ -119,8 +122,11 @@ async fn write_events(client: &dyn Client, events: Vec<Write>, options: WriteOpt
     client.write(events, &options).await;
 }
 
-/// Watches of volumes, claims and storage classes.
+/// Watches of volumes, claims, storage classes, and the objects of CSI drivers.
 struct StorageWatches {
+    drivers: Box<dyn WatchStream>,
+    limits: Box<dyn WatchStream>,
+    capacities: Box<dyn WatchStream>,
     classes: Box<dyn WatchStream>,
     volumes: Box<dyn WatchStream>,
     claims: Box<dyn WatchStream>,
@@ -130,6 +136,9 @@ impl StorageWatches {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         tokio::select! {
             biased;
+            changes = self.drivers.next() => changes,
+            changes = self.limits.next() => changes,
+            changes = self.capacities.next() => changes,
             changes = self.classes.next() => changes,
             changes = self.volumes.next() => changes,
             changes = self.claims.next() => changes,

@@ -23,6 +23,7 @@ mod node_name;
 mod node_ports;
 mod node_resources_fit;
 mod node_unschedulable;
+mod node_volume_limits;
 mod one_device;
 mod pod_topology_spread;
 mod runtime_offered;
@@ -40,6 +41,7 @@ pub use node_ports::NodePorts;
 pub(in crate::scheduling) use node_resources_fit::NAME as FIT;
 pub use node_resources_fit::NodeResourcesFit;
 pub use node_unschedulable::NodeUnschedulable;
+use node_volume_limits::NodeVolumeLimits;
 use one_device::OneDevice;
 pub use pod_topology_spread::PodTopologySpread;
 pub use runtime_offered::RuntimeOffered;
@@ -61,6 +63,7 @@ pub fn built_in() -> Vec<Arc<dyn Filter>> {
         Arc::new(NodeResourcesFit),
         Arc::new(OneDevice),
         Arc::new(VolumeRestrictions),
+        Arc::new(NodeVolumeLimits),
         Arc::new(VolumeBinding),
         Arc::new(PodTopologySpread),
         Arc::new(InterPodAffinity),

@@ -34,13 +34,14 @@ impl Filter for VolumeBinding {
 
 impl PreparedFilter for VolumeRequirements<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
-        self.obstacle.is_none() && self.is_reachable(node) && self.can_bind(node)
+        self.obstacle.is_none() && self.is_reachable(node) && self.can_bind(node) && self.has_room(node)
     }
 
     fn explain(&self, node: &NodeInfo) -> Reason {
         match &self.obstacle {
             Some(reason) => reason.clone().into(),
             None if !self.is_reachable(node) => "node(s) had volume node affinity conflict".into(),
+            None if self.can_bind(node) => "node(s) did not have enough free storage".into(),
             None => "node(s) didn't find available persistent volumes to bind".into(),
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod buckets;
 pub(crate) mod candidate;
 pub(crate) mod class;
 pub(crate) mod demands;
+pub(crate) mod drivers;
 pub(crate) mod gpus;
 pub(crate) mod mix;
 pub(crate) mod names;

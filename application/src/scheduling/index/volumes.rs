@@ -2,12 +2,16 @@
 //! and the volumes promised to claims whose pod is placed but that are not bound yet. Pods without
 //! claims do not use it.
 
+use super::drivers::Drivers;
 use super::node_info::NodeInfo;
 use crate::claims::source::{creator, local_source};
 use crate::client::{Part, Write};
-use crate::storage::{MatchingVolumes, ProvisioningMethod, VolumeTopology, bound, is_possible, is_settled, taken};
-use std::collections::BTreeMap;
+use crate::storage::{
+    MatchingVolumes, ProvisioningMethod, SELECTED_NODE, VolumeTopology, bound, is_possible, is_settled, taken,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use steersman_domain::csi::CsiSource;
 use steersman_domain::{Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass, Str};
 
 /// The reason of a pod whose claims must be bound before it is scheduled.
@@ -29,6 +33,15 @@ pub(crate) struct Volumes {
     /// Promised volumes by claim, and claims by volume.
     promises: BTreeMap<ClaimKey, Str>,
     promised: BTreeMap<Str, ClaimKey>,
+    pub(crate) drivers: Drivers,
+}
+
+/// A volume that counts against the limit of its driver on a node.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DriverVolume {
+    pub(crate) driver: Str,
+    /// Its handle, or the UID of a claim that has no volume yet.
+    id: Str,
 }
 
 /// Volume requirements of a pod, prepared for one decision.
@@ -66,6 +79,10 @@ pub struct VolumeWrites {
     pub asked: BTreeMap<ClaimKey, (Write, String)>,
 }
 
+fn has_selected_node(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.annotations.contains_key(SELECTED_NODE)
+}
+
 impl Volumes {
     /// Adds or updates a claim. Returns whether an unschedulable pod might fit now.
     pub(crate) fn put_claim(&mut self, claim: &Arc<PersistentVolumeClaim>) -> bool {
@@ -79,6 +96,8 @@ impl Volumes {
                 || old.spec != claim.spec
                 || is_settled(&old) != is_settled(claim)
                 || old.status.phase != claim.status.phase
+                // A provisioner removes the annotation to ask for another node.
+                || has_selected_node(&old) && !has_selected_node(claim)
         })
     }
 
@@ -153,6 +172,20 @@ impl Volumes {
     /// Returns the nodes with pods that use a claim.
     fn users(&self, key: &ClaimKey) -> impl Iterator<Item = u32> + '_ {
         self.users.get(key).into_iter().flatten().map(|(_, node)| *node)
+    }
+
+    /// Returns the volumes of a pod that drivers provide, or will provide.
+    pub(crate) fn of_drivers(&self, pod: &Pod) -> BTreeSet<DriverVolume> {
+        let mut found = BTreeSet::new();
+        for (_, name) in pod.claims() {
+            let Some(claim) = self.claims.get(&(pod.metadata.namespace.clone(), name)) else { continue };
+            if let Some(volume) = self.volumes.get(&claim.spec.volume_name) {
+                found.extend(CsiSource::of(volume).map(|it| DriverVolume { driver: it.driver, id: it.handle }));
+            } else if let Some(class) = self.classes.get(claim.class()) {
+                found.insert(DriverVolume { driver: class.provisioner.clone(), id: claim.metadata.uid.0.clone() });
+            }
+        }
+        found
     }
 
     /// Returns the `ReadWriteOncePod` claims of the pod.
@@ -329,6 +362,19 @@ impl<'a> VolumeRequirements<'a> {
     /// Returns whether the pending claims can get volumes on a node.
     pub(crate) fn can_bind(&self, node: &NodeInfo) -> bool {
         self.pending.is_empty() || node.node.as_deref().is_some_and(|node| self.plan(node).is_some())
+    }
+
+    /// Returns whether the drivers have room on a node for the volumes that they must provision. A volume that is being
+    /// provisioned may have taken its room already.
+    pub(crate) fn has_room(&self, node: &NodeInfo) -> bool {
+        let drivers = &self.volumes.drivers;
+        let is_limited = self.pending.iter().any(|pending| drivers.has_capacity(pending.class));
+        let Some(node) = node.node.as_deref().filter(|_| is_limited) else { return true };
+        self.plan(node).unwrap_or_default().iter().all(|(pending, volume)| {
+            volume.is_some()
+                || has_selected_node(pending.claim)
+                || drivers.has_room(pending.class, pending.claim.size(), &node.metadata.labels)
+        })
     }
 
     /// Returns whether nodes can differ in their score for the claims.

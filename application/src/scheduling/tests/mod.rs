@@ -1,5 +1,6 @@
 //! Scheduling decisions end to end: filters, scores and messages.
 
+mod drivers;
 mod equivalence;
 mod gangs;
 mod inter_pod;

@@ -21,7 +21,7 @@ fn machine(name: &str, cpu: i64) -> Arc<Node> {
 }
 
 /// Returns nodes with 1000m and one storage class of each kind with `WaitForFirstConsumer`.
-fn cluster(names: &[&str]) -> Nodes {
+pub(super) fn cluster(names: &[&str]) -> Nodes {
     let mut nodes = Nodes::default();
     for name in names {
         nodes.put_node(machine(name, 1000));
@@ -44,7 +44,7 @@ fn volume(name: &str, gi: i64, host: &str) -> Arc<PersistentVolume> {
     Arc::new(serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec})).expect("a volume"))
 }
 
-fn claim(name: &str, gi: i64, more: Value) -> PersistentVolumeClaim {
+pub(super) fn claim(name: &str, gi: i64, more: Value) -> PersistentVolumeClaim {
     let mut spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "static",
         "resources": {"requests": {"storage": format!("{gi}Gi")}}});
     spec.as_object_mut().expect("fields").extend(more.as_object().cloned().unwrap_or_default());
@@ -52,7 +52,7 @@ fn claim(name: &str, gi: i64, more: Value) -> PersistentVolumeClaim {
     serde_json::from_value(whole).expect("a claim")
 }
 
-fn with_claims(name: &str, claims: &[&str]) -> Pod {
+pub(super) fn with_claims(name: &str, claims: &[&str]) -> Pod {
     let mut pod = pod(name, 100);
     let volume = |claim: &&str| {
         let source = json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
@@ -62,11 +62,11 @@ fn with_claims(name: &str, claims: &[&str]) -> Pod {
     pod
 }
 
-fn decide(nodes: &mut Nodes, pods: Vec<Pod>) -> Vec<Decision> {
+pub(super) fn decide(nodes: &mut Nodes, pods: Vec<Pod>) -> Vec<Decision> {
     schedule(nodes, &pods.into_iter().map(Arc::new).collect::<Vec<_>>(), &context())
 }
 
-fn describe(decision: &Decision) -> String {
+pub(super) fn describe(decision: &Decision) -> String {
     match &decision.placement {
         Placement::Node(node) => node.to_string(),
         Placement::Unschedulable(reason) => reason.clone(),

@@ -3,7 +3,7 @@
 use super::Nodes;
 use crate::scheduling::index::volumes::VolumeWrites;
 use std::sync::Arc;
-use steersman_domain::{Key, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass};
+use steersman_domain::{Key, Object, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass};
 
 impl Nodes {
     /// Adds or updates a claim. Returns whether an unschedulable pod might fit now.
@@ -40,6 +40,14 @@ impl Nodes {
     pub fn remove_storage_class(&mut self, name: &str) {
         self.volumes.remove_class(name);
         self.storage_changed(true);
+    }
+
+    /// Records a CSIDriver, a CSINode or a CSIStorageCapacity, or its deletion, and ignores other objects. Returns whether
+    /// an unschedulable pod might fit now.
+    #[doc(hidden)]
+    pub fn apply_driver_object(&mut self, object: &Object, exists: bool) -> bool {
+        let is_relevant = self.volumes.drivers.apply(object, exists);
+        self.storage_changed(is_relevant)
     }
 
     fn storage_changed(&mut self, is_relevant: bool) -> bool {

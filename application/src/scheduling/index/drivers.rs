@@ -1,0 +1,84 @@
+//! The scheduler's index of CSI drivers: the number of volumes that each can provide on a node, and the room that it has
+//! for new ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::csi::{CsiNodeSpec, DriverSpec, StorageCapacity};
+use steersman_domain::selector::Selector;
+use steersman_domain::{Key, Map, Object, StorageClass, Str};
+
+/// The largest new volume of a class on some nodes.
+#[derive(Clone, Debug)]
+struct Room {
+    nodes: Selector,
+    bytes: i64,
+}
+
+impl Room {
+    fn of(capacity: &StorageCapacity) -> Option<Self> {
+        let nodes = Selector::from_labels(capacity.node_topology.as_ref()?).ok()?;
+        let size = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref())?;
+        Some(Room { nodes, bytes: size.value() })
+    }
+}
+
+/// The index of drivers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Drivers {
+    /// The limits by node and driver. Nodes without any have no entry.
+    limits: BTreeMap<Str, Map<usize>>,
+    /// The drivers that publish their capacity.
+    with_capacity: BTreeSet<Str>,
+    /// By the name of the class, and the key of the object.
+    rooms: BTreeMap<Str, BTreeMap<Key, Room>>,
+}
+
+impl Drivers {
+    /// Records an object, or its deletion. Returns whether it is of a kind in the index.
+    pub(crate) fn apply(&mut self, object: &Object, exists: bool) -> bool {
+        let name = &object.meta().name;
+        if let Some(spec) = DriverSpec::of(object) {
+            self.with_capacity.remove(name);
+            self.with_capacity.extend((exists && spec.storage_capacity).then(|| name.clone()));
+        } else if let Some(spec) = CsiNodeSpec::of(object) {
+            self.limits.remove(name);
+            for driver in spec.drivers.iter().filter(|_| exists) {
+                if let Some(count) = driver.allocatable.as_ref().and_then(|limit| limit.count) {
+                    let count = usize::try_from(count).unwrap_or(0);
+                    self.limits.entry(name.clone()).or_default().insert(driver.name.clone(), count);
+                }
+            }
+        } else if let Some(capacity) = StorageCapacity::of(object) {
+            let rooms = self.rooms.entry(capacity.class.clone()).or_default();
+            rooms.remove(&object.key());
+            rooms.extend(Room::of(&capacity).filter(|_| exists).map(|room| (object.key(), room)));
+            if rooms.is_empty() {
+                self.rooms.remove(&capacity.class);
+            }
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Returns whether any node has a limit.
+    pub(crate) fn has_limits(&self) -> bool {
+        !self.limits.is_empty()
+    }
+
+    /// Returns the limits of a node by driver.
+    pub(crate) fn limits(&self, node: &str) -> Option<&Map<usize>> {
+        self.limits.get(node)
+    }
+
+    /// Returns whether the provisioner of a class publishes its capacity.
+    pub(crate) fn has_capacity(&self, class: &StorageClass) -> bool {
+        self.with_capacity.contains(&class.provisioner)
+    }
+
+    /// Returns whether a node with these labels has room for a new volume. A driver that publishes its capacity has no
+    /// room where it has published none.
+    pub(crate) fn has_room(&self, class: &StorageClass, bytes: i64, labels: &Map<Str>) -> bool {
+        let mut rooms = self.rooms.get(&class.metadata.name).into_iter().flat_map(BTreeMap::values);
+        !self.has_capacity(class) || rooms.any(|room| room.bytes >= bytes && room.nodes.matches(labels))
+    }
+}
