@@ -7,6 +7,7 @@ mod classes;
 mod connections;
 mod deletion;
 mod discovery;
+mod drivers;
 mod evictions;
 mod exposition;
 mod fixture;

@@ -10,11 +10,14 @@ use steersman_apiserver::access::node;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
+use steersman_domain::dynamic::builtin::CSI_NODE;
 use steersman_domain::{Kind, Object};
 
 /// Returns whether writes of this kind by node agents are restricted in content.
-fn is_node_restricted(kind: Kind) -> bool {
-    matches!(kind, Kind::Node | Kind::Pod | Kind::Lease | Kind::Service | Kind::PersistentVolume)
+fn is_node_restricted(address: &Address) -> bool {
+    let is_storage =
+        matches!(address.kind, Kind::PersistentVolume | Kind::PersistentVolumeClaim) || address.wire.is(&CSI_NODE);
+    is_storage || matches!(address.kind, Kind::Node | Kind::Pod | Kind::Lease | Kind::Service)
 }
 
 impl Call<'_> {
@@ -31,7 +34,7 @@ impl Call<'_> {
     /// was checked against.
     pub(crate) async fn guard_write(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
         self.server().guard_escalation(self.user, object).await?;
-        if self.user.node().is_none() || !is_node_restricted(address.kind) {
+        if self.user.node().is_none() || !is_node_restricted(address) {
             return Ok(());
         }
         let old = match address.key() {
@@ -123,6 +126,11 @@ mod tests {
             (Method::GET, "/api/v1/persistentvolumes", false),
             (Method::DELETE, "/api/v1/persistentvolumes/v", false),
             (Method::GET, "/api/v1/persistentvolumeclaims", false),
+            (Method::GET, "/apis/storage.k8s.io/v1/csidrivers/d", true),
+            (Method::PUT, "/apis/storage.k8s.io/v1/csidrivers/d", false),
+            (Method::PUT, "/apis/storage.k8s.io/v1/csinodes/n1", true),
+            (Method::PUT, "/apis/storage.k8s.io/v1/csinodes/n2", false),
+            (Method::GET, "/apis/storage.k8s.io/v1/volumeattachments", false),
         ] {
             assert_eq!(verdict(&method, path) == Verdict::Allowed, expected, "{method} {path}");
         }

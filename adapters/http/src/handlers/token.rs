@@ -48,7 +48,8 @@ impl Call<'_> {
         Ok(self.json(StatusCode::CREATED, &value))
     }
 
-    /// Rejects a node's request unless the token ends with one of its pods, whose volumes name its audiences.
+    /// Rejects a node's request unless the token ends with one of its pods, whose volumes or their CSI drivers
+    /// name its audiences.
     async fn guard_node_token(&self, address: &Address, request: &TokenRequest) -> Result<(), Failure> {
         let Some(node) = self.user.node() else { return Ok(()) };
         if let Some((key, uid)) = request.bound.as_ref().filter(|(key, _)| key.kind == Kind::Pod) {
@@ -61,7 +62,12 @@ impl Call<'_> {
                     volumes.as_array().into_iter().flatten().filter_map(|it| it["projected"]["sources"].as_array());
                 let named: Vec<&Value> = sources.flatten().map(|it| &it["serviceAccountToken"]["audience"]).collect();
                 let is_named = |audience: &str| audience == ISSUER || named.iter().any(|it| **it == audience);
-                let Some(other) = request.audiences.iter().find(|audience| !is_named(audience)) else { return Ok(()) };
+                let mut others: Vec<_> = request.audiences.iter().filter(|audience| !is_named(audience)).collect();
+                if !others.is_empty() {
+                    let of_drivers = Box::pin(self.server().driver_audiences(pod)).await?;
+                    others.retain(|audience| !of_drivers.contains(audience));
+                }
+                let Some(other) = others.first() else { return Ok(()) };
                 let reason = format!("audience {:?} not found in pod spec volume", other.as_str());
                 return Err(self.user.forbidden(&attributes("create", address, &self.query), &reason));
             }

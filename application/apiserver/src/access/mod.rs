@@ -7,6 +7,7 @@
 //! - All users may read discovery, review their own access, and do what their roles allow.
 
 pub mod attributes;
+mod drivers;
 mod escalation;
 pub mod node;
 pub mod rbac;
@@ -22,6 +23,7 @@ use rbac::Permission;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::gateway::NO_GATEWAY;
 use steersman_domain::certificates::PodRequest;
+use steersman_domain::csi::Attachment;
 use steersman_domain::{Key, Kind, PersistentVolume, Pod, Stored};
 
 /// Reason of a decision by RBAC. Reviews replace it with the binding.
@@ -82,6 +84,8 @@ impl ApiServer {
             Verdict::IfReferenced(key) => {
                 if self.references().is_referenced(self.api(), node, &key).await? {
                     Decision::Allowed("a pod of the node refers to it")
+                } else if self.is_secret_of_volume(node, &key).await? {
+                    Decision::Allowed("a volume of a pod of the node refers to it")
                 } else {
                     Decision::Denied(format!("no pod on node {node} refers to it"))
                 }
@@ -126,8 +130,11 @@ impl ApiServer {
     }
 }
 
-/// Returns whether a pod, or the pod of a PodCertificateRequest, is on a node.
+/// Returns whether a pod, the pod of a PodCertificateRequest, or a VolumeAttachment is on a node.
 fn is_bound_to(stored: &Stored, node: &str) -> bool {
+    if let Some(attachment) = Attachment::of(&stored.object) {
+        return attachment.spec.node_name == node;
+    }
     match stored.typed::<Pod>() {
         Some(pod) => pod.spec.node_name == node,
         None => PodRequest::of(&stored.object).is_some_and(|request| request.spec.node_name == node),

@@ -6,10 +6,15 @@ use crate::access::attributes::Attributes;
 use std::collections::BTreeSet;
 use steersman_application::gateway::{ENTRY_NAMESPACE, ENTRY_TYPE, METRICS};
 use steersman_application::network::services::DNS_SETTINGS;
+use steersman_domain::csi::RESIZE_STATUSES;
 use steersman_domain::dynamic::DynamicKind;
-use steersman_domain::dynamic::builtin::{CLUSTER_TRUST_BUNDLE, NETWORK_POLICY, POD_CERTIFICATE_REQUEST};
+use steersman_domain::dynamic::builtin::{
+    CLUSTER_TRUST_BUNDLE, CSI_DRIVER, CSI_NODE, NETWORK_POLICY, POD_CERTIFICATE_REQUEST, VOLUME_ATTACHMENT,
+};
 use steersman_domain::recovery::{INSTANCE, RECOVERY};
-use steersman_domain::{DIRECTORY, Key, Kind, Node, Object, PersistentVolume, Service, VOLUME_NODE};
+use steersman_domain::{
+    DIRECTORY, Key, Kind, Node, Object, PersistentVolume, PersistentVolumeClaim, Service, VOLUME_NODE,
+};
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// Condition in which a node's proxy reports whether it could bind the ports of a service.
@@ -39,7 +44,7 @@ pub enum Verdict {
     Denied(String),
     /// Allowed if a pod on the node refers to the object.
     IfReferenced(Key),
-    /// Allowed if the pod, or the PodCertificateRequest, names the node.
+    /// Allowed if the pod, the PodCertificateRequest or the VolumeAttachment names the node.
     IfBound(Key),
     /// Allowed if the node created the volume, or if a pod on the node refers to its claim.
     IfVolume(Key),
@@ -54,7 +59,6 @@ fn denied(reason: impl Into<String>) -> Verdict {
 /// Applies the static rules to a request by the agent of `node`.
 pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
     let is_read = matches!(attrs.verb, "get" | "list" | "watch");
-    let is_self = attrs.name == node;
     let is_for_all_nodes = is_of_kind(attrs, &NETWORK_POLICY) || is_of_kind(attrs, &CLUSTER_TRUST_BUNDLE);
     let is_of_entries = matches!(attrs.verb, "list" | "watch")
         && attrs.namespace == ENTRY_NAMESPACE
@@ -75,30 +79,21 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::ConfigMap) if is_read && is_dns_settings(attrs) => Verdict::Allowed,
         Some(Kind::Secret) if is_of_entries => Verdict::IfGateway,
         None if is_traffic_report => Verdict::IfGateway,
+        None if attrs.group == CSI_NODE.group => authorize_drivers(node, attrs),
+        // A node reports the expansion of a file system.
+        Some(Kind::PersistentVolumeClaim)
+            if attrs.subresource == "status" && matches!(attrs.verb, "update" | "patch") =>
+        {
+            attrs
+                .object(Kind::PersistentVolumeClaim)
+                .map_or_else(|| denied("name the claim of a pod"), Verdict::IfReferenced)
+        }
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
             authorize_referenced(attrs, is_read)
         }
         Some(Kind::PersistentVolume) => authorize_volume(node, attrs, is_read),
-        Some(Kind::Node) => match attrs.verb {
-            _ if matches!(attrs.subresource, "proxy" | "metrics" | "stats") => denied("a node may not monitor nodes"),
-            _ if is_read => Verdict::Allowed,
-            "create" if attrs.name.is_empty() || is_self => Verdict::Allowed,
-            "update" | "patch" if is_self => Verdict::Allowed,
-            "create" | "update" | "patch" => denied(format!("a node may write only its own object, nodes/{node}")),
-            _ => denied("only an administrator may delete nodes"),
-        },
-        Some(Kind::Lease) => {
-            let allowed = match attrs.verb {
-                "create" => attrs.name.is_empty() || is_self,
-                "get" | "update" | "patch" | "delete" => is_self,
-                _ => false,
-            };
-            if allowed && attrs.namespace == LEASE_NAMESPACE {
-                Verdict::Allowed
-            } else {
-                denied(format!("a node may write only its own lease, {node} in the namespace {LEASE_NAMESPACE}"))
-            }
-        }
+        Some(Kind::Node) => authorize_node(node, attrs, is_read),
+        Some(Kind::Lease) => authorize_lease(node, attrs),
         Some(Kind::Event) if matches!(attrs.verb, "create" | "update" | "patch") => Verdict::Allowed,
         // A class limits the pauses of its volumes.
         Some(Kind::StorageClass) if attrs.verb == "get" => Verdict::Allowed,
@@ -143,6 +138,32 @@ fn is_of_kind(attrs: &Attributes<'_>, kind: &DynamicKind) -> bool {
     kind.group == attrs.group && kind.plural == attrs.resource
 }
 
+fn authorize_node(node: &str, attrs: &Attributes<'_>, is_read: bool) -> Verdict {
+    let is_self = attrs.name == node;
+    match attrs.verb {
+        _ if matches!(attrs.subresource, "proxy" | "metrics" | "stats") => denied("a node may not monitor nodes"),
+        _ if is_read => Verdict::Allowed,
+        "create" if attrs.name.is_empty() || is_self => Verdict::Allowed,
+        "update" | "patch" if is_self => Verdict::Allowed,
+        "create" | "update" | "patch" => denied(format!("a node may write only its own object, nodes/{node}")),
+        _ => denied("only an administrator may delete nodes"),
+    }
+}
+
+fn authorize_lease(node: &str, attrs: &Attributes<'_>) -> Verdict {
+    let is_self = attrs.name == node;
+    let allowed = match attrs.verb {
+        "create" => attrs.name.is_empty() || is_self,
+        "get" | "update" | "patch" | "delete" => is_self,
+        _ => false,
+    };
+    if allowed && attrs.namespace == LEASE_NAMESPACE {
+        Verdict::Allowed
+    } else {
+        denied(format!("a node may write only its own lease, {node} in the namespace {LEASE_NAMESPACE}"))
+    }
+}
+
 /// The content of a new PodCertificateRequest is checked with its write.
 fn authorize_pod_request(node: &str, attrs: &Attributes<'_>) -> Verdict {
     match (attrs.verb, attrs.subresource) {
@@ -153,6 +174,17 @@ fn authorize_pod_request(node: &str, attrs: &Attributes<'_>) -> Verdict {
             "a node may read only its own requests: select them with fieldSelector=spec.nodeName={node}"
         )),
         _ => denied("a node agent may only create and read the requests for the certificates of its pods"),
+    }
+}
+
+/// The name of a new CSINode is checked with its write.
+fn authorize_drivers(node: &str, attrs: &Attributes<'_>) -> Verdict {
+    match (attrs.verb, attrs.subresource) {
+        ("get" | "list" | "watch", "") if is_of_kind(attrs, &CSI_DRIVER) => Verdict::Allowed,
+        ("create", "") if is_of_kind(attrs, &CSI_NODE) => Verdict::Allowed,
+        ("get" | "update" | "patch", "") if is_of_kind(attrs, &CSI_NODE) && attrs.name == node => Verdict::Allowed,
+        ("get", "") if is_of_kind(attrs, &VOLUME_ATTACHMENT) => Verdict::IfBound(VOLUME_ATTACHMENT.key("", attrs.name)),
+        _ => denied("a node agent may only read CSIDrivers and its own VolumeAttachments, and write its own CSINode"),
     }
 }
 
@@ -236,6 +268,14 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
         (Object::Node(_) | Object::Lease(_), None) if name != node => {
             Err(format!("a node may create only its own objects, named {node}"))
         }
+        (_, None) if name != node && CSI_NODE.contains(&new.key()) => {
+            Err(format!("a node may create only its own CSINode, named {node}"))
+        }
+        (Object::PersistentVolumeClaim(new), Some(Object::PersistentVolumeClaim(old)))
+            if !only_expansion_changed(new, old) =>
+        {
+            Err(format!("node {node} may report only the expansion of a claim"))
+        }
         (Object::Node(new_node), _) => {
             let forbidden: Vec<String> =
                 changed_labels(new, old).into_iter().filter(|label| !is_agent_label(label)).collect();
@@ -266,6 +306,20 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
         }
         _ => Ok(()),
     }
+}
+
+/// Returns whether two versions of a claim differ only in the fields of an expansion. A write of the status leaves the
+/// spec as it is.
+fn only_expansion_changed(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim) -> bool {
+    let mut status = new.status.clone();
+    status.capacity = old.status.capacity.clone();
+    status.conditions.clone_from(&old.status.conditions);
+    status.extra.remove(RESIZE_STATUSES);
+    let mut former = old.status.clone();
+    former.extra.remove(RESIZE_STATUSES);
+    status == former
+        && new.metadata.labels == old.metadata.labels
+        && new.metadata.annotations == old.metadata.annotations
 }
 
 /// Returns whether two versions of a service differ only in the reported port condition.
@@ -357,6 +411,18 @@ mod tests {
         assert!(check_write("n1", &volume("n1", &["x/y"], "Delete"), Some(&plain)).is_err(), "it decides about data");
         assert!(check_write("n1", &volume("n1", &[], "Retain"), Some(&plain)).is_err(), "it removes another finalizer");
         assert!(check_write("n2", &made, Some(&plain)).is_err(), "it is another node's");
+    }
+
+    #[test]
+    fn a_node_writes_only_its_own_drivers_and_the_expansion_of_claims() {
+        let csi_node = CSI_NODE.object(json!({"metadata": {"name": "n1"}})).unwrap();
+        assert_eq!(check_write("n1", &csi_node, None), Ok(()));
+        assert!(check_write("n2", &csi_node, None).is_err());
+        let claim = |status: Value| Object::from_value(Kind::PersistentVolumeClaim, json!({"status": status})).unwrap();
+        let old = claim(json!({"phase": "Bound", RESIZE_STATUSES: {"storage": "NodeResizePending"}}));
+        let grown = claim(json!({"phase": "Bound", "capacity": {"storage": "2Gi"}}));
+        assert_eq!(check_write("n1", &grown, Some(&old)), Ok(()));
+        assert!(check_write("n1", &claim(json!({"phase": "Lost"})), Some(&old)).is_err());
     }
 
     fn node(labels: Value, taints: Value) -> Object {
