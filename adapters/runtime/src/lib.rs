@@ -14,6 +14,7 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "its callers need Linux"))]
 
+mod csi;
 mod device_setting;
 mod directories;
 mod image;
@@ -29,6 +30,7 @@ mod time_sync;
 mod tree_removal;
 mod tree_size;
 
+pub use csi::CsiDrivers;
 pub use device_setting::{DeviceSetting, InvalidDeviceSetting};
 pub use directories::{Directories, disk_size};
 pub use image::{ImageSettings, LocalImages, RegistryMirror};

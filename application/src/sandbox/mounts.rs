@@ -2,6 +2,7 @@
 //! A kubelet ignores such a volume.
 
 use std::collections::BTreeSet;
+use steersman_domain::csi::VolumeDevice;
 use steersman_domain::{Pod, Shared, Volume};
 
 /// Returns the volumes without which a pod cannot start in a runtime. A function, or a pod in the runtime of a host
@@ -13,7 +14,7 @@ pub fn needed_volumes<'a>(pod: &'a Pod, runtime: &str) -> Vec<&'a Shared<Volume>
     }
 }
 
-/// Returns the volumes that a container of the pod mounts.
+/// Returns the volumes that a container of the pod mounts, or uses as a device.
 pub fn used_volumes(pod: &Pod) -> Vec<&Shared<Volume>> {
     let spec = &pod.spec;
     if spec.volumes.is_empty() {
@@ -22,11 +23,8 @@ pub fn used_volumes(pod: &Pod) -> Vec<&Shared<Volume>> {
     let ephemeral = spec.ephemeral_containers();
     let mut mounted = BTreeSet::new();
     for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {
-        // No runtime provides block devices. The volume of one must fail with that reason, and not be skipped.
-        if container.extra.get("volumeDevices").is_some() {
-            return spec.volumes.iter().collect();
-        }
-        mounted.extend(container.volume_mounts.iter().map(|mount| &mount.name));
+        mounted.extend(container.volume_mounts.iter().map(|mount| mount.name.clone()));
+        mounted.extend(VolumeDevice::of(container).into_iter().map(|device| device.name));
     }
     spec.volumes.iter().filter(|volume| mounted.contains(&volume.name)).collect()
 }

@@ -260,6 +260,8 @@ pub struct StartOptions {
     /// The extended resources in the limits of the container, with their amounts. A runtime ignores those that are not
     /// among its [`devices`](super::Runtime::devices).
     pub devices: Vec<(Str, i64)>,
+    /// The volumes that are block devices, by name, with their paths in the container.
+    pub volume_devices: Vec<(Str, PathBuf)>,
     /// The mounts that propagate, by their [`Mount::path`].
     pub propagation: Vec<(PathBuf, MountPropagation)>,
     /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.

@@ -76,7 +76,6 @@ pub(super) fn warning(object: &Object) -> Option<String> {
         (_, "ServiceCIDR" | "IPAddress") => "the addresses of services come only from the server's own range",
         ("flowcontrol.apiserver.k8s.io", _) => "it does not change how requests are queued",
         ("resource.k8s.io", _) => "no devices are allocated to pods",
-        ("storage.k8s.io", _) => "nodes do not call CSI drivers",
         (_, "ClusterRole" | "Role") => return rbac::warning(Dynamic::of(object)?.content()),
         _ => return None,
     };

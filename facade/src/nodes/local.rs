@@ -20,6 +20,7 @@ use steersman_application::client::Client;
 use steersman_application::eviction::EvictionSettings;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::container_network::container_subnet;
+use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy, Messenger, Runtime, VolumeDirectories};
@@ -34,7 +35,8 @@ use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_http::PodKeys;
 use steersman_network::AddressRange;
 use steersman_runtime::{
-    DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig, ProcessMetrics,
+    CsiDrivers, DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig,
+    ProcessMetrics,
 };
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -140,11 +142,23 @@ struct NodeRuntimes {
     runtimes: Vec<Arc<dyn Runtime>>,
     traffic: Arc<dyn TrafficDrain>,
     directories: Option<Arc<dyn VolumeDirectories>>,
+    drivers: Option<Arc<dyn VolumeDrivers>>,
 }
 
 /// Returns volume directories for simulated pods, which store nothing in them.
 fn simulated_directories() -> Arc<dyn VolumeDirectories> {
     Arc::new(SimulatedDirectories::new("/simulated").assume_existing())
+}
+
+/// Opens the CSI drivers of a node. A full disk must not keep a node from starting that never had any.
+fn open_drivers(data_dir: &Path) -> Option<Arc<dyn VolumeDrivers>> {
+    match CsiDrivers::open(data_dir) {
+        Ok(drivers) => Some(Arc::new(drivers)),
+        Err(error) => {
+            tracing::warn!(directory = %data_dir.display(), %error, "the node has no CSI drivers until its next start");
+            None
+        }
+    }
 }
 
 /// A running agent.
@@ -204,6 +218,7 @@ impl NodePorts {
         let volumes = config.data_dir.join("volumes");
         let scratch = config.data_dir.join("functions");
         let mailboxes = config.data_dir.join("mailboxes");
+        let drivers = open_drivers(&config.data_dir);
         // Each node assigns its devices by itself, so two nodes would give the same one twice.
         let devices = if share.index == 0 { self.devices.clone() } else { Vec::new() };
         let containers = self.containers(data_dir, &config, devices).await?;
@@ -224,7 +239,11 @@ impl NodePorts {
             None => Arc::new(NoTraffic),
         };
         let runtimes = processes.into_iter().chain(containers.map(|(runtime, _)| runtime)).chain(others).collect();
-        Ok(self.start(agent, NodeRuntimes { runtimes, traffic, directories: Some(Arc::new(directories)) }, stop))
+        Ok(self.start(
+            agent,
+            NodeRuntimes { runtimes, traffic, directories: Some(Arc::new(directories)), drivers },
+            stop,
+        ))
     }
 
     /// Returns the container runtime of a node and its images, if it offers one.
@@ -261,7 +280,7 @@ impl NodePorts {
         let directories = share.declared.as_ref().map(|_| simulated_directories());
         self.start(
             self.machine_config(share, Path::new("/")),
-            NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories },
+            NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories, drivers: None },
             stop,
         )
     }
@@ -346,7 +365,12 @@ impl NodePorts {
         let runtime = SimulatedRuntime::new(config, self.clock.clone(), Arc::new(self.spawner.clone()));
         let handlers = std::iter::once(runtime.handler()).chain(handlers.iter().copied());
         let runtimes = handlers.map(|handler| Arc::new(runtime.with_handler(handler)) as Arc<dyn Runtime>).collect();
-        let node = NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories: Some(simulated_directories()) };
+        let node = NodeRuntimes {
+            runtimes,
+            traffic: Arc::new(NoTraffic),
+            directories: Some(simulated_directories()),
+            drivers: None,
+        };
         self.start(agent, node, stop)
     }
 
@@ -378,11 +402,13 @@ impl NodePorts {
         let adapters = self.adapters.clone();
         let clock = self.clock.clone();
         let supervisor = self.supervisor.clone();
+        let drivers = node.drivers;
         let new_agent = move || {
             Agent::supervised(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in), supervisor.clone())
                 .with_eviction(eviction.clone())
                 .with_unsafe_sysctls(sysctls.clone())
                 .with_key_generator(Arc::new(PodKeys))
+                .with_volume_drivers(drivers.clone())
         };
         let first = new_agent();
         let first_logs: Arc<dyn LogSource> = log_source(&first);

@@ -85,7 +85,7 @@ async fn invalid_changes_are_refused_at_their_fields() {
         let created = env.post(&path, &json!({"metadata": {"name": "a"}, "spec": spec})).await;
         created.expect(201);
         let is_only_stored: Vec<bool> = created.warnings().iter().map(|text| text.contains("is only stored")).collect();
-        let expected: &[bool] = if group == "networking" { &[] } else { &[true] };
+        let expected: &[bool] = if group == "resource" { &[true] } else { &[] };
         assert_eq!(is_only_stored, expected, "{:?}", created.warnings());
         let refused = env.patch(&format!("{path}/a"), "merge", &json!({"spec": change})).await.expect(422);
         assert_eq!(refused["details"]["causes"][0]["field"], field, "{refused}");

@@ -34,6 +34,14 @@ impl FailedStep {
                 action: "mount an image",
                 remedy: "Processes and functions have no such volumes: run the pod in containers, or use another type.",
             },
+            "FailedMount" if warning.message.contains("is not registered on node") => FailedStep {
+                action: "reach the CSI driver of its volume",
+                remedy: "Install the driver, or find out why its pod does not run there.",
+            },
+            "FailedMount" if warning.message.contains("VolumeAttachment") => FailedStep {
+                action: "attach its volume",
+                remedy: "See kubectl get volumeattachments, and the log of the driver's attacher.",
+            },
             "FailedMount" | "FailedAttachVolume" => {
                 FailedStep { action: "mount a volume", remedy: "Check the volume's source and its driver." }
             }

@@ -11,6 +11,8 @@ mod certificate_state;
 mod claim_directories;
 mod config;
 mod context;
+mod csi;
+mod csi_state;
 mod devices;
 mod disk_monitor;
 mod disk_state;
@@ -76,6 +78,7 @@ use steersman_application::pod::{Observation, deletion_grace, grace};
 use steersman_application::pod_certificates::KeyGenerator;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::Uid;
+use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime, VolumeDirectories};
 use tokio::sync::watch;
@@ -195,6 +198,7 @@ impl Agent {
         let shared = Shared {
             config,
             keys: std::sync::OnceLock::new(),
+            csi: std::sync::OnceLock::new(),
             unsafe_sysctls: std::sync::Mutex::default(),
             monitors: runtimes.iter().map(|(handler, runtime)| (*handler, wrap(runtime.clone()))).collect(),
             runtimes,
@@ -239,6 +243,16 @@ impl Agent {
     #[must_use]
     pub fn with_key_generator(self, keys: Arc<dyn KeyGenerator>) -> Self {
         self.shared.keys.get_or_init(|| keys);
+        self
+    }
+
+    /// Sets the CSI drivers of the node. Without them, pods with a volume of a driver wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_volume_drivers(self, drivers: Option<Arc<dyn VolumeDrivers>>) -> Self {
+        if let Some(drivers) = drivers {
+            self.shared.csi.get_or_init(|| Arc::new(csi_state::CsiState::new(drivers)));
+        }
         self
     }
 
@@ -373,5 +387,8 @@ impl Drop for Cleanup {
     fn drop(&mut self) {
         self.0.registry.clear();
         self.0.sources.clear();
+        if let Some(csi) = self.0.csi.get() {
+            csi.clear();
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Tracks the pods of the node: adopts running ones, follows the watch, starts a worker for each,
 //! and routes runtime events to the workers.
 
+use super::csi::{CsiNode, registration};
 use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::registry::PodView;
@@ -36,6 +37,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
         subscriptions.push((Arc::clone(runtime), shared.supervisor.watch_call(RUNTIME, runtime.events()).await));
     }
     let sandboxes = list_sandboxes(&shared).await;
+    let _registration = start_drivers(&shared).await;
     let (mut revision, orphans) = adopt_pods(&shared, sandboxes).await;
     let _orphans = shared.spawner.spawn("agent-leftovers", Box::pin(remove_orphans(Arc::clone(&shared), orphans)));
     let _routes: Vec<SpawnHandle> =
@@ -50,6 +52,14 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
         shared.clock.sleep(RETRY.first).await;
         revision = relist(&shared).await;
     }
+}
+
+/// Adopts the volumes of CSI drivers, and starts to register the drivers. In the other order, the node would report
+/// that it uses none of the volumes.
+async fn start_drivers(shared: &Arc<Shared>) -> Option<SpawnHandle> {
+    let node = CsiNode::of(shared)?;
+    node.adopt().await;
+    Some(shared.spawner.spawn("agent-csi", Box::pin(registration::run(node))))
 }
 
 /// Routes runtime events until dropped.
@@ -164,10 +174,10 @@ async fn adopt_pods(shared: &Arc<Shared>, mut sandboxes: SandboxesByPod) -> (Rev
 }
 
 /// Removes the sandboxes of deleted pods until none is left. Their processes would otherwise run
-/// unnoticed.
+/// unnoticed. The CSI volumes of a deleted pod are released once it has no sandbox.
 async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
     let mut backoff = RETRY.first;
-    while !orphans.is_empty() {
+    loop {
         let mut remaining = SandboxesByPod::new();
         for (uid, (handler, record)) in orphans {
             tracing::info!(pod = %record.spec.name, "removing the sandbox of a deleted pod");
@@ -180,10 +190,14 @@ async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
             }
         }
         orphans = remaining;
-        if !orphans.is_empty() {
-            shared.clock.sleep(backoff).await;
-            backoff = RETRY.after(backoff);
+        if let Some(csi) = shared.csi.get() {
+            csi.release(|pod| shared.registry.inbox(pod).is_none() && !orphans.contains_key(pod));
         }
+        if orphans.is_empty() {
+            return;
+        }
+        shared.clock.sleep(backoff).await;
+        backoff = RETRY.after(backoff);
     }
 }
 

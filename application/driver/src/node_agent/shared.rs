@@ -3,6 +3,7 @@
 
 use super::claim_directories::ClaimDirectories;
 use super::config::AgentConfig;
+use super::csi_state::CsiState;
 use super::disk_state::DiskState;
 use super::events::EventRecord;
 use super::lease_fence::LeaseFence;
@@ -32,6 +33,8 @@ pub(super) struct Shared {
     pub(super) config: AgentConfig,
     /// Generates the keys for the certificates of pods.
     pub(super) keys: OnceLock<Arc<dyn KeyGenerator>>,
+    /// The CSI drivers and their volumes, if the node can have any.
+    pub(super) csi: OnceLock<Arc<CsiState>>,
     /// The unsafe sysctls that pods may set.
     pub(super) unsafe_sysctls: Mutex<Vec<AllowedSysctl>>,
     pub(super) client: Arc<dyn Client>,

@@ -11,6 +11,7 @@ use crate::sandbox::Budget;
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use steersman_domain::csi::VolumeDevice;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{
     ContainerSpec, Identity, Limits, Mount, MountPropagation, StartOptions, TerminationMessage,
@@ -83,6 +84,8 @@ pub fn start_options(container: &Container) -> StartOptions {
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",
     };
     options.stdio = container.stdio();
+    let block = VolumeDevice::of(container).into_iter();
+    options.volume_devices = block.map(|device| (device.name, PathBuf::from(device.path.as_str()))).collect();
     options.propagation = propagating_mounts(container);
     let extended = container.resources.limits.iter().filter(|(name, _)| name.contains('/'));
     options.devices = extended.map(|(name, amount)| (name.clone(), amount.value())).collect();

@@ -2,6 +2,7 @@
 //! shims.
 
 mod accounts;
+mod block_volumes;
 mod conditions;
 mod connection;
 mod container_support;

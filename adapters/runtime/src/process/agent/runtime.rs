@@ -1,7 +1,7 @@
 //! The implementation of the runtime port.
 
 use super::pod::unexpected;
-use super::{ProcessRuntime, devices, image_launch, launch, logs, network, nfs, streams, volumes};
+use super::{ProcessRuntime, block_volumes, devices, image_launch, launch, logs, network, nfs, streams, volumes};
 use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
 use crate::process::{cgroup, disk_usage, headroom, usage};
@@ -182,6 +182,7 @@ impl Runtime for ProcessRuntime {
             Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
+        block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
         devices::add(&self.inner, &pod, &options.devices, &mut launch).await?;
         match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {

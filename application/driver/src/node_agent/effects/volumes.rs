@@ -4,6 +4,7 @@ use super::certificates::Certificates;
 use super::credentials::provides_credentials;
 use super::token_renewal::TokenRenewal;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
+use crate::node_agent::csi;
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
 use crate::node_agent::source_watches;
@@ -119,8 +120,13 @@ async fn try_volumes(
             mounted.map_err(|error| failed(error.to_string(), DEPENDENCY_RETRY_INTERVAL))?;
             continue;
         }
-        let mut content =
-            content_of(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
+        let of_driver = csi::content(context, volume, &sources).await;
+        let mut content = match of_driver.map_err(|error| failed(error.to_string(), DEPENDENCY_RETRY_INTERVAL))? {
+            Some(content) => content,
+            None => {
+                content_of(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?
+            }
+        };
         let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;
         let mut options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
         if let Some(certificates) = &mut certificates

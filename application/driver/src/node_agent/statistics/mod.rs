@@ -149,5 +149,7 @@ async fn read(shared: &Shared, with_statistics: bool) -> Reading {
 
 /// Returns the last measurement of each claim, by its key.
 fn claim_readings(shared: &Shared) -> BTreeMap<Key, ClaimReading> {
-    shared.directories.as_ref().map(|directories| directories.readings.all()).unwrap_or_default()
+    let mut readings = shared.directories.as_ref().map(|directories| directories.readings.all()).unwrap_or_default();
+    readings.extend(shared.csi.get().map(|csi| csi.readings()).unwrap_or_default());
+    readings
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
+use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ports::{
     Clock, ContainerRecord, ContainerSpec, DiskCheck, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
     ImageStore, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord,
@@ -63,6 +64,8 @@ pub(super) struct ScriptedRuntime {
     pub(super) images: Mutex<Option<Arc<dyn ImageStore>>>,
     /// While one of them fails, no sandbox can be removed.
     pub(super) disks: Mutex<Vec<Arc<dyn DiskCheck>>>,
+    /// The CSI drivers of the next agent.
+    pub(super) drivers: Mutex<Option<Arc<dyn VolumeDrivers>>>,
 }
 
 #[async_trait::async_trait]
@@ -284,6 +287,7 @@ impl AgentFixture {
             starts: Mutex::default(),
             images: Mutex::default(),
             disks: Mutex::default(),
+            drivers: Mutex::default(),
             start_options: Mutex::default(),
             accepts_credentials: AtomicBool::new(false),
         });
@@ -313,7 +317,8 @@ impl AgentFixture {
             traffic: Arc::new(JournalTraffic(journal.clone())),
             directories: Some(directories.clone()),
         };
-        let agent = Arc::new(Agent::new(config, ports));
+        let drivers = runtime.drivers.lock().unwrap().clone();
+        let agent = Arc::new(Agent::new(config, ports).with_volume_drivers(drivers));
         let (stop, stop_rx) = watch::channel(Stop::Run);
         let (done, finished) = watch::channel(false);
         let runs = Arc::clone(&agent);

@@ -8,6 +8,8 @@ mod clocks;
 mod clones;
 mod conformance;
 mod crash;
+mod csi;
+mod csi_driver;
 mod disks;
 mod drain;
 mod fixture;

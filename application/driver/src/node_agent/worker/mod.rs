@@ -19,6 +19,7 @@ use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::csi::is_released;
 use steersman_application::disk_health::withhold_readiness;
 use steersman_application::fencing::is_fenced;
 use steersman_application::pod::config::has_downward_files;
@@ -121,7 +122,7 @@ impl Worker {
             if self.state.termination.is_some() {
                 self.inbox.begin_termination();
             }
-            match next(&self.pod, &self.state, now) {
+            match self.next_step(now) {
                 Step::Wait { until } => {
                     let held_until = self.state.status_held_until(now);
                     if held_until.is_none() {
@@ -142,6 +143,18 @@ impl Worker {
         self.shared.sources.unsubscribe(&uid);
         let gone = self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone);
         self.shared.registry.remove(&uid, gone);
+    }
+
+    /// Returns the next step, and releases the CSI volumes of a pod that has ended. A deleted pod stays until they are
+    /// unpublished, since its claims could be deleted right after it.
+    fn next_step(&self, now: Time) -> Step {
+        let step = next(&self.pod, &self.state, now);
+        let Some(csi) = self.shared.csi.get() else { return step };
+        if self.pod.spec.volumes.is_empty() || !is_released(&self.pod, &self.state, &step) {
+            return step;
+        }
+        let is_published = csi.release(|pod| pod == self.inbox.uid());
+        if is_published && matches!(step, Step::Report { .. }) { Step::Wait { until: None } } else { step }
     }
 
     /// Returns the wall clock time. Deadlines use the wall clock, like those in objects. If it is
