@@ -14,6 +14,8 @@ pub const LAST_BACKUP: &str = "steersman.io/last-backup";
 pub enum BackupPlace {
     /// The path of a tar archive, on the machine where `steer backup save` ran.
     Archive(String),
+    /// The name of a backup in the cluster's repository.
+    Repository(String),
 }
 
 /// The last backup that has the files of a volume.

@@ -16,6 +16,12 @@ fn missing_directory(pod: &Pod) -> Option<(&str, &str)> {
     })
 }
 
+/// Returns the command that gives a claim its files from a backup in the repository.
+fn restore_command(claim: &PersistentVolumeClaim, backup: &str) -> String {
+    let meta = &claim.metadata;
+    format!("steer backup repository restore {backup} -n {} --claim {} --replace", meta.namespace, meta.name)
+}
+
 impl View<'_> {
     /// Explains a pod that waits for a lost directory.
     pub(super) fn waits_for_lost_directory(&self, pod: &Pod) -> Option<Finding> {
@@ -42,6 +48,9 @@ impl View<'_> {
                     BackupPlace::Archive(file) => {
                         format!("Its last backup is {age} old: unpack {file} beside that path, and then rename it.")
                     }
+                    BackupPlace::Repository(name) => {
+                        format!("Restore its last backup, which is {age} old: `{}`.", restore_command(claim, &name))
+                    }
                     _ => format!("Restore its last backup, which is {age} old."),
                 }
             }
@@ -65,8 +74,22 @@ impl View<'_> {
         let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
         let mut remedy =
             format!("Start that node, or begin empty: `kubectl delete {node}{}`, and then its pod.", argument(&key));
-        if let Some(LastBackup { time, place: BackupPlace::Archive(file), .. }) = LastBackup::of(volume) {
-            remedy = format!("{remedy} Its last backup, {} old, is {file}.", self.age(Some(time)));
+        if let Some(backup) = LastBackup::of(volume) {
+            let age = self.age(Some(backup.time));
+            match backup.place {
+                BackupPlace::Archive(file) => remedy = format!("{remedy} Its last backup, {age} old, is {file}."),
+                BackupPlace::Repository(name) => {
+                    let first = if lost.is_some() {
+                        format!("`kubectl delete {}`, and then ", node.trim_end())
+                    } else {
+                        String::new()
+                    };
+                    let restore = restore_command(claim, &name);
+                    remedy =
+                        format!("Start that node, or restore its last backup, which is {age} old: {first}`{restore}`.");
+                }
+                _ => {}
+            }
         }
         Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}")).remedy(remedy)
     }
