@@ -49,6 +49,8 @@ pub use crate::auth::registration::claim_for_server;
 pub use crate::auth::settings::{Authentication, InvalidAuthentication};
 pub use crate::auth::user::TokenTable;
 pub use crate::client::peers::Peers;
+#[doc(hidden)]
+pub use crate::handlers::backups::BackupRequests;
 pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;

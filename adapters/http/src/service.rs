@@ -13,6 +13,7 @@ use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
 use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
+use crate::handlers::backups::BackupRequests;
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -118,6 +119,7 @@ pub(crate) struct Shared {
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
     mirrored: OnceLock<Mirrored>,
+    backups: OnceLock<Arc<dyn BackupRequests>>,
 }
 
 impl Shared {
@@ -150,6 +152,7 @@ impl Shared {
             local_nodes: OnceLock::new(),
             dashboard: OnceLock::new(),
             mirrored: OnceLock::new(),
+            backups: OnceLock::new(),
         }
     }
 }
@@ -300,6 +303,16 @@ impl ApiService {
 
     pub(crate) fn mirrored(&self) -> Option<&Mirrored> {
         self.0.mirrored.get()
+    }
+
+    /// Sets the receiver of the requests about the repository for backups. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn set_backups(&self, backups: Arc<dyn BackupRequests>) {
+        self.0.backups.get_or_init(|| backups);
+    }
+
+    pub(crate) fn backups(&self) -> Option<Arc<dyn BackupRequests>> {
+        self.0.backups.get().cloned()
     }
 
     /// Returns the metrics of this service, of other components in the process, and of the agents

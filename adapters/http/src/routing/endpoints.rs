@@ -302,6 +302,13 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, body| Box::pin(async move { call.state(body).await }),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/backups"],
+        methods: POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "backups", ""],
+        handler: |call, _, body| Box::pin(async move { call.backups(body).await }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/encryptionkeys"],
         methods: POST,
         access: Access::only(Users::Masters, "User {user} may not change the encryption keys"),

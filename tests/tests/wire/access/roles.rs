@@ -135,6 +135,7 @@ async fn each_endpoint_needs_its_own_permission() {
         ("GET /metrics", "scraper root"),
         ("GET /apis/steersman.io/v1/changes", "reader root"),
         ("GET /apis/steersman.io/v1/state", "root"),
+        ("POST /apis/steersman.io/v1/backups", "root"),
         ("GET /apis/steersman.io/v1/servers", "root"),
         ("POST /apis/steersman.io/v1/jointokens", "root"),
         ("GET /k4s/pods", "root"),
