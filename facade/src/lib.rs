@@ -116,9 +116,13 @@ pub mod services;
 mod settings;
 pub mod simulation;
 
+pub use crate::backups::{
+    Backup, BackupFolder, BackupRepository, BackupRepositoryError, BackupRetention, Backups, InvalidBackupRetention,
+};
 #[doc(hidden)]
-pub use crate::backups::VolumeArchives;
-pub use crate::backups::{Backup, BackupFolder, Backups};
+pub use crate::backups::{
+    ClusterArchive, RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, VolumeArchives, VolumeCopy,
+};
 pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
 pub use crate::nodes::provisioned::Provisioner;
 pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};

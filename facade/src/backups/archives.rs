@@ -34,19 +34,30 @@ impl VolumeArchives {
     /// # Errors
     /// When an archive can neither be linked nor copied.
     pub fn stage<'a>(&self, volumes: impl IntoIterator<Item = &'a str>, data_dir: &Path) -> io::Result<()> {
-        let pending = data_dir.join(PENDING);
-        let partial = pending.with_extension("new");
-        remove_if_present(&partial)?;
-        DirBuilder::new().mode(0o700).create(&partial)?;
-        for volume in volumes {
-            let from = self.file(volume).canonicalize()?;
-            let to = Stage::Staged.file(&partial, volume);
-            fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all()))?;
-        }
-        File::open(&partial)?.sync_all()?;
-        fs::rename(partial, pending)?;
-        File::open(data_dir)?.sync_all()
+        stage_all(data_dir, volumes.into_iter().map(|volume| (volume, self.file(volume))), |from, to| {
+            let from = from.canonicalize()?;
+            fs::hard_link(&from, to).or_else(|_| fs::copy(&from, to).and_then(|_| File::open(to)?.sync_all()))
+        })
     }
+}
+
+/// Hands all volumes to the stopped server of a data directory, or none. Each comes with its source, from which `write`
+/// creates its file.
+pub(super) fn stage_all<'a, S>(
+    data_dir: &Path,
+    volumes: impl Iterator<Item = (&'a str, S)>,
+    write: impl Fn(S, &Path) -> io::Result<()>,
+) -> io::Result<()> {
+    let pending = data_dir.join(PENDING);
+    let partial = pending.with_extension("new");
+    remove_if_present(&partial)?;
+    DirBuilder::new().mode(0o700).create(&partial)?;
+    for (volume, source) in volumes {
+        write(source, &Stage::Staged.file(&partial, volume))?;
+    }
+    File::open(&partial)?.sync_all()?;
+    fs::rename(partial, pending)?;
+    File::open(data_dir)?.sync_all()
 }
 
 /// Removes a directory of archives.

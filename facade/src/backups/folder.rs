@@ -60,7 +60,7 @@ impl BackupFolder {
     pub fn save(&self, series: &str, time: Time, mut state: SavedState) -> io::Result<Backup> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
         let series = sanitize(series);
-        let path = self.0.join(format!("{series}-{}{EXTENSION}", timestamp(time)));
+        let path = self.0.join(format!("{}{EXTENSION}", join_name(&series, time)));
         let size = write_whole(&path, |file| {
             // The fastest level already shrinks JSON to about a tenth.
             let mut encoder = GzEncoder::new(&mut *file, Compression::fast());
@@ -160,9 +160,19 @@ fn timestamp(time: Time) -> String {
     format!("{}Z", text.get(..19).unwrap_or(&text))
 }
 
+/// Returns the name of a backup, without an extension.
+pub(super) fn join_name(series: &str, time: Time) -> String {
+    format!("{}-{}", sanitize(series), timestamp(time))
+}
+
 /// Splits a file name into series and time.
 fn parse_name(name: &str) -> Option<(&str, Time)> {
-    let (series, stamp) = name.strip_suffix(EXTENSION)?.rsplit_once('-')?;
+    split_name(name.strip_suffix(EXTENSION)?)
+}
+
+/// Reverses [`join_name`].
+pub(super) fn split_name(name: &str) -> Option<(&str, Time)> {
+    let (series, stamp) = name.rsplit_once('-')?;
     let part = |from: usize, to: usize| stamp.get(from..to);
     let date = format!("{}-{}-{}", part(0, 4)?, part(4, 6)?, part(6, 8)?);
     let time = format!("{}:{}:{}", part(9, 11)?, part(11, 13)?, stamp.get(13..)?);

@@ -7,18 +7,27 @@
 //! - [`folder`]: files, names and retention.
 //! - [`schedule`]: the task that writes backups, and its metrics.
 //! - [`archives`]: the files of volumes, which `steer backup save --volumes` adds.
-//! - [`volume_restore`]: the task that brings them back to their nodes.
+//! - [`repository`]: encrypted, incremental backups with volumes, in a restic repository.
+//! - [`volume_restore`], [`restore_queue`]: the task that brings volumes back to their nodes, and its work.
 //!
 //! [`ClusterBuilder::restore_state`](crate::ClusterBuilder::restore_state) restores one.
 
 mod archives;
 mod folder;
+mod repository;
+mod restore_queue;
 mod schedule;
 mod volume_restore;
 
 pub use archives::VolumeArchives;
 pub(crate) use archives::remove_if_present;
 pub use folder::{Backup, BackupFolder};
+pub(crate) use repository::RepositoryService;
+pub use repository::{
+    BackupRepository, BackupRepositoryError, BackupRetention, ClusterArchive, InvalidBackupRetention, RepositoryBackup,
+    RepositoryReply, RepositoryRequest, RestoreRequest, VolumeCopy,
+};
+pub(crate) use restore_queue::RestoreQueue;
 pub(crate) use schedule::BackupTask;
 use std::path::PathBuf;
 use steersman_domain::cron::{Cron, CronError};

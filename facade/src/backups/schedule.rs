@@ -120,7 +120,7 @@ impl BackupTask {
 }
 
 /// Returns the time until the next backup after `last`. A clock that was set back starts the schedule again.
-fn next_delay(schedule: &mut Cron, last: &mut Time, now: Time) -> Option<Duration> {
+pub(super) fn next_delay(schedule: &mut Cron, last: &mut Time, now: Time) -> Option<Duration> {
     if now < *last {
         *last = now;
         *schedule = schedule.starting(now);

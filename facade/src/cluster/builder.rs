@@ -9,7 +9,7 @@ use crate::functions::Registry;
 use crate::history::HistoryLimits;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
-use crate::{Autoscaling, Backups, Healing, Metrics, Provisioner, Scheduling};
+use crate::{Autoscaling, BackupRepository, Backups, Healing, Metrics, Provisioner, Scheduling};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -83,6 +83,7 @@ pub struct ClusterBuilder {
     pub(super) retention: Retention,
     pub(crate) history: HistoryLimits,
     pub(super) backups: Option<Backups>,
+    pub(super) backup_repository: Option<BackupRepository>,
     pub(crate) functions: Registry,
     pub(super) functions_on: Option<tokio::runtime::Handle>,
     pub(super) tokens: TokenTable,
@@ -144,6 +145,7 @@ impl ClusterBuilder {
             retention: Retention::default(),
             history: HistoryLimits::default(),
             backups: None,
+            backup_repository: None,
             functions: Registry::new(),
             functions_on: None,
             tokens: TokenTable::default(),
@@ -535,6 +537,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn backups(mut self, backups: Backups) -> Self {
         self.backups = Some(backups);
+        self
+    }
+
+    /// Sets a repository, to which the leader writes objects and volumes on the schedule of [`ClusterBuilder::backups`].
+    /// It needs a data directory. Default: none.
+    #[must_use]
+    pub fn backup_repository(mut self, repository: BackupRepository) -> Self {
+        self.backup_repository = Some(repository);
         self
     }
 }

@@ -17,7 +17,7 @@ use super::storage::is_replicated;
 use super::storage::{self, OpenStore, Opener};
 use super::{ApiListener, Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::Handle;
-use crate::backups::{BackupFolder, BackupTask, Backups, PENDING, VolumeRestore};
+use crate::backups::{BackupFolder, BackupTask, Backups, PENDING, RepositoryService, RestoreQueue, VolumeRestore};
 use crate::certificates::Certificates;
 use crate::core::{Core, CorePorts, custom_loops};
 use crate::functions::Functions;
@@ -178,12 +178,14 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     watch_servers(&mut cluster, &core);
     // Before any pod of this process gets a token.
     Box::pin(cluster.service.agree_on_signatures()).await;
-    let volumes = prepare_volume_restore(&mut cluster, &core).await;
+    let volumes = prepare_volume_restore(&mut cluster, &core, &options).await;
+    let restores = volumes.as_ref().map(|restore| restore.queue.clone());
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
     cluster.loops.extend(volumes.map(|restore| spawn(core.supervisor.once("restore", Box::pin(restore.run())))));
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
+    start_repository(&mut cluster, &core, &options, restores)?;
     start_backups(cluster, &core, &options, &server)
 }
 
@@ -217,13 +219,41 @@ fn watch_servers(cluster: &mut Cluster, core: &Arc<Core>) {
     cluster.loops.push(tokio::spawn(core.supervised("readiness", move |_| Box::pin(conditions.clone().watch()))));
 }
 
-/// Returns the restore of a backup's volumes if any are left, after it has blocked their pods.
-async fn prepare_volume_restore(cluster: &mut Cluster, core: &Core) -> Option<VolumeRestore> {
-    let directory = Some(cluster.data_dir.as_ref()?.dir.path().join(PENDING)).filter(|path| path.exists())?;
-    let task =
-        VolumeRestore { directory, client: core.client(), service: cluster.service.clone(), clock: core.clock.clone() };
+/// Returns the restore of a backup's volumes if any are left or may come, after it has blocked their pods.
+async fn prepare_volume_restore(cluster: &mut Cluster, core: &Core, options: &ClusterBuilder) -> Option<VolumeRestore> {
+    let directory = cluster.data_dir.as_ref()?.dir.path().join(PENDING);
+    let waits_for_more = options.backup_repository.is_some();
+    if !waits_for_more && !directory.exists() {
+        return None;
+    }
+    let task = VolumeRestore {
+        queue: Arc::new(RestoreQueue::new(directory)),
+        waits_for_more,
+        client: core.client(),
+        service: cluster.service.clone(),
+        clock: core.clock.clone(),
+    };
     Box::pin(task.prepare()).await;
     Some(task)
+}
+
+/// Starts to write backups to the repository and to restore from it, if there is one.
+fn start_repository(
+    cluster: &mut Cluster,
+    core: &Arc<Core>,
+    options: &ClusterBuilder,
+    restores: Option<Arc<RestoreQueue>>,
+) -> Result<(), StartError> {
+    let Some(repository) = &options.backup_repository else { return Ok(()) };
+    let (Some(data_dir), Some(restores)) = (&cluster.data_dir, restores) else { return Err(StartError::NoPlace) };
+    let service =
+        RepositoryService::new(repository.clone(), core.clone(), cluster.admin.clone(), data_dir.dir.path(), restores);
+    let service = Arc::new(service);
+    cluster.service.set_backups(service.clone());
+    if let Some(schedule) = options.backups.as_ref().map(|backups| backups.schedule) {
+        cluster.loops.push(spawn(core.supervised("repository", move |_| service.clone().schedule(schedule))));
+    }
+    Ok(())
 }
 
 /// Starts scheduled backups, if configured.

@@ -1,0 +1,187 @@
+//! Gives a claim of a running cluster the files of a backup.
+//!
+//! The claim names its volume before that exists, and a new volume is blocked from its creation on. So no pod gets an empty
+//! directory, wherever the restore is interrupted, and the same request goes on from there.
+
+use super::error::BackupRepositoryError;
+use super::objects::new_metadata;
+use super::protocol::RestoreRequest;
+use super::server::Server;
+use crate::backups::volume_restore::options;
+use std::sync::Arc;
+use steersman_application::client::{ApiError, DeleteOptions, Part, Selection, Write, only};
+use steersman_application::storage::ProvisioningMethod;
+use steersman_domain::ports::Scope;
+use steersman_domain::{
+    DIRECTORY, Key, Kind, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim, Resource as _,
+    StorageClass, Str, Uid, VOLUME_PROTECTION, VOLUMES_DIRECTORY,
+};
+use steersman_driver::api::streams::RESTORING;
+
+/// The beginning of the names of provisioned volumes, before a UID.
+const VOLUME_PREFIX: &str = "pvc-";
+/// The beginnings of the annotations with which a claim was bound to its former volume.
+const BINDING_ANNOTATIONS: [&str; 3] =
+    ["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner"];
+
+/// A claim in a backup, with the volume that it had.
+pub(super) struct SavedClaim<'a> {
+    /// The claim as it is to be created: see [`unbound`].
+    pub(super) claim: PersistentVolumeClaim,
+    pub(super) volume: &'a PersistentVolume,
+}
+
+/// The writes after which a claim has a volume that can be restored.
+pub(super) struct Plan {
+    /// The name of that volume.
+    pub(super) volume: Str,
+    writes: Vec<Write>,
+}
+
+/// Returns a saved claim under a name, without its volume.
+pub(super) fn unbound(saved: &PersistentVolumeClaim, namespace: &str, name: &str) -> PersistentVolumeClaim {
+    let mut claim = saved.clone();
+    claim.metadata = new_metadata(&saved.metadata, namespace);
+    claim.metadata.name = name.into();
+    claim.spec.volume_name = Str::default();
+    for key in saved.metadata.annotations.keys() {
+        if BINDING_ANNOTATIONS.iter().any(|prefix| key.starts_with(*prefix)) {
+            claim.metadata.annotations.remove(key);
+        }
+    }
+    claim
+}
+
+/// Returns an unused name for a provisioned volume.
+pub(super) fn new_volume_name(server: &Server) -> Str {
+    format!("{VOLUME_PREFIX}{}", server.core.entropy.uid()).into()
+}
+
+fn refused(claim: &PersistentVolumeClaim, reason: &str) -> BackupRepositoryError {
+    BackupRepositoryError::Refused(format!("claim {}/{} {reason}", claim.metadata.namespace, claim.metadata.name))
+}
+
+/// Plans the restore of a claim, and changes nothing. Returns `None` if the claim has files that are to stay.
+pub(super) async fn plan(
+    server: &Server,
+    saved: &SavedClaim<'_>,
+    request: &RestoreRequest,
+) -> Result<Option<Plan>, BackupRepositoryError> {
+    let existing = server.find::<PersistentVolumeClaim>(&saved.claim.key()).await?;
+    let mut claim = existing.as_deref().unwrap_or(&saved.claim).clone();
+    if claim.metadata.is_deleting() {
+        return Err(refused(&claim, "is being deleted: restore it when it is gone"));
+    }
+    let mut writes = Vec::new();
+    if claim.spec.volume_name.is_empty() {
+        claim.spec.volume_name = new_volume_name(server);
+        let object = Object::PersistentVolumeClaim(Arc::new(claim.clone()));
+        writes.push(if existing.is_some() { Write::Update(object, Part::Main) } else { Write::Create(object) });
+    } else if let Some(volume) =
+        server.find::<PersistentVolume>(&Key::cluster(Kind::PersistentVolume, &claim.spec.volume_name)).await?
+    {
+        if !request.replace && !volume.metadata.annotations.contains_key(RESTORING) {
+            return Ok(None);
+        }
+        let Some(node) = volume.made_by().filter(|_| volume.is_for(&claim)) else {
+            return Err(refused(&claim, "has no volume that a node has provisioned for it: restore with --as"));
+        };
+        if server.find::<Node>(&Key::cluster(Kind::Node, node)).await?.is_some() {
+            if request.node.as_deref().is_some_and(|wanted| node.as_str() != wanted) {
+                let remedy = "restore it there, or first delete the claim or, if it is lost, that node";
+                return Err(refused(&claim, &format!("is on node {node}: {remedy}")));
+            }
+            return Ok(Some(Plan { volume: claim.spec.volume_name.clone(), writes }));
+        }
+        writes.extend(abandon(&volume, &claim)?);
+    }
+    let node = choose_node(server, request.node.as_deref(), saved.volume).await?;
+    let Some(volume) = blocked_volume(&claim, saved.volume, &node) else {
+        return Err(refused(&claim, "waits for a volume that no node can provision: restore with --as"));
+    };
+    writes.push(Write::Create(Object::PersistentVolume(Arc::new(volume))));
+    Ok(Some(Plan { volume: claim.spec.volume_name.clone(), writes }))
+}
+
+impl Plan {
+    /// Performs the writes. They fail if an object has changed since the plan was made.
+    pub(super) async fn apply(&self, server: &Server) -> Result<(), ApiError> {
+        let client = server.core.host_client();
+        for write in &self.writes {
+            only(client.write(vec![write.clone()], &options()).await)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the writes that remove the volume of a deleted node. Its claim is bound again to the next volume of that name.
+fn abandon(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Vec<Write>, BackupRepositoryError> {
+    let known = [DIRECTORY, VOLUME_PROTECTION];
+    if let Some(other) = volume.metadata.finalizers.iter().find(|finalizer| !known.contains(&finalizer.as_str())) {
+        return Err(refused(claim, &format!("has a volume with the finalizer {other}: delete the claim first")));
+    }
+    let mut released = volume.clone();
+    released.metadata.finalizers.clear();
+    let mut writes = vec![Write::Update(Object::PersistentVolume(Arc::new(released)), Part::Main)];
+    if !volume.metadata.is_deleting() {
+        let options = DeleteOptions { uid: Some(volume.metadata.uid.clone()), ..DeleteOptions::default() };
+        writes.push(Write::Delete(volume.key(), options));
+    }
+    Ok(writes)
+}
+
+/// Returns the node for a new volume: the wanted one, else the former one, else the only one that is ready.
+///
+/// Among several others the user chooses, since only the pods that are yet to come know where they can run.
+async fn choose_node(
+    server: &Server,
+    wanted: Option<&str>,
+    saved: &PersistentVolume,
+) -> Result<Arc<Node>, BackupRepositoryError> {
+    let selection = Selection { scope: Scope::kind(Kind::Node), ..Selection::default() };
+    let page = server.core.client().list(&selection).await?;
+    let mut nodes: Vec<&Arc<Node>> = page.items.iter().filter_map(|stored| stored.typed::<Node>()).collect();
+    nodes.retain(|node| node.is_ready() && node.metadata.annotations.contains_key(VOLUMES_DIRECTORY));
+    let name = wanted.or(saved.made_by().map(Str::as_str)).unwrap_or_default();
+    if let Some(node) = nodes.iter().find(|node| node.metadata.name == name) {
+        return Ok(Arc::clone(node));
+    }
+    match nodes[..] {
+        [] => Err(BackupRepositoryError::Refused("no node with a directory for volumes is ready".into())),
+        [node] if wanted.is_none() => Ok(Arc::clone(node)),
+        _ => {
+            let names: Vec<&str> = nodes.iter().map(|node| node.metadata.name.as_str()).collect();
+            let names = names.join(", ");
+            Err(BackupRepositoryError::Refused(format!(
+                "node {name} is not ready for volumes: set --node to one of {names}"
+            )))
+        }
+    }
+}
+
+/// Returns the volume that a claim names, as the node would provision it, but reserved and closed to pods.
+fn blocked_volume(claim: &PersistentVolumeClaim, saved: &PersistentVolume, node: &Node) -> Option<PersistentVolume> {
+    // The provisioner names a volume after the UID of the claim, which a new claim does not have yet.
+    let mut pattern = PersistentVolumeClaim::default();
+    pattern.metadata.namespace = claim.metadata.namespace.clone();
+    pattern.metadata.name = claim.metadata.name.clone();
+    pattern.metadata.uid = Uid(claim.spec.volume_name.strip_prefix(VOLUME_PREFIX)?.into());
+    pattern.spec.resources = claim.spec.resources.clone();
+    pattern.spec.access_modes = claim.spec.access_modes.clone();
+    pattern.spec.volume_mode = claim.spec.volume_mode.clone();
+    // The class itself may no longer exist.
+    let mut class = StorageClass::default();
+    class.metadata.name = claim.class().into();
+    class.provisioner = LOCAL_PROVISIONER.into();
+    class.reclaim_policy = saved.spec.reclaim_policy.clone();
+    let ProvisioningMethod::Made(mut volume) = ProvisioningMethod::of(&pattern, &class, Some(node))? else {
+        return None;
+    };
+    let reference = volume.spec.claim_ref.as_mut()?;
+    reference.uid = Uid::default();
+    reference.resource_version = Str::default();
+    volume.metadata.annotations.insert(RESTORING, "waiting for its turn".into());
+    // With this finalizer, a cancelled restore leaves a missing directory and not an empty one.
+    volume.metadata.finalizers.push(DIRECTORY.into());
+    Some(*volume)
+}
