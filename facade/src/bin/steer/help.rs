@@ -61,7 +61,7 @@ const OPTIONS: [(&str, &str); 9] = [
     ("Resources", "eviction system-reserved devices metrics usage horizontal rebalance"),
     ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),
     ("Images", "image registry insecure"),
-    ("Storage", "store encryption history event continue backup"),
+    ("Storage", "store encryption history event continue backup restore"),
     ("Sign-in", "token-auth authentication oidc service-account"),
     ("Admission and audit", "admission allowed-unsafe no-host audit max-requests"),
     ("Failures of nodes", "node-restarts node-monitor default-not-ready default-unreachable"),

@@ -20,6 +20,7 @@ mod simulate;
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
 use compat::{demo, kclone, kube9};
+use maintenance::backup::repository_restore;
 use maintenance::{backup, image, state};
 use server::{agent, down, restart, test_cluster, up};
 use std::ffi::OsString;
@@ -85,9 +86,17 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Example(example) => return example::run(*example),
         Command::Kclone(kclone) => return kclone::run(*kclone, Cli::command()),
         Command::Check(check) => check.run(),
-        Command::Up(up) => up::run_up(up.options()?, start),
+        Command::Up(up) => {
+            let options = up.options()?;
+            run_client(repository_restore::before_start(&options.serve))?;
+            up::run_up(options, start)
+        }
         Command::Kube9(kube9) => kube9::run(*kube9),
-        Command::Server(server) => server::run_server(*server, start),
+        Command::Server(server) => {
+            let options = server.options()?;
+            run_client(repository_restore::before_start(&options.serve))?;
+            server::run_server(options, start)
+        }
         Command::Agent(agent) => agent::run_agent(agent.options()?, start),
         Command::Down(down) => run_client(down::run(down)),
         Command::Restart(args) => run_client(restart::run(args, check_line)),

@@ -15,6 +15,7 @@ mod log_file;
 pub(crate) mod network;
 pub(crate) mod notify;
 pub(crate) mod parent;
+pub(crate) mod repository_flags;
 pub(crate) mod restart;
 pub(crate) mod settings;
 pub(crate) mod stop;
@@ -26,7 +27,7 @@ pub(crate) mod up;
 use crate::config::Start;
 use crate::dashboard;
 use clap::Args;
-use settings::Serve;
+use settings::{Serve, ServeOptions};
 use std::process::Stdio;
 use stop::PodShutdown;
 use up::background;
@@ -41,13 +42,31 @@ pub(crate) struct Server {
     serve: Serve,
 }
 
+/// Options of `server`, with defaults applied.
+#[derive(Debug)]
+pub(crate) struct ServerOptions {
+    /// True to run in the background.
+    detach: bool,
+    pub(crate) serve: ServeOptions,
+}
+
+impl Server {
+    /// Applies the defaults.
+    ///
+    /// # Errors
+    /// As [`Serve::options`].
+    pub(crate) fn options(self) -> anyhow::Result<ServerOptions> {
+        Ok(ServerOptions { detach: self.detach, serve: self.serve.options()? })
+    }
+}
+
 /// Runs a server until the first stop signal, then stops it gracefully. A second signal stops it
 /// immediately.
 ///
 /// # Errors
 /// When the address or the data directory is in use.
-pub(crate) fn run_server(server: Server, start: Option<Start>) -> anyhow::Result<()> {
-    let options = server.serve.options()?;
+pub(crate) fn run_server(server: ServerOptions, start: Option<Start>) -> anyhow::Result<()> {
+    let options = server.serve;
     if server.detach && !background::detach_if_background() {
         return background::detach("server", &options.data_dir, Stdio::null());
     }

@@ -49,7 +49,7 @@ pub(super) fn deb(contents: &Contents, needs: &Requirements, version: &str, dir:
     let version = version.replacen('-', "~", 1);
     let control = format!(
         "Package: steersman\nVersion: {version}\nArchitecture: {arch}\nMaintainer: The Steersman developers\n\
-         Installed-Size: {size}\nDepends: {}\nSuggests: uidmap\nSection: admin\nPriority: optional\nDescription: {DESCRIPTION}\n",
+         Installed-Size: {size}\nDepends: {}\nSuggests: restic, uidmap\nSection: admin\nPriority: optional\nDescription: {DESCRIPTION}\n",
         needs.packages()
     );
     write(&tree.join("DEBIAN/control"), control)?;

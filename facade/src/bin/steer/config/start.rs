@@ -34,7 +34,7 @@ const KEPT: [&str; 9] = [
     "node-ip",
 ];
 /// The settings that are not recorded: the place of the record, and what a start does only once.
-const UNRECORDED: [&str; 6] = ["data-dir", "filename", "wait", "strict", "join", "token"];
+const UNRECORDED: [&str; 7] = ["data-dir", "filename", "wait", "strict", "join", "token", "restore"];
 
 /// Settings with their values. A switch has none.
 pub(super) type Flags = BTreeMap<String, Vec<String>>;

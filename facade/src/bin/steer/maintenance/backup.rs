@@ -3,6 +3,8 @@
 mod download;
 mod groups;
 mod node_names;
+mod repository;
+pub(crate) mod repository_restore;
 mod volumes;
 
 use crate::maintenance::state::{StoreOptions, download_state};
@@ -11,7 +13,9 @@ use clap::{Args, Subcommand};
 use download::Source;
 use std::path::{Path, PathBuf};
 use steersman::domain::ports::{Clock as _, SavedSecrets, SavedState};
-use steersman::{BackupFolder, Backups, Cluster, ClusterBuilder, StateFile, Storage, SystemClock, VolumeArchives};
+use steersman::{
+    BackupFolder, Backups, Cluster, ClusterBuilder, Restored, StateFile, Storage, SystemClock, VolumeArchives,
+};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
@@ -29,6 +33,9 @@ pub(crate) enum Backup {
     Prune(Prune),
     /// Restore a stopped cluster from a backup or a saved state; the old state is kept aside
     Restore(Restore),
+    /// Use the restic repository, whose backups are encrypted, incremental, and have the volumes
+    #[command(subcommand, visible_alias = "repo")]
+    Repository(repository::Command),
 }
 
 /// Location of backups.
@@ -99,6 +106,7 @@ pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
         Backup::List(dir) => list(&dir.open()?),
         Backup::Prune(prune) => prune_series(&prune),
         Backup::Restore(restore) => restore_cluster(restore).await,
+        Backup::Repository(command) => Box::pin(repository::run(command)).await,
     }
 }
 
@@ -248,10 +256,20 @@ async fn restore_cluster(
             )
         })?;
     }
+    repository_restore::finish(&data_dir)?;
     let objects = state.objects.len();
     let time = state.time;
     out::println(format!("restored {objects} objects as of {time}; start the server again"))?;
-    if let Some(former) = restored.former {
+    print_former(&restored)?;
+    node_names::keep(&state, &data_dir)?;
+    print_list("after its start, the server copies these volumes to their nodes; their pods wait for that", &included);
+    print_list("the files of these volumes are not included; they stay as they are, or missing", &others);
+    Ok(())
+}
+
+/// Says where the state before a restore remains.
+fn print_former(restored: &Restored) -> anyhow::Result<()> {
+    if let Some(former) = &restored.former {
         out::println(format!("the old state is kept in {former}"))?;
     }
     if !restored.others.is_empty() {
@@ -261,9 +279,6 @@ async fn restore_cluster(
             restored.others.join(", ")
         ))?;
     }
-    node_names::keep(&state, &data_dir)?;
-    print_list("after its start, the server copies these volumes to their nodes; their pods wait for that", &included);
-    print_list("the files of these volumes are not included; they stay as they are, or missing", &others);
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use crate::config::{DashboardAddress, REBALANCE_AFTER};
 use crate::server::acme_flags::AcmeFlags;
 use crate::server::authentication_flags::AuthenticationFlags;
+use crate::server::repository_flags::RepositoryFlags;
 use crate::server::{admission_file, token_file};
 use clap::Args;
 use std::net::{IpAddr, SocketAddr};
@@ -13,8 +14,8 @@ use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
 use steersman::{
-    Autoscaling, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics, Rebalancing, Retention, Settings,
-    Storage, TlsSan,
+    Autoscaling, BackupRepository, BackupRetention, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics,
+    Rebalancing, Retention, Settings, Storage, TlsSan,
 };
 
 /// Storage and network options of a server.
@@ -145,6 +146,14 @@ pub(crate) struct Serve {
     /// Directory of backups. Default: `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
+    #[command(flatten)]
+    repository: RepositoryFlags,
+    /// Backups to keep in the repository: the last ones, and one for each of the last days, weeks and months
+    #[arg(long, value_name = "COUNTS", default_value = "last=5,daily=7,weekly=4,monthly=6")]
+    backup_keep: BackupRetention,
+    /// Start from this backup in the repository, or from `latest`, unless the data directory has a cluster
+    #[arg(long, value_name = "BACKUP")]
+    restore: Option<String>,
 }
 
 fn join_token(text: &str) -> Result<JoinToken, InvalidToken> {
@@ -262,6 +271,9 @@ pub(crate) struct ServeOptions {
     event_ttl: Duration,
     /// Scheduled backups; `None` disables them.
     pub(crate) backups: Option<Backups>,
+    pub(crate) repository: Option<BackupRepository>,
+    /// The backup in the repository that a new data directory starts from.
+    pub(crate) restore: Option<String>,
 }
 
 impl ServeOptions {
@@ -319,6 +331,7 @@ impl ServeOptions {
         let builder = self.acme.settings()?.into_iter().fold(builder, ClusterBuilder::acme);
         let builder = self.history_size.into_iter().fold(builder, ClusterBuilder::history_size);
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
+        let builder = self.repository.iter().cloned().fold(builder, ClusterBuilder::backup_repository);
         let rebalancing = self.rebalance.map(|min_age| {
             let default = Rebalancing::default();
             // A short minimum time also implies a short pause between two moves.
@@ -358,6 +371,14 @@ impl Serve {
     /// When no data directory is set and the environment provides no default.
     pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
         let backups = self.backups()?;
+        let repository = self.repository.repository()?.map(|repository| repository.retention(self.backup_keep));
+        if self.restore.is_some() {
+            anyhow::ensure!(repository.is_some(), "--restore needs --backup-repository");
+            anyhow::ensure!(
+                self.join.is_none(),
+                "--restore starts a cluster and --join enters one: set only one of them"
+            );
+        }
         let audit = self.audit()?;
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
@@ -420,6 +441,8 @@ impl Serve {
             history_size: self.history_size,
             event_ttl: Duration::from_secs(self.event_ttl),
             backups,
+            repository,
+            restore: self.restore,
         })
     }
 }

@@ -1,0 +1,221 @@
+//! `steer backup repository`: the backups in a restic repository. Most commands ask the running server, which has the key.
+
+use super::repository_restore::restore_cluster;
+use crate::maintenance::state::StoreOptions;
+use crate::server::repository_flags::RepositoryFlags;
+use anyhow::{Context as _, anyhow, bail};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use std::io::Write as _;
+use std::path::Path;
+use steersman::{RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, write_whole};
+use steersman_cli::client::{Api, ApiRequest, ClientFlags, has_status};
+use steersman_cli::{local, out};
+
+/// Subcommands of `backup repository`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create the repository, and its key unless that file exists
+    Init(RepositoryFlags),
+    /// Let the server write a backup of all objects and volumes now
+    Save(Save),
+    /// List the backups in the server's repository or, with --backup-repository, in that one
+    #[command(visible_alias = "ls")]
+    List(List),
+    /// Let the server remove the expired backups of each series, and free their space
+    Prune(ClientFlags),
+    /// Restore a claim or a whole namespace into the running cluster
+    Restore(Restore),
+    /// Restore a stopped or a new cluster; the old state is kept aside
+    RestoreCluster(RestoreCluster),
+}
+
+/// Arguments of `backup repository save`.
+#[derive(Debug, Args)]
+pub(crate) struct Save {
+    /// Prefix of the backup's name
+    #[arg(long, value_name = "NAME", default_value = "on-demand", value_parser = NonEmptyStringValueParser::new())]
+    name: String,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Arguments of `backup repository list`.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    /// List the volumes of each backup, with their restic snapshots
+    #[arg(long)]
+    volumes: bool,
+    #[command(flatten)]
+    repository: RepositoryFlags,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Arguments of `backup repository restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// Name of the backup; `latest` is the last one with files of the claim or the namespace
+    #[arg(value_name = "BACKUP", default_value = "latest")]
+    backup: String,
+    /// Namespace in the backup
+    #[arg(short, long, value_name = "NAME")]
+    namespace: String,
+    /// Restore only this claim. Default: all claims, and the objects that the namespace lacks
+    #[arg(long, value_name = "NAME")]
+    claim: Option<String>,
+    /// Restore the claim, or the namespace, under this name
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<String>,
+    /// Node for new volumes. Default: their former node, or the only one that is ready
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Replace the files of claims that exist, and restart their pods; the former files are kept aside
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Arguments of `backup repository restore-cluster`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreCluster {
+    /// Name of the backup
+    #[arg(value_name = "BACKUP", default_value = "latest")]
+    backup: String,
+    #[command(flatten)]
+    repository: RepositoryFlags,
+    #[command(flatten)]
+    place: StoreOptions,
+}
+
+/// Runs `backup repository`.
+///
+/// # Errors
+/// When the repository or the server cannot be reached, or any part of the operation fails.
+pub(super) async fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Init(flags) => init(flags).await,
+        Command::Save(save) => ask(&save.client, &RepositoryRequest::Save(save.name)).await.map(drop),
+        Command::List(arguments) => list(arguments).await,
+        Command::Prune(client) => ask(&client, &RepositoryRequest::Prune).await.map(drop),
+        Command::Restore(arguments) => restore(arguments).await,
+        Command::RestoreCluster(RestoreCluster { backup, repository, place }) => {
+            let repository = repository.or_settings()?;
+            let data_dir = local::data_dir(place.data_dir.clone())?;
+            Box::pin(restore_cluster(&repository, &backup, super::cluster_builder(&place)?, &data_dir)).await?;
+            out::println("start the server again")
+        }
+    }
+}
+
+async fn init(flags: RepositoryFlags) -> anyhow::Result<()> {
+    let repository = flags.or_settings()?;
+    let key_file = repository.key_file();
+    let is_new_key = !key_file.try_exists().with_context(|| key_file.display().to_string())?;
+    if is_new_key {
+        write_key(key_file).with_context(|| format!("cannot write a key to {}", key_file.display()))?;
+    }
+    if let Err(error) = repository.init().await {
+        // The repository may exist already. A key that does not open it must not pass for the one that does.
+        if is_new_key {
+            let _useless_anyway = std::fs::remove_file(key_file);
+        }
+        return Err(error.into());
+    }
+    out::println(format!("created the repository {}", repository.address()))?;
+    out::println(format!(
+        "keep a copy of {} on another machine: nothing can be restored without it",
+        key_file.display()
+    ))
+}
+
+fn write_key(path: &Path) -> anyhow::Result<()> {
+    let mut bytes = [0_u8; 32];
+    getrandom::fill(&mut bytes).map_err(|error| anyhow!("no random numbers: {error}"))?;
+    let key = bytes.map(|byte| format!("{byte:02x}")).concat();
+    Ok(write_whole(path, |file| writeln!(file, "{key}"))?)
+}
+
+async fn list(List { volumes, repository, client }: List) -> anyhow::Result<()> {
+    let backups = match repository.is_set() {
+        true => repository.or_settings()?.list().await?,
+        false => ask(&client, &RepositoryRequest::List).await?,
+    };
+    if backups.is_empty() {
+        return out::println("the repository has no backups");
+    }
+    let rows = if volumes { volume_rows(&backups) } else { backup_rows(&backups) };
+    out::print_escaped(&out::columns(&rows, false))
+}
+
+/// Returns the beginning of an ID, as restic shows it.
+fn short(id: &str) -> String {
+    id.chars().take(8).collect()
+}
+
+fn backup_rows(backups: &[RepositoryBackup]) -> Vec<Vec<String>> {
+    let mut rows = vec![["NAME", "CREATED", "VOLUMES", "CLUSTER", "SNAPSHOT"].map(str::to_owned).to_vec()];
+    for backup in backups {
+        let total = backup.copies.len() + backup.missing.len();
+        let volumes = format!("{}/{total}", total - backup.gaps());
+        rows.push(vec![
+            backup.name.clone(),
+            backup.time.to_string(),
+            volumes,
+            short(&backup.cluster),
+            short(&backup.snapshot),
+        ]);
+    }
+    rows
+}
+
+fn volume_rows(backups: &[RepositoryBackup]) -> Vec<Vec<String>> {
+    const NONE: &str = "<none>";
+    let mut rows = vec![["NAME", "CLAIM", "VOLUME", "SNAPSHOT", "COPIED BY"].map(str::to_owned).to_vec()];
+    for backup in backups {
+        for copy in &backup.copies {
+            let claim = if copy.claim.is_empty() { NONE } else { copy.claim.as_str() };
+            let name = backup.name.clone();
+            rows.push(vec![name, claim.to_owned(), copy.volume.clone(), short(&copy.snapshot), copy.backup.clone()]);
+        }
+        for volume in &backup.missing {
+            rows.push([backup.name.as_str(), "", volume.as_str(), NONE, NONE].map(str::to_owned).to_vec());
+        }
+    }
+    rows
+}
+
+async fn restore(arguments: Restore) -> anyhow::Result<()> {
+    let mut request = RestoreRequest::default();
+    request.backup = arguments.backup;
+    request.namespace = arguments.namespace;
+    request.claim = arguments.claim;
+    request.new_name = arguments.new_name;
+    request.node = arguments.node;
+    request.replace = arguments.replace;
+    ask(&arguments.client, &RepositoryRequest::Restore(request)).await.map(drop)
+}
+
+/// Sends a request to the server, and prints its progress. Returns the backups that the response lists.
+async fn ask(client: &ClientFlags, request: &RepositoryRequest) -> anyhow::Result<Vec<RepositoryBackup>> {
+    let call = ApiRequest::post("/apis/steersman.io/v1/backups", &serde_json::to_value(request)?);
+    let api = Api::new(client)?;
+    let mut lines = api.lines(call).await.map_err(|error| match has_status(&error, 404) {
+        true => anyhow!("the server is too old for a repository: update steer there"),
+        false => error,
+    })?;
+    let mut backups = Vec::new();
+    while let Some(line) = lines.next().await? {
+        match serde_json::from_slice::<RepositoryReply>(&line) {
+            Ok(RepositoryReply::Note(text)) => out::println(text)?,
+            Ok(RepositoryReply::Warning(text)) => out::eprintln(text),
+            Ok(RepositoryReply::Backup(backup)) => backups.push(backup),
+            Ok(RepositoryReply::Done) => return Ok(backups),
+            Ok(RepositoryReply::Failed(reason)) => bail!("{reason}"),
+            // A later server may say more.
+            Ok(_) | Err(_) => {}
+        }
+    }
+    bail!("the server has stopped before the end: repeat the command")
+}
