@@ -12,6 +12,7 @@
 //! - [`search`]: finds texts on disk
 //! - [`prometheus`]: reads the metrics of a cluster
 //! - [`postgres`]: provides databases
+//! - [`s3`]: provides a bucket
 //! - [`disk`]: simulates power failures
 //! - [`agent`] and [`netns`]: add nodes and hosts
 //! - [`wait`]: the only place that waits
@@ -34,6 +35,7 @@ pub mod netns;
 pub mod postgres;
 pub mod process;
 pub mod prometheus;
+pub mod s3;
 pub mod search;
 pub mod steer;
 pub mod style;

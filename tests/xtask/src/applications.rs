@@ -42,7 +42,7 @@ pub(crate) fn applications(options: &[&str]) -> Result<()> {
     let script = root()?.join("tests/conformance/applications.py");
     let tools = tools_dir()?.join("applications");
     let servers = conda::programs("applications/conda", &["traefik=3", "prometheus=2"])?;
-    let seaweedfs = conda::programs("applications/seaweedfs", &["seaweedfs=4"])?;
+    let seaweedfs = conda::seaweedfs()?;
     install_jupyter()?;
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths(

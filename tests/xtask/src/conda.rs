@@ -39,3 +39,12 @@ pub(crate) fn kubernetes() -> Result<PathBuf> {
     programs("control-plane", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl", "curl"])
         .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")
 }
+
+/// Returns the directory with SeaweedFS.
+///
+/// # Errors
+/// When it is not available.
+pub(crate) fn seaweedfs() -> Result<PathBuf> {
+    programs("applications/seaweedfs", &["seaweedfs=4"])
+        .context("SeaweedFS is not available; install micromamba, which fetches it from conda-forge")
+}

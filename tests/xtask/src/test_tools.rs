@@ -3,7 +3,7 @@
 use crate::kubectl::{kubectls, version};
 use crate::packages::{depends, programs, with_libraries};
 use crate::postgres::postgres;
-use crate::{clients, npm, python};
+use crate::{clients, conda, npm, python};
 use anyhow::{Context, Result};
 use std::ffi::OsString;
 
@@ -36,6 +36,9 @@ pub(crate) enum TestTool {
     Prometheus,
     /// The dependencies of our Python package.
     Python,
+    Restic,
+    /// An S3 server.
+    Seaweedfs,
 }
 
 impl TestTool {
@@ -59,6 +62,8 @@ impl TestTool {
             Self::Postgres => ("STEERSMAN_POSTGRES", postgres().with_context(|| unavailable("postgresql"))?.into()),
             Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
             Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML needs pip")?.into()),
+            Self::Restic => ("STEERSMAN_RESTIC", restic()?),
+            Self::Seaweedfs => ("STEERSMAN_SEAWEEDFS", conda::seaweedfs()?.into()),
         };
         Ok(vec![(variable, value)])
     }
@@ -80,6 +85,11 @@ fn faketime() -> Result<OsString> {
 
 fn prometheus() -> Result<OsString> {
     Ok(programs("prometheus", &["prometheus", "promtool"]).with_context(|| unavailable("prometheus"))?.into())
+}
+
+/// Returns the directory of Debian's restic, which is the oldest version that backups work with.
+fn restic() -> Result<OsString> {
+    Ok(programs("restic", &["restic"]).with_context(|| unavailable("restic"))?.into())
 }
 
 fn kubectl_paths() -> Result<OsString> {

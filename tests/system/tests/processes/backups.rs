@@ -1,6 +1,7 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
 mod moments;
+mod repository;
 mod volumes;
 
 use super::TIMEOUT;
