@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout)]
 
 mod applications;
+mod backups;
 mod bench;
 mod binaries;
 mod clients;
@@ -78,6 +79,8 @@ usage: cargo xtask TASK
                     the OpenAPI schemas differ
   bench [--steer FILE] [PART...]
                     measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
+  backups [--megabytes N] [--steer FILE]
+                    as root, measure backups of a database in a repository, and its restore, beside restic alone
   fuzz [--seconds N]
                     give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", options @ ..] => compare::compare(options),
         ["bench", options @ ..] => bench::bench(options),
+        ["backups", options @ ..] => backups::backups(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
