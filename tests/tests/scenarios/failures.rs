@@ -30,7 +30,7 @@ use steersman_application::client::DeleteOptions;
 use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Reader, Subject, examine};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::ports::Change;
-use steersman_domain::{Key, Kind, Object, Stored, Time, spans};
+use steersman_domain::{Key, Kind, Object, Pod, Stored, Time, spans};
 use steersman_driver::api::Api;
 use steersman_kubernetes::{differences, merge_patch, yaml_documents};
 
@@ -300,6 +300,26 @@ fn a_warning_about_the_use_of_a_claim_ends() {
     assert!(report(&warning).starts_with("Warning persistentvolumeclaim/data: figures"));
     assert_eq!(report(&format!("{warning}{}", event("VolumeUsageNormal", "1m"))), "", "the node has ended it");
     assert_eq!(report(&event("VolumeOverRequest", "20m")), "", "the node has not repeated it");
+}
+
+#[test]
+fn the_pods_of_a_clone_run_on_the_node_of_its_source() {
+    let yaml = "
+- {apply: PersistentVolumeClaim/copy, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}},
+   dataSource: {kind: PersistentVolumeClaim, name: data}}}
+- {workload: Pod/test, pod: {volumes: [{name: data, persistentVolumeClaim: {claimName: copy}}]},
+   container: {volumeMounts: [{name: data, mountPath: /data}]}}
+- run: 10s
+- {apply: PersistentVolumeClaim/data, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+- {workload: Pod/db, pod: {nodeName: node-2, volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]},
+   container: {volumeMounts: [{name: data, mountPath: /data}]}}
+- run: 90s
+- why: Pod/test";
+    let played = simulation().run(async |cluster| (play(cluster, yaml).await, cluster.snapshot()));
+    let (findings, snapshot) = played.expect("it runs");
+    assert_eq!(findings, "");
+    let pod = snapshot.get::<Pod>("default", "test").expect("it exists");
+    assert!(pod.is_ready() && pod.spec.node_name == "node-2", "{:?}", pod.status);
 }
 
 const HEALTHY: &str = "
