@@ -42,7 +42,7 @@ impl CsiVolume {
         if self.bound.is_some() { "Persistent" } else { "Ephemeral" }
     }
 
-    /// Returns whether a driver serves such volumes. Any user can write an inline volume, so a driver must ask for those.
+    /// Returns whether a driver serves such volumes. Any user can write an inline volume, so those need consent.
     pub fn is_allowed_by(&self, spec: &DriverSpec) -> bool {
         if spec.lifecycle_modes.is_empty() {
             return self.bound.is_some();

@@ -46,6 +46,9 @@ entity! {
         token_requests: Vec<DriverToken> = "tokenRequests",
         tokens_in_secrets: bool = "serviceAccountTokenInSecrets",
         requires_republish: bool = "requiresRepublish",
+        must_be_registered: bool = "preventPodSchedulingIfMissing",
+        /// The interval at which nodes ask for their limit again; absent: they do not.
+        limit_update_seconds: Option<u64> = "nodeAllocatableUpdatePeriodSeconds",
     }
 
     /// A token of the pod that its driver asks for.

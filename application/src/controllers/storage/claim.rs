@@ -11,11 +11,14 @@ use steersman_domain::csi::{CsiSource, field, set_field};
 use steersman_domain::meta::condition;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Pod, Resource, StorageClass, Str, Time, default_class,
+    PersistentVolumeClaimStatus, Pod, Quantity, Resource, StorageClass, Str, Time, default_class,
 };
 
 /// Maximum number of unsuitable volumes named for a pending claim.
 const MAX_NAMED_VOLUMES: usize = 5;
+
+/// The annotation by which a resizer marks a volume that has grown without its file system.
+const SIZE_OF_FILE_SYSTEM: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
 type Claim = Arc<PersistentVolumeClaim>;
 
@@ -364,6 +367,10 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         capacity: volume.spec.capacity.clone(),
         ..claim.status.clone()
     };
+    if let Some(size) = volume.metadata.annotations.get(SIZE_OF_FILE_SYSTEM).and_then(|size| Quantity::parse(size).ok())
+    {
+        status.capacity.insert("storage", size);
+    }
     let attributes: Str = field(&volume.spec.extra, "volumeAttributesClassName");
     if !attributes.is_empty() {
         set_field(&mut status.extra, "currentVolumeAttributesClassName", &attributes);

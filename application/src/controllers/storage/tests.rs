@@ -77,6 +77,13 @@ fn the_claim_of_a_driver_keeps_its_size_until_its_file_system_has_grown() {
     cluster.edit::<PersistentVolume>("", "v", |volume| _ = volume.spec.capacity.insert("storage", larger));
     cluster.converge(&mut Storage::default());
     assert_eq!(json!(cluster.get::<PersistentVolumeClaim>("d", "c").status.capacity), json!({"storage": "5Gi"}));
+
+    let mut grown = volume("w", json!({"hostPath": null, "csi": {"driver": "d", "volumeHandle": "i"}}));
+    grown.metadata.annotations.insert("volume.alpha.kubernetes.io/pre-resize-capacity", "2Gi".into());
+    cluster.put(grown);
+    cluster.put(claim("next", json!({})));
+    cluster.converge(&mut Storage::default());
+    assert_eq!(json!(cluster.get::<PersistentVolumeClaim>("d", "next").status.capacity), json!({"storage": "2Gi"}));
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! A CSI driver provides a limited number of volumes on a node, which its CSINode states. Source of the rule and
-//! message: kube-scheduler `plugins/nodevolumelimits`.
+//! A CSI driver provides a limited number of volumes on a node, which its CSINode states, and may ask that pods go
+//! only where it has registered. Source of the rules and messages: kube-scheduler `plugins/nodevolumelimits`.
 
 use crate::scheduling::index::volumes::DriverVolume;
 use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, Nodes, PreparedFilter, Reason};
 use std::collections::BTreeSet;
+use steersman_domain::Str;
 
 const MESSAGE: &str = "node(s) exceed max volume count";
 
@@ -42,8 +43,18 @@ struct NeededVolumes<'a> {
     needed: BTreeSet<DriverVolume>,
 }
 
+impl NeededVolumes<'_> {
+    fn missing_driver(&self, node: &NodeInfo) -> Option<&Str> {
+        let mut drivers = self.needed.iter().map(|volume| &volume.driver);
+        drivers.find(|driver| self.nodes.volumes.drivers.is_missing(driver, &node.name))
+    }
+}
+
 impl PreparedFilter for NeededVolumes<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
+        if self.missing_driver(node).is_some() {
+            return false;
+        }
         let volumes = &self.nodes.volumes;
         let Some(limits) = volumes.drivers.limits(&node.name) else { return true };
         let pods = node.pods.iter().filter_map(|slot| self.nodes.pod_in(*slot));
@@ -54,8 +65,11 @@ impl PreparedFilter for NeededVolumes<'_> {
         })
     }
 
-    fn explain(&self, _: &NodeInfo) -> Reason {
-        MESSAGE.into()
+    fn explain(&self, node: &NodeInfo) -> Reason {
+        match self.missing_driver(node) {
+            Some(driver) => format!("{driver} CSI driver is not installed on the node").into(),
+            None => MESSAGE.into(),
+        }
     }
 
     /// Preemption does not choose its victims by their volumes.

@@ -1,5 +1,5 @@
-//! The scheduler's index of CSI drivers: the number of volumes that each can provide on a node, and the room that it has
-//! for new ones.
+//! The scheduler's index of CSI drivers: the number of volumes that each can provide on a node, and the room that it
+//! has for new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::csi::{CsiNodeSpec, DriverSpec, StorageCapacity};
@@ -26,6 +26,10 @@ impl Room {
 pub(crate) struct Drivers {
     /// The limits by node and driver. Nodes without any have no entry.
     limits: BTreeMap<Str, Map<usize>>,
+    /// The names of the drivers on each node.
+    registered: BTreeMap<Str, Vec<Str>>,
+    /// The drivers whose volumes go only to nodes on which they have registered.
+    required: BTreeSet<Str>,
     /// The drivers that publish their capacity.
     with_capacity: BTreeSet<Str>,
     /// By the name of the class, and the key of the object.
@@ -37,11 +41,16 @@ impl Drivers {
     pub(crate) fn apply(&mut self, object: &Object, exists: bool) -> bool {
         let name = &object.meta().name;
         if let Some(spec) = DriverSpec::of(object) {
+            self.required.remove(name);
+            self.required.extend((exists && spec.must_be_registered).then(|| name.clone()));
             self.with_capacity.remove(name);
             self.with_capacity.extend((exists && spec.storage_capacity).then(|| name.clone()));
         } else if let Some(spec) = CsiNodeSpec::of(object) {
             self.limits.remove(name);
-            for driver in spec.drivers.iter().filter(|_| exists) {
+            self.registered.remove(name);
+            let drivers = if exists { spec.drivers } else { Vec::new() };
+            for driver in drivers {
+                self.registered.entry(name.clone()).or_default().push(driver.name.clone());
                 if let Some(count) = driver.allocatable.as_ref().and_then(|limit| limit.count) {
                     let count = usize::try_from(count).unwrap_or(0);
                     self.limits.entry(name.clone()).or_default().insert(driver.name.clone(), count);
@@ -60,9 +69,14 @@ impl Drivers {
         true
     }
 
-    /// Returns whether any node has a limit.
+    /// Returns whether any node has a limit, or any driver is required.
     pub(crate) fn has_limits(&self) -> bool {
-        !self.limits.is_empty()
+        !self.limits.is_empty() || !self.required.is_empty()
+    }
+
+    /// Returns whether a node lacks a driver that must have registered there.
+    pub(crate) fn is_missing(&self, driver: &Str, node: &str) -> bool {
+        self.required.contains(driver) && !self.registered.get(node).is_some_and(|names| names.contains(driver))
     }
 
     /// Returns the limits of a node by driver.

@@ -28,6 +28,18 @@ fn a_node_takes_no_more_volumes_than_its_driver_allows() {
 }
 
 #[test]
+fn a_driver_may_keep_pods_from_the_nodes_that_lack_it() {
+    let mut nodes = cluster(&["n1", "n2"]);
+    let driver = json!({"metadata": {"name": DRIVER}, "spec": {"preventPodSchedulingIfMissing": true}});
+    nodes.apply_driver_object(&CSI_DRIVER.object(driver).unwrap(), true);
+    let reason = place_with_claim(&mut nodes, "a", 1);
+    assert!(reason.contains("2 example.com/disk CSI driver is not installed"), "{reason}");
+    let registered = json!({"metadata": {"name": "n2"}, "spec": {"drivers": [{"name": DRIVER, "nodeID": "id"}]}});
+    nodes.apply_driver_object(&CSI_NODE.object(registered).unwrap(), true);
+    assert_eq!(place_with_claim(&mut nodes, "a", 1), "n2");
+}
+
+#[test]
 fn a_driver_that_publishes_its_capacity_gets_volumes_only_where_they_fit() {
     let mut nodes = cluster(&["n1", "n2"]);
     let capacity = json!({"metadata": {"name": "c", "namespace": "d"}, "storageClassName": "disk",

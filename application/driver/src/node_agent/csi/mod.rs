@@ -18,10 +18,11 @@ pub(super) use error::MountError;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::WriteOptions;
+use steersman_application::client::{ApiError, WriteOptions};
 use steersman_application::csi::{CsiVolume, check_volume_mode, csi_volume};
 use steersman_application::pod::config::Sources;
-use steersman_domain::csi::{Driver, DriverError, KUBELET_DIRECTORY};
+use steersman_domain::csi::{Driver, DriverError, DriverSpec, KUBELET_DIRECTORY};
+use steersman_domain::dynamic::builtin::CSI_DRIVER;
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{Pod, Uid, Volume};
 
@@ -103,6 +104,15 @@ impl CsiNode {
     fn driver(&self, name: &str) -> Result<Arc<Driver>, MountError> {
         let node = &self.shared.config.node_name;
         self.state.driver(name).ok_or_else(|| MountError::Unregistered { driver: name.into(), node: node.clone() })
+    }
+
+    /// Reads the CSIDriver of a driver, which need not have one.
+    async fn spec_of(&self, driver: &Driver) -> Result<DriverSpec, ApiError> {
+        match self.shared.client.get(&CSI_DRIVER.key("", &driver.name)).await {
+            Ok(stored) => Ok(DriverSpec::of(&stored.object).unwrap_or_default()),
+            Err(ApiError::NotFound(_)) => Ok(DriverSpec::default()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Runs a call of the port. A timeout or a panic leaves its outcome unknown.

@@ -15,6 +15,8 @@ use steersman_domain::{Backoff, Str};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which unchanged drivers are compared with the API, where the Node may have been replaced.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum interval at which a driver is asked for its limit again, as in Kubernetes.
+const MIN_LIMIT_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a call of a plugin. Other plugins wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before a socket is tried again. A plugin that was killed leaves its socket behind.
@@ -44,8 +46,9 @@ impl RegistrationError {
 enum Plugin {
     /// `due` is the time of the next attempt, by the monotonic clock.
     Waiting { failures: u32, due: Duration },
-    /// During an update, a driver may have two sockets. The one with the later `since` counts.
-    Registered { driver: Arc<Driver>, since: Duration },
+    /// During an update, a driver may have two sockets. The one with the later `since` counts. `limit_due` is the time
+    /// at which its limit may have to be read again.
+    Registered { driver: Arc<Driver>, since: Duration, limit_due: Duration },
 }
 
 struct Registration {
@@ -62,6 +65,7 @@ pub(in crate::node_agent) async fn run(node: CsiNode) {
     let mut registration = Registration { node, plugins: BTreeMap::new(), reported_at: clock.monotonic() };
     loop {
         Box::pin(registration.follow_sockets()).await;
+        Box::pin(registration.update_limits()).await;
         Box::pin(registration.report()).await;
         if registration.is_idle() {
             state.wake.notified().await;
@@ -89,7 +93,7 @@ impl Registration {
     fn drivers(&self, candidate: Option<&Arc<Driver>>) -> Vec<Arc<Driver>> {
         let mut registered = Vec::new();
         for plugin in self.plugins.values() {
-            if let Plugin::Registered { driver, since } = plugin {
+            if let Plugin::Registered { driver, since, .. } = plugin {
                 registered.push((*since, driver));
             }
         }
@@ -138,7 +142,8 @@ impl Registration {
         let error = match self.register(socket).await {
             Ok(driver) => {
                 tracing::info!(node = %node.shared.config.node_name, driver = %driver.name, "registered a CSI driver");
-                return Plugin::Registered { driver, since: node.shared.clock.monotonic() };
+                let since = node.shared.clock.monotonic();
+                return Plugin::Registered { driver, since, limit_due: since + MIN_LIMIT_INTERVAL };
             }
             Err(error) => error,
         };
@@ -165,6 +170,32 @@ impl Registration {
         report::drivers(node, &drivers).await?;
         node.call(TIMEOUT, node.state.port.answer(socket, None)).await?;
         Ok(driver)
+    }
+
+    /// Reads the limits of the drivers whose CSIDriver asks for that. Other devices of a machine can take their slots.
+    async fn update_limits(&mut self) {
+        let node = &self.node;
+        let mut has_changed = false;
+        for (socket, plugin) in &mut self.plugins {
+            let Plugin::Registered { driver, limit_due, .. } = plugin else { continue };
+            let now = node.shared.clock.monotonic();
+            if now < *limit_due {
+                continue;
+            }
+            let spec = node.spec_of(driver).await.unwrap_or_default();
+            let interval = spec.limit_update_seconds.map(Duration::from_secs);
+            *limit_due = now.saturating_add(interval.unwrap_or(REPORT_INTERVAL).max(MIN_LIMIT_INTERVAL));
+            if interval.is_some()
+                && let Ok(described) = node.call(TIMEOUT, node.state.port.describe(socket)).await
+                && described.max_volumes != driver.max_volumes
+            {
+                Arc::make_mut(driver).max_volumes = described.max_volumes;
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.publish_drivers();
+        }
     }
 
     async fn report(&mut self) {

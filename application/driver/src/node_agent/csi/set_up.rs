@@ -9,7 +9,7 @@ use steersman_application::client::ApiError;
 use steersman_application::csi::{CsiVolume, driver_secrets, names};
 use steersman_application::service_account::{DEFAULT_LIFETIME, TokenRequest};
 use steersman_domain::csi::{Attachment, Driver, DriverError, DriverSpec, MountRequest, Publication, SecretReference};
-use steersman_domain::dynamic::builtin::{CSI_DRIVER, VOLUME_ATTACHMENT};
+use steersman_domain::dynamic::builtin::VOLUME_ATTACHMENT;
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{Map, Pod, Secret, Str};
 
@@ -26,11 +26,7 @@ pub(super) struct Published {
 /// Makes a volume usable for its pod.
 pub(super) async fn run(node: &CsiNode, mount: &Mount, pod: &Pod, volume: &CsiVolume) -> Result<Published, MountError> {
     let driver = node.driver(&volume.source.driver)?;
-    let spec = match node.shared.client.get(&CSI_DRIVER.key("", &driver.name)).await {
-        Ok(stored) => DriverSpec::of(&stored.object).unwrap_or_default(),
-        Err(ApiError::NotFound(_)) => DriverSpec::default(),
-        Err(error) => return Err(error.into()),
-    };
+    let spec = node.spec_of(&driver).await?;
     if !volume.is_allowed_by(&spec) {
         return Err(MountError::Lifecycle { driver: driver.name.clone(), mode: volume.lifecycle_mode() });
     }

@@ -111,6 +111,16 @@ async fn a_driver_is_announced_while_it_has_a_socket() {
 }
 
 #[tokio::test]
+async fn a_limit_is_read_again_only_if_the_driver_asks_for_that() {
+    for (seconds, expected) in [(json!(10), json!({"count": 4})), (Value::Null, Value::Null)] {
+        let (fixture, driver) = with_driver(json!({"nodeAllocatableUpdatePeriodSeconds": seconds})).await;
+        driver.state().max_volumes = 4;
+        pass(&fixture, 12).await;
+        assert_eq!(read(&fixture, &CSI_NODE.key("", "n1"))["spec"]["drivers"][0]["allocatable"], expected);
+    }
+}
+
+#[tokio::test]
 async fn a_volume_is_staged_for_its_first_pod_and_unstaged_after_its_last() {
     let (fixture, driver) = without_attachments().await;
     start(&fixture, "p").await;

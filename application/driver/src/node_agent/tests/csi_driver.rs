@@ -13,6 +13,7 @@ use steersman_domain::{Map, Str};
 #[derive(Default)]
 pub(super) struct DriverState {
     pub(super) is_absent: bool,
+    pub(super) max_volumes: i64,
     pub(super) topology: Map<Str>,
     /// The error of each call with this name. The call has its effect unless the error is final.
     pub(super) failures: BTreeMap<&'static str, DriverError>,
@@ -71,10 +72,12 @@ impl VolumeDrivers for ScriptedDriver {
     }
 
     async fn describe(&self, _: &RegistrationSocket) -> Result<Driver, DriverError> {
+        let state = self.state();
         Ok(Driver {
             name: "d".into(),
             node_id: "id".into(),
-            topology: self.state().topology.clone(),
+            max_volumes: state.max_volumes,
+            topology: state.topology.clone(),
             capabilities: [Capability::Stage, Capability::Expand, Capability::Usage].into(),
             ..Driver::default()
         })

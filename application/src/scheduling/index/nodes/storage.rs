@@ -42,8 +42,8 @@ impl Nodes {
         self.storage_changed(true);
     }
 
-    /// Records a CSIDriver, a CSINode or a CSIStorageCapacity, or its deletion, and ignores other objects. Returns whether
-    /// an unschedulable pod might fit now.
+    /// Records a CSIDriver, a CSINode or a CSIStorageCapacity, or its deletion, and ignores other objects. Returns
+    /// whether an unschedulable pod might fit now.
     #[doc(hidden)]
     pub fn apply_driver_object(&mut self, object: &Object, exists: bool) -> bool {
         let is_relevant = self.volumes.drivers.apply(object, exists);
