@@ -18,6 +18,7 @@ ADDRESSES = ("192.0.2.1", "192.0.2.2")
 # Seconds for a start or a stop: far more than a debug build needs on a busy machine.
 TIMEOUT = 180
 NOBODY = 65534
+HOST_PROGRAMS = "/var/lib/host"
 
 Word = str | Path
 
@@ -41,10 +42,15 @@ class Host:
         resolver = self.directory / "resolv.conf"
         resolver.write_text(f"nameserver {ADDRESSES[0]}\n")
         self.run("mount", "--bind", resolver, "/etc/resolv.conf")
-        # Tests write there through `hostPath` volumes, and nodes link their logs.
-        for shared in ("/tmp", "/var/log"):
+        # Tests write there through `hostPath` volumes, and nodes link their logs and the kubelet's directory.
+        for shared in ("/tmp", "/var/lib", "/var/log"):
             if not self.directory.resolve().is_relative_to(shared):
                 self.run("mount", "--types=tmpfs", "tmpfs", shared)
+        # The suite looks for a host by process 1 and by the kubelet's process. Its images ask this program instead.
+        pidof = self.directory / "pidof"
+        pidof.write_text(f"#!/bin/sh\necho {self.holder.pid}\n")
+        if not self.directory.resolve().is_relative_to("/var/lib"):
+            self.run("install", "-D", pidof.resolve(), f"{HOST_PROGRAMS}/pidof")
 
     def command(self, *words: Word) -> list[Word]:
         return ["nsenter", f"--target={self.holder.pid}", "--net", "--mount", "--uts", *words]

@@ -10,6 +10,7 @@ import tempfile
 from collections import defaultdict
 from pathlib import Path
 
+from cluster import HOST_PROGRAMS
 from oci import Entry, Layer, Registry, layer
 
 E2E = "e2e-test-images/"
@@ -39,6 +40,13 @@ int main() {
     signal(SIGCHLD, SIG_IGN);
     for (;;) pause();
 }
+"""
+# Tests run commands on their host with `nsenter --mount=/rootfs/proc/1/ns/mnt`, which here would be the real machine.
+NSENTER = f"""#!/bin/sh
+set -e
+host=$(/rootfs{HOST_PROGRAMS}/pidof)
+shift
+PATH={HOST_PROGRAMS}:$PATH exec /usr/libexec/nsenter "--mount=/rootfs/proc/$host/ns/mnt" "$@"
 """
 HTTPD_MODULES = {name: f"usr/lib/apache2/modules/mod_{name}.so" for name in ("mpm_event", "authz_core", "dir")}
 HTTPD_SETTINGS = """
@@ -148,6 +156,8 @@ def write_agnhost(registry: SuiteRegistry, root: Path, built: Path, sources: Pat
     user = "user-defined-in-image"
     files = {
         **{name: file(sources / "agnhost/porter" / name, 0o644) for name in ("localhost.crt", "localhost.key")},
+        **programs(root, "usr/libexec/nsenter=usr/bin/nsenter"),
+        "usr/local/bin/nsenter": Entry(NSENTER.encode()),
         "agnhost": file(built / "agnhost"),
         "agnhost-2": Entry(link="agnhost"),
         "uploads": Entry(),

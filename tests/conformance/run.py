@@ -8,6 +8,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+import drivers
 import images
 import specs
 from cluster import REGISTRY, Cluster, SimulatedCluster, prepare
@@ -27,7 +28,7 @@ REPOSITORIES = {
     "invalidRegistry": "/absent",
     "privateRegistry": "/absent",
     "promoterE2eRegistry": "/e2e-test-images",
-    "sigStorageRegistry": "/absent",
+    "sigStorageRegistry": "/sig-storage",
 }
 
 
@@ -36,7 +37,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
     parser.add_argument("--pod-network", choices=("shim", "routed"), default="routed", help="as for steer")
     parser.add_argument("--test-cluster", action="store_true", help="test steer test-cluster, by the list simulated")
-    parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
+    parser.add_argument("--list", action="append", help="conformance (default), node, csi, …; can be repeated")
     parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
     parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")
     parser.add_argument("--kubernetes-version", required=True, help="of the suite; the default is the latest")
@@ -83,8 +84,12 @@ def report(shares: dict[Path, list[str]]) -> bool:
         file = directory / "report.json"
         results = {spec.name: spec for spec in specs.read(file)} if file.exists() else {}
         for name in names:
-            total[specs.group(name)] += 1
             result = results.get(name)
+            # The suite has each of these tests for every driver, and finds out while it runs whether one applies.
+            if result and result.state == "skipped" and "[Driver:" in name and result.failure:
+                print(f"{name}\n    not counted: {result.failure}")
+                continue
+            total[specs.group(name)] += 1
             if result and result.state == "passed":
                 passed[specs.group(name)] += 1
             else:
@@ -98,11 +103,19 @@ def report(shares: dict[Path, list[str]]) -> bool:
 
 def main() -> None:
     options = arguments()
+    has_drivers = "csi" in (options.list or [])
+    if has_drivers and (options.test_cluster or options.hosts != 2):
+        sys.exit("the list csi needs --hosts 2: a host has only one /var/lib/kubelet")
     prepare(options.output)
     names = select(options)
     registry = options.output / "registry"
     module = Path(__file__).with_name("kubernetes") / options.kubernetes_version
     images.write_all(options.tools / "sysroot", options.programs, module, registry)
+    built = options.tools / "csi"
+    if has_drivers:
+        drivers.build(built)
+        suite_registry = images.SuiteRegistry(registry, options.programs / "e2e.test")
+        drivers.write_images(suite_registry, options.tools / "sysroot", built)
 
     serial = [name for name in names if "[Serial]" in name]
     shares = {options.output / f"serial-{index}": serial[index::SERIAL_CLUSTERS] for index in range(SERIAL_CLUSTERS)}
@@ -117,6 +130,8 @@ def main() -> None:
                 if options.test_cluster
                 else Cluster(stack, directory, options, registry, flags=FLAGS)
             )
+            if has_drivers:
+                drivers.start_snapshot_controller(cluster.first, built)
             processes = 1 if share[0] in serial else options.processes
             runs.append(start_tests(cluster, share, processes, options.programs))
         for run in runs:

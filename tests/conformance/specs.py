@@ -12,10 +12,14 @@ TAGS = r"\[(Feature:|FeatureGate:|Flaky|Disruptive|Serial|Slow|Driver:|Provider:
 NAMES = r"kube-proxy|KubeProxy|SCTP|NFS|ExternalIP when|GlusterFS"
 # and those that run commands on the host, need images without a stand-in, or scrape components of Kubernetes.
 FILES = (
-    r"^(dra|windows|instrumentation|cloud)/|csimock/|volumes-local|host_path_type|volume_metrics|flexvolume"
-    r"|local_volume|volume_provisioning|^node/(mount_propagation|kubelet|apparmor|crictl|ssh)\.go|node_authn"
+    r"^(dra|windows|instrumentation|cloud)/|volumes-local|host_path_type|volume_metrics|flexvolume"
+    r"|local_volume|volume_provisioning|^node/(kubelet|apparmor|crictl|ssh)\.go|node_authn"
     r"|dns_configmap"
 )
+# The list `csi` has the tests of the mock and host-path drivers, and of mount propagation. It admits these tags,
+CSI_TAGS = r"\[(Driver: csi-hostpath|Feature:VolumeSnapshotDataSource|Slow|Serial)\]"
+# and leaves out the tests that need block devices, a populator or the metrics of a sidecar, and those of performance.
+CSI_NAMES = r"block volmode|different volume mode|any volume data source|Controller metrics|stress|performance"
 NEEDS_IMAGES = Path(__file__).with_name("needs_images.txt")
 
 
@@ -57,6 +61,9 @@ def list_of(spec: Spec) -> str | None:
     """Returns the main list that has a test, if any."""
     if "[Conformance]" in spec.name:
         return "conformance"
+    if "[Driver: csi-hostpath]" in spec.name or re.search("csimock/|mount_propagation", spec.file):
+        is_left_out = re.search(TAGS, re.sub(CSI_TAGS, "", spec.name)) or re.search(CSI_NAMES, spec.name)
+        return None if is_left_out else "csi"
     if re.search(NAMES, spec.name) or re.search(FILES, spec.file):
         return None
     if "netpol/network_policy.go" in spec.file:
