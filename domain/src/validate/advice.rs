@@ -2,11 +2,15 @@
 //! they exist (`pkg/api/pod/warnings.go`).
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
-use crate::{Container, KubernetesVersion, Map, Object, PodSpec, Quantity};
+use crate::volume_settings::{Setting, local_parameters};
+use crate::{Container, KubernetesVersion, Map, Object, PodSpec, Quantity, StorageClass};
 use std::collections::BTreeMap;
 
 /// Returns probable mistakes in an object with their paths; usually empty.
 pub fn advice(object: &Object) -> Vec<String> {
+    if let Object::StorageClass(class) = object {
+        return unknown_parameters(class);
+    }
     let Some((path, spec)) = object.pod_spec() else { return Vec::from_iter(super::builtin::warning(object)) };
     let mut found = Vec::new();
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
@@ -16,6 +20,14 @@ pub fn advice(object: &Object) -> Vec<String> {
     }
     check_key_types(spec, path, &mut found);
     found
+}
+
+/// Warns of the parameters that a local class does not know, since a misspelt `standby` protects nothing.
+fn unknown_parameters(class: &StorageClass) -> Vec<String> {
+    let known = Setting::ALL.map(Setting::parameter);
+    let parameters = local_parameters(class);
+    let unknown = parameters.keys().filter(|name| !known.contains(&name.as_str()));
+    unknown.map(|name| format!("parameters[{name}] has no effect: the known ones are {}", known.join(", "))).collect()
 }
 
 fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
@@ -122,6 +134,17 @@ mod tests {
         let path = "spec.template.spec.containers[0].resources.limits[memory]";
         let words = "is 0.512 bytes, since m means thousandths: did you mean \"512M\"?";
         assert_eq!(of(limits), [format!("{path}: \"512m\" {words}")]);
+    }
+
+    #[test]
+    fn a_misspelt_parameter_of_a_local_class_causes_a_warning() {
+        let of = |provisioner: &str| {
+            let class = json!({"provisioner": provisioner, "parameters": {"standBy": "5m", "maxPause": "1s"}});
+            advice(&Object::from_value(Kind::StorageClass, class).expect("decodes"))
+        };
+        let expected = "parameters[standBy] has no effect: the known ones are standby, maxPause, onNodeLoss, maxLoss";
+        assert_eq!(of("steersman.io/local"), [expected]);
+        assert!(of("example.com/disk").is_empty());
     }
 
     #[test]

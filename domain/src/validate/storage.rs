@@ -2,6 +2,7 @@
 
 use super::path::{Errors, Path};
 use super::{meta, pod};
+use crate::volume_copies::is_handover;
 use crate::volume_settings::{Setting, VolumeSettings, local_parameters};
 use crate::{
     Map, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, Quantity, StorageClass, Str, names,
@@ -72,6 +73,7 @@ fn source(volume: &PersistentVolume, path: &Path<'_>, errors: &mut Errors) {
 /// Validates changes to a volume.
 pub(super) fn update_volume(new: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
     let root = Path::root();
+    let may_move = is_handover(new, old);
     let new = &new.spec;
     let old = &old.spec;
     let path = root.field("spec");
@@ -80,11 +82,11 @@ pub(super) fn update_volume(new: &PersistentVolume, old: &PersistentVolume, erro
         NO_SOURCES.iter().for_each(|field| carried.remove(field));
         (spec.host_path.clone(), spec.local.clone(), carried)
     };
-    if sources(new) != sources(old) {
+    if sources(new) != sources(old) && !may_move {
         errors.forbidden(&path, IMMUTABLE_SOURCE);
     }
     errors.immutable(&path.field("volumeMode"), new.volume_mode.as_str(), new.volume_mode == old.volume_mode);
-    let same = old.node_affinity.is_none() || new.node_affinity == old.node_affinity;
+    let same = may_move || old.node_affinity.is_none() || new.node_affinity == old.node_affinity;
     errors.immutable(&path.field("nodeAffinity"), "", same);
 }
 

@@ -41,6 +41,29 @@ fn volumes() {
 }
 
 #[test]
+fn a_volume_changes_its_path_only_with_its_handover() {
+    let volume = |node: &str, stage: &str| {
+        let copies = json!({"stage": stage, "standby": {"node": "b"}}).to_string();
+        let annotations =
+            json!({"pv.kubernetes.io/provisioned-by": "steersman.io/local", "steersman.io/copies": copies});
+        json!({"metadata": {"labels": {"steersman.io/node": node}, "annotations": annotations},
+            "spec": {"hostPath": {"path": format!("/{node}")}}})
+    };
+    let refused = Some("spec: Forbidden: spec.persist");
+    for (stage, node, expected) in [("Moved", "b", None), ("Activating", "b", refused), ("Moved", "c", refused)] {
+        check_update(Kind::PersistentVolume, volume("a", stage), volume(node, "Settled"), expected);
+    }
+}
+
+#[test]
+fn settings_of_local_volumes() {
+    let annotated = json!({"metadata": {"annotations": {"steersman.io/standby": "yes"}}});
+    assert_invalid(Kind::PersistentVolumeClaim, annotated, "metadata.annotations[steersman.io/standby]: Invalid value");
+    let class = json!({"provisioner": "steersman.io/local", "parameters": {"onNodeLoss": "move"}});
+    assert_invalid(Kind::StorageClass, class, "parameters[onNodeLoss]: Invalid value");
+}
+
+#[test]
 fn claims() {
     for (spec, expected) in [
         (json!({"accessModes": null}), "spec.accessModes: Required value"),

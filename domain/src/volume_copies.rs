@@ -1,0 +1,284 @@
+//! The record of a local volume's copies on other nodes, and of its way to another node. It is an annotation of the
+//! volume that only the leader writes. Users ask for a move or a promotion by annotations of their own.
+
+use crate::{PersistentVolume, Str, Time};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The annotation with the [`Copies`], and the finalizer that keeps a volume until those on other nodes are removed.
+pub const COPIES: &str = "steersman.io/copies";
+/// The annotation that asks for a move to the node that it names. The controller removes it in the end.
+pub const MOVE_TO: &str = "steersman.io/move-to";
+/// The annotation that asks for a promotion of the standby. The controller removes it in the end.
+pub const PROMOTE: &str = "steersman.io/promote";
+/// The value of [`PROMOTE`] that also accepts standbys of one pod that show different moments.
+pub const MIXED_MOMENTS: &str = "mixed-moments";
+/// The annotation that keeps the pods of a volume from starting until its files are restored.
+pub const RESTORING: &str = "steersman.io/restoring";
+/// The condition of a claim with a standby. Its `lastProbeTime` is the moment that the standby shows.
+pub const STANDBY_CONDITION: &str = "Standby";
+/// Number of failures in a row at which a move or a promotion is given up. A change of leader causes at most one.
+pub const MAX_FAILURES: u8 = 3;
+
+/// The progress of a volume on its way to the node of its standby.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Stage {
+    /// The volume stays on its node.
+    #[default]
+    Settled,
+    /// A round copies it while its pods run.
+    Copying,
+    /// Its pods are evicted.
+    Stopping,
+    /// A round copies it while no pod can start.
+    LastRound,
+    /// The standby has all data, and its node turns it into the volume's directory.
+    Activating,
+    /// The same without a last round, since the volume is lost.
+    Promoting,
+    /// The controller gives the volume to that node, after [`Stage::Activating`].
+    Moved,
+    /// The same after [`Stage::Promoting`].
+    Promoted,
+}
+
+impl Stage {
+    /// Returns whether the scheduler lets the volume's pods wait.
+    pub fn holds_scheduling(self) -> bool {
+        self >= Stage::Stopping
+    }
+
+    /// Returns whether the volume's node gives it to no further pod.
+    pub fn is_sealed(self) -> bool {
+        self >= Stage::LastRound
+    }
+
+    /// Returns whether the other node has the volume's directory, so that there is no way back.
+    pub fn has_arrived(self) -> bool {
+        self >= Stage::Moved
+    }
+}
+
+/// The causes of a failure that decisions tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureKind {
+    /// The volume's node responds, but has lost the directory.
+    Missing,
+    /// The files could be copied, but not within a pause.
+    Pause,
+    /// The standbys of one pod show different moments.
+    MixedMoments,
+    /// Any other cause, such as a node that does not respond or a full disk.
+    #[serde(other)]
+    Other,
+}
+
+/// The failure of a round, or of another task of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// Its cause.
+    pub kind: FailureKind,
+    /// Its description.
+    pub message: String,
+}
+
+impl Failure {
+    /// Creates a failure of the kind [`FailureKind::Other`].
+    pub fn other(message: impl ToString) -> Self {
+        Failure { kind: FailureKind::Other, message: message.to_string() }
+    }
+}
+
+/// A standby on another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StandbyRecord {
+    /// Its node.
+    pub node: Str,
+    /// The standby shows this moment or a later one. Without a moment, it must not be promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub taken_at: Option<Time>,
+    /// True if the volume's pods could not run on that node when it was chosen.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unfit: bool,
+    /// The failure of the last attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
+    /// Failures in a row within this step, up to [`MAX_FAILURES`].
+    pub failures: u8,
+}
+
+/// A change that a node still has to make to its files of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Cleanup {
+    /// The volume has moved away, and its former directory becomes the standby, which shows this moment.
+    Demote(Time),
+    /// The volume has moved away, and needs no standby.
+    RemoveDirectory,
+    /// The standby on the node is no longer needed.
+    RemoveStandby,
+}
+
+/// A cleanup with its node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Leftover {
+    /// The node.
+    pub node: Str,
+    /// Its task.
+    pub cleanup: Cleanup,
+}
+
+/// The end of a move or a promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Ending {
+    /// False if it was refused or given up.
+    pub has_succeeded: bool,
+    /// Its description.
+    pub message: String,
+}
+
+/// The copies of a volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Copies {
+    /// Number of times that the volume has changed its node. A standby refuses the rounds of a lower generation.
+    pub generation: u64,
+    /// Identifies the present stage, standby and group. Nodes refuse the commands of another step, and their results
+    /// are not recorded. [`Copies::write_to`] sets it.
+    pub step: u64,
+    /// The present stage.
+    pub stage: Stage,
+    /// The volumes of the node that share pods with this one, and this one, in order. They move together, and one round
+    /// covers their standbys.
+    pub group: Vec<Str>,
+    /// Interval between rounds; `None`: a standby serves only one move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interval_millis: Option<u64>,
+    /// Longest pause of a round.
+    pub max_pause_millis: u64,
+    /// The standby, which is also the target of a move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyRecord>,
+    /// The former standby, which stays until the present one shows a moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous: Option<StandbyRecord>,
+    /// Pending cleanups. Each node does its own in this order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leftovers: Vec<Leftover>,
+    /// The reason why the volume does not get its standby, or does not move on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
+    /// Time of the last change of node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_at: Option<Time>,
+    /// The end of the last move or promotion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ending: Option<Ending>,
+}
+
+impl Copies {
+    /// Returns the record of a volume, if it has one.
+    pub fn of(volume: &PersistentVolume) -> Option<Self> {
+        serde_json::from_str(volume.metadata.annotations.get(COPIES)?).ok()
+    }
+
+    /// Returns the stage of a volume.
+    pub fn stage_of(volume: &PersistentVolume) -> Stage {
+        Copies::of(volume).map_or(Stage::Settled, |copies| copies.stage)
+    }
+
+    /// Puts the record into a volume that was read from the store, and sets or removes the finalizer. A new step gets the
+    /// revision of the volume as its number, which no earlier step had.
+    pub fn write_to(mut self, volume: &mut PersistentVolume) {
+        let old = Copies::of(volume).unwrap_or_default();
+        if self.stage != old.stage || self.group != old.group || self.standby_node() != old.standby_node() {
+            self.step = volume.metadata.resource_version.0;
+            if let Some(standby) = &mut self.standby {
+                standby.failures = 0;
+            }
+        }
+        let meta = &mut volume.metadata;
+        if self.standby.is_none() && self.previous.is_none() && self.leftovers.is_empty() {
+            meta.finalizers.retain(|finalizer| finalizer != COPIES);
+        } else if !meta.has_finalizer(COPIES) && !meta.is_deleting() {
+            meta.finalizers.push(COPIES.into());
+        }
+        let json = serde_json::to_string(&self).expect("the record has no map, so JSON can express it");
+        meta.annotations.insert(COPIES, json.into());
+    }
+
+    /// Returns the interval between rounds, if the volume keeps a standby.
+    pub fn interval(&self) -> Option<Duration> {
+        self.interval_millis.map(Duration::from_millis)
+    }
+
+    /// Returns the node of the standby.
+    pub fn standby_node(&self) -> Option<&Str> {
+        self.standby.as_ref().map(|standby| &standby.node)
+    }
+
+    /// Returns the moment that the standby shows.
+    pub fn taken_at(&self) -> Option<Time> {
+        self.standby.as_ref()?.taken_at
+    }
+
+    /// Returns the failure of the last round or activation.
+    pub fn failure(&self) -> Option<&Failure> {
+        self.standby.as_ref()?.failure.as_ref()
+    }
+
+    /// Returns whether the volume's node has reported that the directory is gone.
+    pub fn is_missing(&self) -> bool {
+        self.failure().is_some_and(|failure| failure.kind == FailureKind::Missing)
+    }
+
+    /// Returns the next cleanup of a node.
+    pub fn next_leftover(&self, node: &str) -> Option<&Leftover> {
+        self.leftovers.iter().find(|leftover| leftover.node == node)
+    }
+
+    /// Returns whether a node has the standby or a cleanup, and so may read the volume.
+    pub fn involves(&self, node: &str) -> bool {
+        self.standby_node().is_some_and(|standby| standby == node) || self.next_leftover(node).is_some()
+    }
+}
+
+/// Returns whether an update gives a volume to the node that has activated its standby.
+pub(crate) fn is_handover(new: &PersistentVolume, old: &PersistentVolume) -> bool {
+    let Some(copies) = Copies::of(old) else { return false };
+    copies.stage.has_arrived() && new.made_by().is_some() && new.made_by() == copies.standby_node()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Revision;
+
+    fn written(copies: Copies, volume: &mut PersistentVolume, revision: u64) -> Copies {
+        volume.metadata.resource_version = Revision(revision);
+        copies.write_to(volume);
+        Copies::of(volume).expect("a record")
+    }
+
+    #[test]
+    fn a_step_lasts_as_long_as_its_stage_and_its_standby() {
+        let mut volume = PersistentVolume::default();
+        let standby = StandbyRecord { node: "b".into(), ..StandbyRecord::default() };
+        let first = written(Copies { standby: Some(standby.clone()), ..Copies::default() }, &mut volume, 5);
+        assert_eq!(first.step, 5);
+        assert!(volume.metadata.has_finalizer(COPIES));
+
+        let failing = StandbyRecord { failures: 2, failure: Some(Failure::other("full")), ..standby };
+        let second = written(Copies { standby: Some(failing.clone()), ..first }, &mut volume, 6);
+        assert_eq!((second.step, &second.standby), (5, &Some(failing)));
+
+        let third = written(Copies { stage: Stage::LastRound, ..second }, &mut volume, 7);
+        assert_eq!((third.step, third.standby.as_ref().map(|standby| standby.failures)), (7, Some(0)));
+
+        assert_eq!(written(Copies { standby: None, ..third }, &mut volume, 8).step, 8);
+        assert!(!volume.metadata.has_finalizer(COPIES));
+    }
+}
