@@ -60,4 +60,6 @@ pub mod service_account;
 pub mod snapshot;
 pub mod storage;
 #[doc(hidden)]
+pub mod volume_jobs;
+#[doc(hidden)]
 pub mod wall_clock;

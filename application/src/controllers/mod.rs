@@ -29,6 +29,7 @@ pub mod storage;
 #[cfg_attr(not(test), allow(dead_code))]
 #[doc(hidden)]
 pub mod testing;
+mod volume_moves;
 pub mod workloads;
 
 use crate::healing::NodeFinder;
@@ -94,6 +95,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Bounded(Jobs::default())),
         Box::new(Bounded(disruption::Disruptions)),
         Box::new(storage::Storage::default()),
+        Box::new(volume_moves::VolumeMoves::new(&runtime)),
         Box::new(Bounded(EphemeralVolumes)),
         Box::new(storage::attachments::Attachments),
         Box::new(Bounded(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported))),

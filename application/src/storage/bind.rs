@@ -74,14 +74,9 @@ pub fn is_possible(claim: &PersistentVolumeClaim, class: &StorageClass, node: &N
 /// Returns a volume for a new directory on a node. Its name is derived from the claim, so that it
 /// is never created twice.
 fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node) -> Option<PersistentVolume> {
-    let root = node.metadata.annotations.get(VOLUMES_DIRECTORY)?;
     let mut volume = PersistentVolume::default();
-    let name = format!("pvc-{}", claim.metadata.uid);
-    volume.spec.local =
-        Some(LocalVolumeSource { path: format!("{root}/{name}").into(), ..LocalVolumeSource::default() });
-    volume.metadata.name = name.into();
+    volume.metadata.name = format!("pvc-{}", claim.metadata.uid).into();
     volume.metadata.generate_name = "pvc-".into();
-    volume.metadata.labels.insert(VOLUME_NODE, node.metadata.name.clone());
     volume.metadata.annotations.insert(PROVISIONED_BY, LOCAL_PROVISIONER.into());
     volume.metadata.annotations.insert(BOUND_BY_CONTROLLER, "yes".into());
     volume.spec.capacity = claim.spec.resources.requests.clone();
@@ -91,6 +86,16 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
         if class.reclaim_policy.is_empty() { "Delete".into() } else { class.reclaim_policy.clone() };
     volume.spec.storage_class_name = class.metadata.name.clone();
     volume.spec.volume_mode = "Filesystem".into();
+    relocated(&volume, node)
+}
+
+/// Returns a local volume with its directory on this node; `None`: the node has no directory for volumes.
+pub(crate) fn relocated(volume: &PersistentVolume, node: &Node) -> Option<PersistentVolume> {
+    let root = node.metadata.annotations.get(VOLUMES_DIRECTORY)?;
+    let mut volume = volume.clone();
+    let path = format!("{root}/{}", volume.metadata.name).into();
+    volume.spec.local = Some(LocalVolumeSource { path, ..LocalVolumeSource::default() });
+    volume.metadata.labels.insert(VOLUME_NODE, node.metadata.name.clone());
     let required = Some(NodeSelector { node_selector_terms: vec![node_term(node)], ..NodeSelector::default() });
     volume.spec.node_affinity = Some(VolumeNodeAffinity { required, ..VolumeNodeAffinity::default() });
     Some(volume)

@@ -12,7 +12,7 @@ pub use bind::ProvisioningMethod as Means;
 #[doc(hidden)]
 pub use bind::release_volume as let_go;
 pub use bind::{ProvisioningMethod, bound, is_possible, is_settled, release_volume, taken};
-pub(crate) use bind::{SELECTED_NODE, cloned_volume};
+pub(crate) use bind::{SELECTED_NODE, cloned_volume, relocated};
 pub use choice::MatchingVolumes;
 #[doc(hidden)]
 pub use choice::MatchingVolumes as Suitable;

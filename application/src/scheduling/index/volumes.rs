@@ -12,6 +12,7 @@ use crate::storage::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::csi::CsiSource;
+use steersman_domain::volume_copies::Copies;
 use steersman_domain::{Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass, Str};
 
 /// The reason of a pod whose claims must be bound before it is scheduled.
@@ -115,7 +116,11 @@ impl Volumes {
             self.unbound.remove(name);
         }
         let old = self.volumes.insert(name.clone(), volume.clone());
-        old.is_none_or(|old| old.spec != volume.spec || old.metadata.labels != volume.metadata.labels)
+        old.is_none_or(|old| {
+            old.spec != volume.spec
+                || old.metadata.labels != volume.metadata.labels
+                || Copies::stage_of(&old) != Copies::stage_of(volume)
+        })
     }
 
     pub(crate) fn remove_volume(&mut self, name: &str) {
@@ -312,7 +317,11 @@ impl<'a> VolumeRequirements<'a> {
                 let volume = &claim.spec.volume_name;
                 format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}")
             };
-            self.topologies.push(VolumeTopology::of(bound.ok_or_else(missing)?));
+            let bound = bound.ok_or_else(missing)?;
+            if Copies::stage_of(bound).holds_scheduling() {
+                return Err(format!("the volume of persistentvolumeclaim {name:?} is moving to another node"));
+            }
+            self.topologies.push(VolumeTopology::of(bound));
             return Ok(());
         }
         let pending = volumes.pending_claim(key.clone(), claim);

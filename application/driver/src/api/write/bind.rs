@@ -6,7 +6,10 @@ use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::fencing::UNIQUE;
 use steersman_domain::meta::set_condition;
-use steersman_domain::{Condition, Key, Kind, PersistentVolumeClaim, Pod, Resource, Str, Uid};
+use steersman_domain::volume_settings::VolumeSettings;
+use steersman_domain::{
+    Condition, Key, Kind, LOCAL_PROVISIONER, PersistentVolumeClaim, Pod, Resource, StorageClass, Str, Uid,
+};
 
 impl WriteBatch<'_> {
     /// Binds a pod to a node if it is still unbound, has this uid and fits into the node's ledger.
@@ -66,23 +69,36 @@ impl WriteBatch<'_> {
 }
 
 impl WriteBatch<'_> {
-    /// Marks a pod with a `ReadWriteOncePod` claim. Its node agent does not know the claim, but
+    /// Marks a pod with a `ReadWriteOncePod` claim, or with a claim that has a standby. Its node agent does not know the claim, but
     /// must stop the pod if the node is partitioned.
     pub(crate) async fn mark_unique(&mut self, pod: &mut Pod) -> Result<(), ApiError> {
         if pod.is_unique() {
             return Ok(());
         }
-        let claims: Vec<Str> = pod.claims().map(|(_, claim)| claim).collect();
-        for claim in claims {
+        let claims: Vec<(Str, bool)> =
+            pod.claims().map(|(volume, claim)| (claim, volume.ephemeral.is_none())).collect();
+        for (claim, outlasts_pod) in claims {
             let key = Key::new(Kind::PersistentVolumeClaim, &pod.metadata.namespace, &claim);
             let stored = self.get_cached(&key).await?;
-            let claim = stored.as_ref().and_then(|stored| stored.typed::<PersistentVolumeClaim>());
-            if claim.is_some_and(|claim| claim.spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod")) {
+            let Some(claim) = stored.as_ref().and_then(|stored| stored.typed::<PersistentVolumeClaim>()) else {
+                continue;
+            };
+            let is_exclusive = claim.spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod");
+            if is_exclusive || outlasts_pod && self.has_standby(claim).await? {
                 pod.metadata.annotations.insert(UNIQUE, "true".into());
                 break;
             }
         }
         Ok(())
+    }
+
+    async fn has_standby(&mut self, claim: &PersistentVolumeClaim) -> Result<bool, ApiError> {
+        if claim.class().is_empty() {
+            return Ok(false);
+        }
+        let stored = self.get_cached(&Key::cluster(Kind::StorageClass, claim.class())).await?;
+        let Some(class) = stored.as_ref().and_then(|stored| stored.typed::<StorageClass>()) else { return Ok(false) };
+        Ok(class.provisioner == LOCAL_PROVISIONER && VolumeSettings::of(claim, Some(&**class)).standby.is_some())
     }
 }
 

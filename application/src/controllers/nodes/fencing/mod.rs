@@ -1,5 +1,6 @@
 //! The fencing controller: lets a unique pod outlast a missing server if stopping it would gain nothing. That is so if
-//! its volume ties it to its node, or if the cluster has only one server and asks for it.
+//! its volume ties it to its node, or if the cluster has only one server and asks for it. A volume with a
+//! standby ties no pod to its node.
 //! [`crate::fencing`] describes the annotations.
 
 #[cfg(test)]
@@ -8,15 +9,16 @@ mod tests;
 use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::client::{Part, Write};
 use crate::controllers::cluster::api_access::ApiBoard;
-use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::controllers::{Moment, Outcome, Reconciler, volume_moves};
 use crate::fencing::{ONE_SERVER, RESUMING, SUSPENDED, has_receipt, suspended_seconds};
 use crate::snapshot::Snapshot;
 use crate::storage::VolumeTopology;
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
-use steersman_domain::fencing::UNREACHABLE;
+use steersman_domain::fencing::{UNIQUE, UNREACHABLE};
 use steersman_domain::ports::Change;
+use steersman_domain::volume_settings::{OnNodeLoss, VolumeSettings};
 use steersman_domain::{
     Key, Kind, Lease, Namespace, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource, Taint,
 };
@@ -26,6 +28,8 @@ use steersman_domain::{
 enum Step {
     /// Removes these `tolerationSeconds`, for this reason.
     Suspend(u32, &'static str),
+    /// Marks the pod as unique, and removes these `tolerationSeconds`.
+    MakeUnique(u32),
     /// Asks the node to fence the pod again.
     AskNode,
     /// Restores these `tolerationSeconds`, since the node has confirmed.
@@ -45,14 +49,35 @@ fn deciding_toleration(pod: &Pod) -> Option<usize> {
     (tolerations[position].key == UNREACHABLE).then_some(position)
 }
 
+/// Returns the volumes that a replacement of a pod would use too. It gets a new claim for an ephemeral volume.
+fn lasting_volumes<'a>(snapshot: &'a Snapshot, pod: &'a Pod) -> impl Iterator<Item = &'a Arc<PersistentVolume>> {
+    pod.claims()
+        .filter(|(volume, _)| volume.ephemeral.is_none())
+        .filter_map(move |(_, name)| snapshot.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name))
+        .filter_map(move |claim| snapshot.get::<PersistentVolume>("", &claim.spec.volume_name))
+}
+
+/// Returns the settings of a volume if it is a local one with a standby.
+fn with_standby(snapshot: &Snapshot, volume: &PersistentVolume) -> Option<VolumeSettings> {
+    volume.made_by()?;
+    Some(volume_moves::settings(snapshot, volume)).filter(|settings| settings.standby.is_some())
+}
+
 /// Returns whether a replacement of a pod could only run on the same node.
 fn has_immovable_volume(snapshot: &Snapshot, pod: &Pod) -> bool {
-    // The replacement gets a new claim for an ephemeral volume.
-    let lasting = pod.claims().filter(|(volume, _)| volume.ephemeral.is_none());
-    lasting
-        .filter_map(|(_, name)| snapshot.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name))
-        .filter_map(|claim| snapshot.get::<PersistentVolume>("", &claim.spec.volume_name))
+    lasting_volumes(snapshot, pod)
+        .filter(|volume| with_standby(snapshot, volume).is_none())
         .any(|volume| volume.made_by().is_some() || VolumeTopology::of(volume).host().is_some())
+}
+
+/// Returns the first step for a pod whose claim got a standby after the pod got its node. That node may miss the
+/// change, so the pod becomes unique with its fencing suspended, and is fenced only after the node's receipt.
+fn make_unique(snapshot: &Snapshot, pod: &Pod) -> Option<Step> {
+    lasting_volumes(snapshot, pod).find_map(|volume| with_standby(snapshot, volume))?;
+    snapshot.get::<Node>("", &pod.spec.node_name)?;
+    deciding_toleration(pod)?;
+    let seconds = u32::try_from(pod.patience()?.as_secs()).ok()?;
+    (!has_applied_tolerations(pod)).then_some(Step::MakeUnique(seconds))
 }
 
 /// Returns whether the cluster wants its pods to outlast its only server.
@@ -83,6 +108,10 @@ impl Fencing {
         if has_immovable_volume(snapshot, pod) {
             return Some("its volume cannot move");
         }
+        let mut standbys = lasting_volumes(snapshot, pod).filter_map(|volume| with_standby(snapshot, volume));
+        if standbys.any(|settings| settings.on_node_loss == OnNodeLoss::Promote) {
+            return None;
+        }
         // A pod with its own `tolerationSeconds` asks to be replaced after that time, which takes fencing.
         let servers = self.0.servers()?;
         let has_default = servers.default_toleration.as_secs() == u64::from(seconds);
@@ -91,8 +120,11 @@ impl Fencing {
     }
 
     fn next_step(&self, snapshot: &Snapshot, pod: &Pod) -> Option<Step> {
-        if !pod.is_unique() || !pod.is_active() {
+        if !pod.is_active() {
             return None;
+        }
+        if !pod.is_unique() {
+            return make_unique(snapshot, pod);
         }
         let node = snapshot.get::<Node>("", &pod.spec.node_name)?;
         deciding_toleration(pod)?;
@@ -163,6 +195,12 @@ impl Reconciler for Fencing {
                 set_toleration_seconds(&mut changed, None);
                 changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
                 changed.metadata.annotations.remove(RESUMING);
+            }
+            Step::MakeUnique(seconds) => {
+                outcome.why.push("it must never run twice, since its volume has a standby".into());
+                set_toleration_seconds(&mut changed, None);
+                changed.metadata.annotations.insert(UNIQUE, "true".into());
+                changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
             }
             Step::AskNode => {
                 outcome.why.push("its node is asked to stop it if it reaches no server".into());

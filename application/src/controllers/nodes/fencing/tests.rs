@@ -5,7 +5,6 @@ use crate::controllers::garbage::cluster::{Cluster, running_pod};
 use crate::fencing::{RECEIPTS, Servers, lifetime, receipt};
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_domain::fencing::UNIQUE;
 
 const LEASE: Duration = Duration::from_secs(50);
 
@@ -82,6 +81,43 @@ fn a_volume_of_one_node_suspends_fencing_with_any_number_of_servers() {
         cluster.edit("d", "db", |pod: &mut Pod| pod.spec.volumes = vec![Arc::new(decoded(source.clone()))]);
         assert_eq!(converge(&mut cluster, Some(3)).patience().is_none(), is_suspended, "{source} {key}");
     }
+}
+
+/// Gives the pod a local volume, whose claim has these annotations.
+fn add_local_volume(cluster: &mut Cluster, annotations: Value) {
+    let meta = json!({"name": "db-v", "namespace": "d", "uid": "claim", "annotations": annotations});
+    cluster.put(decoded::<PersistentVolumeClaim>(json!({"metadata": meta, "spec": {"volumeName": "disk"}})));
+    let meta = json!({"name": "disk", "labels": {"steersman.io/node": "n1"},
+        "annotations": {"pv.kubernetes.io/provisioned-by": "steersman.io/local"}});
+    let spec = json!({"claimRef": {"name": "db-v", "namespace": "d", "uid": "claim"}});
+    cluster.put(decoded::<PersistentVolume>(json!({"metadata": meta, "spec": spec})));
+    let source = json!({"name": "v", "persistentVolumeClaim": {"claimName": "db-v"}});
+    cluster.edit("d", "db", |pod: &mut Pod| pod.spec.volumes = vec![Arc::new(decoded(source))]);
+}
+
+#[test]
+fn a_standby_keeps_fencing_unless_one_server_has_pods_that_wait() {
+    let waits = json!({"steersman.io/standby": "5m"});
+    let promotes = json!({"steersman.io/standby": "5m", "steersman.io/on-node-loss": "promote"});
+    for (annotations, servers, is_suspended) in
+        [(json!({}), 3, true), (waits.clone(), 3, false), (waits, 1, true), (promotes, 1, false)]
+    {
+        let mut cluster = cluster_with(toleration(Some(300)));
+        add_local_volume(&mut cluster, annotations.clone());
+        assert_eq!(converge(&mut cluster, Some(servers)).patience().is_none(), is_suspended, "{annotations} {servers}");
+    }
+}
+
+#[test]
+fn a_running_pod_whose_claim_gets_a_standby_is_fenced_only_after_the_receipt() {
+    let mut cluster = cluster_with(toleration(Some(20)));
+    cluster.edit("d", "db", |pod: &mut Pod| drop(pod.metadata.annotations.remove(UNIQUE)));
+    add_local_volume(&mut cluster, json!({"steersman.io/standby": "5m"}));
+    let asked = converge(&mut cluster, Some(3));
+    assert!(asked.is_unique());
+    assert_eq!(asked.is_over_after(LEASE), None, "its node may not know yet");
+    confirm(&mut cluster, &receipt(&asked).expect("its node is asked"));
+    assert!(converge(&mut cluster, Some(3)).is_over_after(LEASE).is_some());
 }
 
 #[test]

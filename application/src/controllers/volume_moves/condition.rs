@@ -1,0 +1,38 @@
+//! Shows the standby in the status of the claim, since the users of a namespace cannot read volumes.
+
+use super::group::Member;
+use crate::client::{Part, Write};
+use std::sync::Arc;
+use steersman_domain::meta::set_condition;
+use steersman_domain::volume_copies::{Copies, STANDBY_CONDITION};
+use steersman_domain::{Condition, Object, PersistentVolumeClaim, Time};
+
+fn describe(copies: &Copies, now: Time) -> Condition {
+    let Some(standby) = &copies.standby else {
+        let reason = copies.obstacle.as_deref().unwrap_or("no pod has used the volume yet");
+        let message = format!("the claim asks for a standby, but {reason}");
+        return Condition::new(STANDBY_CONDITION, false, "NoStandby", message, now);
+    };
+    let node = &standby.node;
+    let (reason, message) = match (&standby.failure, standby.taken_at) {
+        (Some(failure), _) => ("RoundFailed", format!("the last round to node {node} has failed: {failure}")),
+        (None, None) => ("Copying", format!("node {node} has no complete copy yet")),
+        (None, Some(taken_at)) => ("Copied", format!("node {node} has the data of {taken_at}")),
+    };
+    let condition = Condition::new(STANDBY_CONDITION, reason == "Copied", reason, message, now);
+    Condition { last_probe_time: standby.taken_at, ..condition }
+}
+
+/// Returns the write that updates the condition of a volume's claim, if it differs.
+pub(super) fn write(member: &Member<'_>, now: Time) -> Option<Write> {
+    let claim = member.claim?;
+    let mut changed = PersistentVolumeClaim::clone(claim);
+    let conditions = &mut changed.status.conditions;
+    if member.settings.standby.is_some() {
+        set_condition(conditions, describe(&member.copies, now.truncated()));
+    } else {
+        conditions.retain(|condition| condition.kind != STANDBY_CONDITION);
+    }
+    (changed.status != claim.status)
+        .then(|| Write::Update(Object::PersistentVolumeClaim(Arc::new(changed)), Part::Status))
+}
