@@ -26,6 +26,8 @@ pub mod services;
 pub mod supervision;
 pub mod usage_history;
 pub mod virtual_time;
+#[doc(hidden)]
+pub mod volume_jobs;
 
 /// Re-exports the port for spawning tasks, which adapters need too.
 pub mod spawner {

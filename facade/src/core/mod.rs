@@ -31,6 +31,7 @@ use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
+use steersman_driver::volume_jobs::VolumeJobs;
 use steersman_gateway::acme;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{PodAuthority, User};
@@ -207,9 +208,9 @@ impl Core {
         }
     }
 
-    /// Returns the tasks that the leader runs for one term: the controllers, the scheduler and the
+    /// Returns the tasks that the leader runs for one term: the controllers, the scheduler, the jobs for volumes and the
     /// compaction of the store.
-    fn leader_tasks(self: Arc<Self>) -> Leading {
+    fn leader_tasks(self: Arc<Self>, spawner: Arc<dyn Spawner>) -> Leading {
         Box::new(move |term| {
             let housekeeping = ("housekeeping", self.supervised("housekeeping", move |core| core.housekeeping(term)));
             if self.is_mirror {
@@ -225,6 +226,9 @@ impl Core {
             }
             let scheduler = self.supervised(SCHEDULER, move |core| core.scheduler(Some(term), core.entropy.clone()));
             tasks.push((SCHEDULER, scheduler));
+            let spawner = spawner.clone();
+            let jobs = self.supervised("volume-jobs", move |core| core.volume_jobs(Some(term), spawner.clone()));
+            tasks.push(("volume-jobs", jobs));
             if let Some(settings) = self.acme.clone() {
                 let acme = self.supervised("acme", move |core| {
                     let client = core.control_client(CONTROLLER_USER, Some(term));
@@ -253,7 +257,7 @@ impl Core {
 
     /// Runs these tasks whenever this server is the leader.
     pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
-        Box::pin(self.gate(spawner).run(self.clone().leader_tasks()))
+        Box::pin(self.gate(spawner.clone()).run(self.clone().leader_tasks(spawner)))
     }
 
     /// Starts one of the controllers in `custom_loops`, or with `None` all others.
@@ -306,6 +310,13 @@ impl Core {
         let core = core.with_meter(self.scheduler_meter.clone());
         let core = core.rebalancing(self.settings.rebalancing);
         Box::pin(scheduler::run(core, client, self.clock.clone()))
+    }
+
+    /// Starts the rounds to standbys, and the steps of moves and promotions.
+    pub(crate) fn volume_jobs(&self, term: Option<u64>, spawner: Arc<dyn Spawner>) -> Task {
+        let client = self.control_client(CONTROLLER_USER, term);
+        let supervisor = self.supervisor.clone();
+        VolumeJobs { api: self.api.clone(), client, clock: self.clock.clone(), spawner, supervisor }.run()
     }
 
     /// Starts the compaction of old revisions for one term.

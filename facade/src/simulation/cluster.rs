@@ -18,6 +18,7 @@ use steersman_application::snapshot::Snapshot;
 use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Consensus, Entropy, NodeProvisioner, SandboxRecord, Store};
 use steersman_driver::api::Api;
+use steersman_driver::node_agent::SimulatedDirectories;
 use steersman_driver::provisioning::{NoInvitations, Provisioning};
 use steersman_driver::spawner::{SpawnHandle, Spawner, Task};
 use steersman_driver::virtual_time::{Executor, SeededRng, TaskSpawner, VirtualClock};
@@ -26,6 +27,7 @@ use steersman_driver::virtual_time::{Executor, SeededRng, TaskSpawner, VirtualCl
 #[derive(Default)]
 struct Loops {
     controllers: Option<SpawnHandle>,
+    volume_jobs: Option<SpawnHandle>,
     scheduler: Option<SpawnHandle>,
     _housekeeping: Option<SpawnHandle>,
     _history: Option<SpawnHandle>,
@@ -401,6 +403,12 @@ impl SimulatedCluster {
         self.0.nodes.crash(namespace, name, exit_code).await
     }
 
+    /// Returns the disk of a machine, whose volumes and standbys each have a text as their content.
+    #[doc(hidden)]
+    pub fn directories(&self, node: &str) -> Result<Arc<SimulatedDirectories>, FaultError> {
+        self.0.nodes.directories(node)
+    }
+
     /// Kills the scheduler, whatever it is doing.
     pub fn kill_scheduler(&self) {
         self.loops().scheduler = None;
@@ -417,13 +425,19 @@ impl SimulatedCluster {
 
     /// Kills the controllers, whatever they are doing.
     pub fn kill_controllers(&self) {
-        self.loops().controllers = None;
+        let mut loops = self.loops();
+        loops.controllers = None;
+        loops.volume_jobs = None;
     }
 
     /// Starts controllers with empty caches, and replaces running ones.
     pub fn start_controllers(&self) {
         let mut loops = self.loops();
         loops.controllers = None;
+        loops.volume_jobs = None;
         loops.controllers = Some(self.spawn_loop("controllers", Core::controllers));
+        let spawner = self.spawner();
+        loops.volume_jobs =
+            Some(self.spawn_loop("volume-jobs", move |core, term| core.volume_jobs(term, spawner.clone())));
     }
 }

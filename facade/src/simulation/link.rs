@@ -68,6 +68,11 @@ impl NetworkLink {
         NetworkLink { api, shared: Arc::new(Shared { quality, up: watch::Sender::new(true), rng, clock }) }
     }
 
+    /// Delays a message by the latency of the link, and fails if the link is down.
+    pub(super) async fn transmit(&self) -> Result<(), ApiError> {
+        self.shared.transmit().await
+    }
+
     /// Cuts or restores the link.
     pub(super) fn set_up(&self, up: bool) {
         self.shared.up.send_replace(up);

@@ -52,6 +52,7 @@ mod cluster;
 mod from_cluster;
 mod lines;
 mod link;
+mod linked_agent;
 mod names;
 mod nodes;
 mod provisioner;

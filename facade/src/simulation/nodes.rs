@@ -3,6 +3,7 @@
 
 use super::Resources;
 use super::link::NetworkLink;
+use super::linked_agent::LinkedAgent;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use std::collections::BTreeMap;
@@ -257,12 +258,16 @@ impl Nodes {
         let agent =
             Agent::with_monitors(machine.config.clone(), ports, &|monitor| self.shared.adapters.monitor(monitor))
                 .with_key_generator(Arc::new(SimulatedCryptography));
-        let source: Arc<dyn LogSource> = Arc::new(agent.logs());
+        let alive = Arc::new(());
+        let linked =
+            LinkedAgent { agent: Arc::new(agent.logs()), link: machine.link.clone(), alive: Arc::downgrade(&alive) };
+        let source: Arc<dyn LogSource> = Arc::new(linked);
         // A later agent of the same node replaces this entry.
         self.shared.logs.register(&name, source);
         let (stop, stopped) = watch::channel(Stop::Run);
         let task = Box::pin(async move {
             agent.run(stopped).await;
+            drop(alive);
         });
         machine.agent = Some((stop, self.shared.spawner.spawn("agent", task)));
     }
@@ -388,6 +393,10 @@ impl Nodes {
     /// Returns the simulated runtimes of all machines, by name.
     fn simulated(&self) -> Vec<(String, SimulatedRuntime)> {
         self.lock().iter().map(|(name, machine)| (name.clone(), machine.simulated.clone())).collect()
+    }
+
+    pub(super) fn directories(&self, node: &str) -> Result<Arc<SimulatedDirectories>, FaultError> {
+        self.with(node, |machine| machine.directories.clone())
     }
 
     /// Returns the pod sandboxes of a machine's simulated runtime.

@@ -24,6 +24,7 @@ use steersman_application::client::{ApiError, Client as _};
 use steersman_application::gateway::NO_GATEWAY;
 use steersman_domain::certificates::PodRequest;
 use steersman_domain::csi::Attachment;
+use steersman_domain::volume_copies::Copies;
 use steersman_domain::{Key, Kind, PersistentVolume, Pod, Stored};
 
 /// Reason of a decision by RBAC. Reviews replace it with the binding.
@@ -94,14 +95,15 @@ impl ApiServer {
                 Ok(stored) => {
                     let volume = stored.typed::<PersistentVolume>();
                     let is_creator = volume.and_then(|volume| volume.made_by()).is_some_and(|by| by == node);
+                    let has_copy = volume.and_then(|volume| Copies::of(volume)).is_some_and(|it| it.involves(node));
                     let claim = volume.and_then(|volume| volume.spec.claim_ref.as_ref());
                     let claim = claim.map(|to| Key::new(Kind::PersistentVolumeClaim, &to.namespace, &to.name));
                     let is_used = match claim {
                         Some(claim) if !is_creator => self.references().is_referenced(self.api(), node, &claim).await?,
                         _ => false,
                     };
-                    match is_creator || is_used {
-                        true => Decision::Allowed("the volume belongs to the node or is used by a pod on it"),
+                    match is_creator || has_copy || is_used {
+                        true => Decision::Allowed("the node has the volume, a copy of it, or a pod with it"),
                         false => Decision::Denied(format!("no pod on node {node} uses the volume")),
                     }
                 }

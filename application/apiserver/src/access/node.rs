@@ -46,7 +46,7 @@ pub enum Verdict {
     IfReferenced(Key),
     /// Allowed if the pod, the PodCertificateRequest or the VolumeAttachment names the node.
     IfBound(Key),
-    /// Allowed if the node created the volume, or if a pod on the node refers to its claim.
+    /// Allowed if the node has the volume or a copy of it, or if a pod on the node refers to its claim.
     IfVolume(Key),
     /// Allowed if the node serves the gateway.
     IfGateway,

@@ -17,7 +17,7 @@ use steersman_domain::{Key, Kind, PersistentVolume, Pod, Str};
 /// The annotation of a volume that keeps its pods from starting until its files are restored. The
 /// value is the progress.
 #[doc(hidden)]
-pub const RESTORING: &str = "steersman.io/restoring";
+pub const RESTORING: &str = steersman_domain::volume_copies::RESTORING;
 
 /// A stream of the files of a volume. It is a command that the node runs itself.
 #[doc(hidden)]

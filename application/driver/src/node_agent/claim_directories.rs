@@ -21,6 +21,7 @@ use steersman_application::claims::source::awaited_original;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
 use steersman_domain::ports::{Change, Clock, RuntimeError, Scope, VolumeDirectories};
 use steersman_domain::selector::{Requirement, Selector};
+use steersman_domain::volume_copies::Copies;
 use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Revision, Stored, Str, VOLUME_NODE};
 use tokio::sync::watch;
 
@@ -83,6 +84,9 @@ impl ClaimDirectories {
                     "volume {name} is being restored from a backup ({progress}); removing its annotation {RESTORING} \
                      cancels that"
                 )));
+            }
+            if Copies::stage_of(&volume).is_sealed() {
+                return Err(RuntimeError::Unavailable(format!("volume {name} is moving to another node")));
             }
             if volume.metadata.has_finalizer(DIRECTORY) {
                 let lost = || {

@@ -38,6 +38,8 @@ mod rounds;
 mod shared;
 mod shared_status;
 mod source_watches;
+mod standby_state;
+mod standbys;
 mod statistics;
 mod streams;
 mod traffic;
@@ -216,6 +218,7 @@ impl Agent {
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),
             pauses: Arc::default(),
+            standbys: standby_state::StandbyState::default(),
             leftover_standbys: tokio::sync::OnceCell::new(),
             client,
             clock,

@@ -10,6 +10,7 @@ use super::lease_fence::LeaseFence;
 use super::pauses::Pauses;
 use super::registry::Registry;
 use super::source_watches::SourceWatches;
+use super::standby_state::StandbyState;
 use super::statistics::DiskScan;
 use super::traffic::TrafficDrain;
 use super::write_queue::WriteQueue;
@@ -60,6 +61,7 @@ pub(super) struct Shared {
     pub(super) fence: LeaseFence,
     pub(super) pressure: watch::Sender<Pressure>,
     pub(super) pauses: Arc<Pauses>,
+    pub(super) standbys: StandbyState,
     /// Set once the temporary standbys of earlier agents are removed.
     pub(super) leftover_standbys: OnceCell<()>,
 }

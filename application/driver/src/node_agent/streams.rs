@@ -3,6 +3,8 @@
 mod trials;
 
 use super::shared::Shared;
+use crate::api::streams::VolumeCommand as _;
+use crate::volume_jobs::command::StandbyCommand;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
@@ -11,6 +13,9 @@ use steersman_domain::{Key, Kind};
 /// Opens a stream in the runtime of the pod.
 pub(super) async fn open(shared: &Arc<Shared>, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
     if pod.kind == Kind::PersistentVolume {
+        if let Some(command) = StandbyCommand::of(&request.target) {
+            return super::standbys::open(shared, &pod.name, command).await;
+        }
         return super::claim_directories::transfer::open(shared, pod, request).await;
     }
     if pod.kind == Kind::Node {

@@ -1,10 +1,11 @@
 //! Reports directories that belong to no volume: those of retained volumes that were deleted, and
-//! those that a restore has left or replaced. They may hold the only copy of data, so they stay.
+//! those that a restore or a promotion has left or replaced. They may hold the only copy of data, so they stay.
 
 use super::{ClaimDirectories, events};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
-use steersman_domain::{Kind, ObjectReference};
+use steersman_domain::volume_copies::{Cleanup, Copies};
+use steersman_domain::{Key, Kind, ObjectReference, PersistentVolume};
 
 /// Interval between reports, so that the Event does not expire while directories are left.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
@@ -22,6 +23,11 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
     if !stray.is_empty() {
         let volumes = claims.client.list(volumes).await?.items;
         stray.retain(|name| !volumes.iter().any(|volume| volume.key.name == name.as_str()));
+    }
+    for name in std::mem::take(&mut stray) {
+        if !has_moved_away(claims, &name).await {
+            stray.push(name);
+        }
     }
     if stray.is_empty() {
         return Ok(false);
@@ -48,4 +54,13 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         tracing::debug!(%error, "cannot record the stray directories");
     }
     Ok(true)
+}
+
+/// Returns whether a directory is that of a volume which has moved, so that the node is about to tidy it up or has done so.
+async fn has_moved_away(claims: &ClaimDirectories, name: &str) -> bool {
+    let stored = claims.client.get(&Key::cluster(Kind::PersistentVolume, name)).await.ok();
+    let copies = stored.as_ref().and_then(|stored| Copies::of(stored.typed::<PersistentVolume>()?));
+    let leftovers = copies.unwrap_or_default().leftovers;
+    leftovers.iter().any(|leftover| leftover.node == claims.node && leftover.cleanup != Cleanup::RemoveStandby)
+        || claims.directories.exists(name).await == Ok(false)
 }
