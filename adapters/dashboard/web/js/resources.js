@@ -42,7 +42,7 @@ export const kind = (world, [id = ''], filter) =>
     const all = lists.flatMap(list => list.rows ?? list.items?.map(object => ({object, cells: []})) ?? []);
     const extra = (lists[0]?.columnDefinitions ?? [])
       .map((column, index) => ({...column, index}))
-      .filter(({name, priority}) => !priority && name !== 'Name');
+      .filter(({name, priority}) => (!priority || name === 'Standby') && name !== 'Name');
     const lines = all.map(({cells, object: {metadata}}) => [
       metadata.name,
       metadata.namespace,

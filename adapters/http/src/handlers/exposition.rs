@@ -69,10 +69,11 @@ impl ApiService {
 
     async fn render_metrics(&self, format: TextFormat, with_pods: bool) -> Result<String, ApiError> {
         let state = self.api().state_metrics(with_pods).await?;
+        let standbys = self.api().standby_metrics().await?;
         let snapshot = self.metrics_snapshot();
         // Runs on a blocking thread: encoding tens of thousands of pods takes tens of milliseconds.
         let output = tokio::task::spawn_blocking(move || {
-            encode_meters(format, [Box::new(snapshot) as Box<dyn Meter>, Box::new(state)])
+            encode_meters(format, [Box::new(snapshot) as Box<dyn Meter>, Box::new(state), standbys])
         });
         output.await.map_err(|error| ApiError::Unavailable(format!("encoding the metrics failed: {error}")))
     }

@@ -14,6 +14,7 @@ mod prediction;
 pub(crate) mod read;
 #[doc(hidden)]
 pub mod saves;
+mod standby_metrics;
 mod state_metrics;
 pub mod streams;
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl Api {
         })
     }
 
-    async fn list_cached<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {
+    pub(super) async fn list_cached<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {
         let scope = Scope { namespace: namespace.map(Str::from), ..Scope::kind(T::KIND) };
         // Read from the local cache: monitoring must work especially while the store is
         // unavailable.

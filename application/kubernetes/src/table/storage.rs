@@ -1,7 +1,9 @@
 //! Tables of volumes, claims and storage classes.
 
-use super::{AGE, Column, NAME, Printer, age, column, elements, name, text, text_or, wide};
+use super::{AGE, Column, NAME, NONE, Printer, age, column, elements, name, text, text_or, wide};
+use crate::duration::since;
 use serde_json::Value;
+use steersman_domain::volume_copies::STANDBY_CONDITION;
 
 const CAPACITY: Column = column("Capacity", "Declared capacity.");
 const ACCESS_MODES: Column = column("Access Modes", "Access modes.");
@@ -55,6 +57,7 @@ pub(super) const CLAIM: Printer = Printer {
         STORAGE_CLASS,
         AGE,
         VOLUME_MODE,
+        wide("Standby", "Age of the standby on another node: the writes that a loss of the node would cost."),
     ],
     cells: |claim, now| {
         let spec = &claim["spec"];
@@ -71,9 +74,18 @@ pub(super) const CLAIM: Printer = Printer {
             text(spec, "storageClassName").into(),
             age(claim, now),
             text_or(spec, "volumeMode", UNSET).into(),
+            standby_age(status, now).into(),
         ]
     },
 };
+
+fn standby_age(status: &Value, now: i64) -> String {
+    match elements(status, "conditions").iter().find(|condition| condition["type"] == STANDBY_CONDITION) {
+        None => NONE.to_owned(),
+        Some(condition) if condition["lastProbeTime"].is_null() => "<pending>".to_owned(),
+        Some(condition) => since(&condition["lastProbeTime"], now),
+    }
+}
 
 pub(super) const CLASS: Printer = Printer {
     columns: &[

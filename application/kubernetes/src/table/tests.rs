@@ -221,8 +221,10 @@ fn volumes_claims_and_classes() {
     assert_eq!(row("", "PersistentVolume", volume.clone()), expect);
     let mut claim = json!({"metadata": {"name": "c"}, "spec": {"volumeName": "v", "storageClassName": "fast"},
         "status": {"phase": "Bound", "capacity": {"storage": "5Gi"}, "accessModes": ["ReadWriteOncePod"]}});
-    let expect = ["c", "Bound", "v", "5Gi", "RWOP", "fast", "3m20s", "<unset>"];
+    let expect = ["c", "Bound", "v", "5Gi", "RWOP", "fast", "3m20s", "<unset>", "<none>"];
     assert_eq!(row("", "PersistentVolumeClaim", claim.clone()), expect);
+    claim["status"]["conditions"] = json!([{"type": "Standby", "status": "False"}]);
+    assert_eq!(row("", "PersistentVolumeClaim", claim.clone())[8], "<pending>");
     claim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     claim["spec"] = json!({});
     assert_eq!(row("", "PersistentVolumeClaim", claim)[1..5], ["Terminating", "", "", ""]);
