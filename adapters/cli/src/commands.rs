@@ -21,4 +21,5 @@ pub mod secrets;
 pub mod token;
 pub mod top;
 pub mod version;
+pub mod volume;
 pub mod why;

@@ -17,7 +17,7 @@ use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
     access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, token, top, version, why,
+    port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 
 /// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
@@ -54,6 +54,9 @@ pub(crate) enum Command {
     /// Revoke the certificates of nodes
     #[command(subcommand)]
     Node(node::Node),
+    /// Show, move and promote local volumes
+    #[command(subcommand)]
+    Volume(Box<volume::Volume>),
     /// Manage the servers of a cluster
     #[command(subcommand)]
     Cluster(cluster::Cluster),

@@ -39,6 +39,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "token create",
             "agent --server https://10.0.0.1:6443",
             "node revoke worker-1",
+            "volume move data-db-0 --to worker-2",
             "server --listen 0.0.0.0:6443",
             "cluster status",
             "access grant ann --role edit --namespace shop",

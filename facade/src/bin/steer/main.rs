@@ -29,7 +29,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
     access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, token, top, version, why,
+    port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
 use steersman_cli::out;
@@ -107,6 +107,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Config(args) => config::run(args, Cli::command()),
         Command::Access(args) => run_client(access::run(*args)),
         Command::Node(args) => run_client(node::run(args)),
+        Command::Volume(args) => run_client(volume::run(*args)),
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),
         Command::Backup(args) => run_client(backup::run(*args)),
