@@ -26,7 +26,9 @@ impl View<'_> {
             let Some(pod) = self.get::<Pod>(&key.namespace, &key.name) else { continue };
             for (_, name) in pod.claims() {
                 let claim = self.get::<PersistentVolumeClaim>(&key.namespace, &name);
-                if let Some(mut finding) = claim.and_then(|claim| self.claim_usage(claim)) {
+                if let Some(mut finding) =
+                    claim.and_then(|claim| self.claim_usage(claim).or_else(|| self.standby_behind(claim)))
+                {
                     finding.affected.insert(key.into());
                     findings.push(finding);
                 }

@@ -38,6 +38,7 @@ mod scaling;
 mod selectors;
 mod servers;
 mod services;
+mod standbys;
 mod storage;
 mod target_ports;
 mod workloads;

@@ -162,7 +162,8 @@ impl View<'_> {
         let mut findings = self.check_key(&key);
         findings.retain(|finding| finding.reason == NOT_READY);
         if !findings.is_empty() {
-            findings.extend(self.not_replaced(pod));
+            let promotions = self.promotions(pod);
+            findings.extend(if promotions.is_empty() { self.not_replaced(pod) } else { promotions });
         }
         findings
     }

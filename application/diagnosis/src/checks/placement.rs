@@ -118,6 +118,7 @@ impl View<'_> {
                 findings.extend(of_claim.filter(|finding| Concern::of_reason(&finding.reason).is_none()));
             }
         }
+        findings.retain(|finding| finding.reason != super::standbys::BEHIND);
         findings
     }
 }

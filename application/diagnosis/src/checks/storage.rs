@@ -70,10 +70,11 @@ impl View<'_> {
         if claim.status.phase != "Bound" {
             return volume_mismatch(claim, volume);
         }
-        if let Some(lost) = self.lost_directory(claim, volume) {
-            return Some(lost);
-        }
-        self.stranded(claim, volume).or_else(|| self.claim_usage(claim))
+        self.displaced(claim, volume)
+            .or_else(|| self.lost_directory(claim, volume))
+            .or_else(|| self.stranded(claim, volume))
+            .or_else(|| self.claim_usage(claim))
+            .or_else(|| self.standby_behind(claim))
     }
 
     /// Explains a claim whose data is on a lost node.
