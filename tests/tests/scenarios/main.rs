@@ -20,6 +20,7 @@ mod history;
 mod jobs;
 mod leaders;
 mod migrations;
+mod moves;
 mod nodes;
 mod plugins;
 mod previews;

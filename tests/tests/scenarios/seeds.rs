@@ -20,7 +20,7 @@ const SEEDS: u64 = 30;
 const SEED: &str = "STEERSMAN_SEED";
 
 /// Runs a test with every seed. A failure prints the command that reproduces it.
-fn each_seed(test: &str, mut play: impl FnMut(u64)) {
+pub(crate) fn each_seed(test: &str, mut play: impl FnMut(u64)) {
     let one: Option<u64> = std::env::var(SEED).ok().map(|seed| seed.parse().expect("STEERSMAN_SEED is a number"));
     for seed in (0..SEEDS).filter(|seed| one.is_none_or(|one| one == *seed)) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(seed))) {

@@ -17,6 +17,7 @@ mod hosts;
 mod identity;
 mod leave_pods;
 mod missing_server;
+mod moves;
 mod node_pages;
 mod pod_certificates;
 mod postgres;
