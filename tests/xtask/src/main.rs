@@ -28,6 +28,7 @@ mod kubernetes;
 mod kubernetes_module;
 mod layers;
 mod machine;
+mod moves;
 mod npm;
 mod outside;
 mod packages;
@@ -81,6 +82,8 @@ usage: cargo xtask TASK
                     measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
   backups [--megabytes N] [--steer FILE]
                     as root, measure backups of a database in a repository, and its restore, beside restic alone
+  moves [--megabytes N] [--moves N] [--steer FILE]
+                    as root, measure the outage of a database whose volume moves to another node, beside restic
   fuzz [--seconds N]
                     give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
@@ -131,6 +134,7 @@ fn main() -> ExitCode {
         ["compare", options @ ..] => compare::compare(options),
         ["bench", options @ ..] => bench::bench(options),
         ["backups", options @ ..] => backups::backups(options),
+        ["moves", options @ ..] => moves::moves(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
