@@ -230,6 +230,9 @@ fn drains_move_a_volume_to_its_standby_and_back_and_its_deletion_removes_both() 
             let (first, second) = database.wait_for_standby(env).await;
             for (from, to) in [(&first, &second), (&second, &first)] {
                 drain(env, from).await;
+                let is_gone = |state: &State| state.get::<Pod>("db-0").is_none_or(|pod| pod.spec.node_name != *from);
+                let drained = env.until("the node is drained", is_gone).await;
+                assert_eq!(database.node(&drained), *to, "the pod stays until its volumes have left");
                 let state = database.wait_on(env, to).await;
                 assert_eq!(database.copies(&state).standby_node().map(ToString::to_string).as_ref(), Some(from));
                 cordon(env, from, false).await;

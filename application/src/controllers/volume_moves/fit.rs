@@ -6,7 +6,7 @@ use crate::scheduling::{DefaultScheduler, default_profiles};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use steersman_domain::{Node, Object, Pod, Str};
+use steersman_domain::{Node, Object, Pod, PodStatus, Str};
 
 /// Maximum number of pods that are checked. The many pods of one claim are replicas.
 const MAX_PODS: usize = 4;
@@ -41,6 +41,7 @@ impl PodFit {
                 return Err(Obstacle::Unfit { pod: pod.metadata.name.clone(), node: node.clone(), reason });
             }
             let mut trial = Pod::clone(pod);
+            trial.status = PodStatus::default();
             trial.spec.scheduler_name = Str::default();
             trial.spec.volumes.retain(|volume| volume.claim_of(&pod.metadata.name).is_none());
             if let Err(reason) = self.0.find(snapshot, &Arc::new(trial), &others) {

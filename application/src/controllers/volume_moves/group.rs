@@ -25,7 +25,8 @@ pub(super) struct Group<'a> {
     pub(super) node: Str,
     /// The volumes, in the order of their names. There is at least one.
     pub(super) members: Vec<Member<'a>>,
-    /// The pods with one of the claims that have not ended, on any node or on none.
+    /// The pods with one of the claims, on any node or on none. One that has ended counts only while it is being deleted:
+    /// a drained node keeps it until the volumes have left, and so it stands in for its replacement.
     pub(super) pods: Vec<&'a Arc<Pod>>,
 }
 
@@ -65,7 +66,8 @@ pub(super) fn local_volumes<'a>(snapshot: &'a Snapshot, pod: &Pod) -> Vec<&'a Ar
 
 fn pods_of<'a>(snapshot: &'a Snapshot, volume: &PersistentVolume) -> Vec<&'a Arc<Pod>> {
     let Some(claim) = claim_of(snapshot, volume) else { return Vec::new() };
-    snapshot.pods_with(&claim.metadata.namespace, &claim.metadata.name).filter(|pod| !pod.is_terminal()).collect()
+    let pods = snapshot.pods_with(&claim.metadata.namespace, &claim.metadata.name);
+    pods.filter(|pod| !pod.is_terminal() || pod.metadata.is_deleting()).collect()
 }
 
 /// Returns the volumes that shared pods with an unused volume, and are unused as well. They stay together between two
@@ -136,12 +138,12 @@ impl<'a> Group<'a> {
 
     /// Returns the pods that may be using the volumes.
     pub(super) fn pods_on_node(&self) -> Vec<&'a Arc<Pod>> {
-        self.pods.iter().copied().filter(|pod| pod.spec.node_name == self.node).collect()
+        self.pods.iter().copied().filter(|pod| pod.spec.node_name == self.node && !pod.is_terminal()).collect()
     }
 
-    /// Returns whether a pod waits for a node.
+    /// Returns whether a pod waits for a node, or has ended and is about to be replaced.
     pub(super) fn has_waiting_pod(&self) -> bool {
-        self.pods.iter().any(|pod| pod.spec.node_name.is_empty() && !pod.metadata.is_deleting())
+        self.pods.iter().any(|pod| pod.is_terminal() || pod.spec.node_name.is_empty() && !pod.metadata.is_deleting())
     }
 }
 

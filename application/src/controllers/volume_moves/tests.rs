@@ -6,7 +6,7 @@ use crate::volume_jobs::{Job, JobResult, Record, RoundKind, Work, jobs};
 use serde_json::{Value, json};
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Cleanup, Failure, FailureKind, MAX_FAILURES, STANDBY_CONDITION};
-use steersman_domain::{Condition, DIRECTORY, OwnerReference, PersistentVolumeClaim, Pod, Str};
+use steersman_domain::{Condition, DIRECTORY, OwnerReference, PersistentVolumeClaim, Pod, PodPhase, Str};
 
 const STANDBY: &str = "steersman.io/standby";
 
@@ -211,7 +211,8 @@ fn a_move_copies_before_it_evicts_and_removes_the_old_directory_last() {
 
 #[test]
 fn a_move_that_cannot_work_is_refused_before_any_eviction() {
-    let cases: [(&str, fn(&mut World), &str); 5] = [
+    type Prepare = fn(&mut World);
+    let cases: [(&str, Prepare, &str); 5] = [
         ("a", |_| {}, "on node a already"),
         ("x", |_| {}, "there is no node x"),
         ("b", |world| world.edit_node("b", |node| node.spec.unschedulable = true), "node b is cordoned"),
@@ -273,6 +274,21 @@ fn a_drain_swaps_volume_and_standby() {
     assert_eq!(world.state(), "b a Settled");
     assert!(world.jobs().iter().all(|job| matches!(job.work, Work::Tidy(_))), "no round reaches a live directory");
     assert_eq!(world.copies().generation, 1);
+}
+
+#[test]
+fn a_pod_that_has_ended_on_a_drained_node_stands_in_for_its_replacement() {
+    let mut world = World::with_standby();
+    world.edit_node("a", |node| node.spec.unschedulable = true);
+    let now = world.cluster.now.time;
+    world.cluster.edit("d", "db", |pod: &mut Pod| {
+        pod.spec.node_selector.insert("kubernetes.io/hostname", "c".into());
+        pod.metadata.deletion_timestamp = Some(now);
+        pod.metadata.deletion_grace_period_seconds = Some(30);
+        pod.status.phase = PodPhase::Succeeded;
+    });
+    world.settle();
+    assert_eq!(world.state(), "a c LastRound");
 }
 
 #[test]

@@ -79,6 +79,8 @@ fn a_volume_moves_on_request_and_on_a_drain_and_its_standby_replaces_it() {
         format!("steersman_volume_standby_age_seconds{{namespace=\"default\",persistentvolumeclaim=\"{CLAIM}\"}}");
     k.wait_for_output(TIMEOUT, &["get", "--raw", "/metrics"], &[&series]);
     k.ok(&["drain", "two"]);
+    let drained = fs::read_to_string(on_one.join("log")).expect("the drain has waited for the move");
+    assert!(drained.starts_with("start\nstop\nstart\nstop\n"), "{drained}");
     wait_for_log(&k, &on_one, "start stop start stop start");
     k.ok(&["uncordon", "two"]);
 

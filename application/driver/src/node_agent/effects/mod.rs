@@ -3,6 +3,7 @@
 
 mod certificates;
 mod credentials;
+mod departure;
 mod drain;
 mod image;
 mod pod_range;
@@ -13,6 +14,7 @@ mod token_renewal;
 mod volumes;
 
 pub(super) use credentials::{CredentialsReady, keep_credentials, provides_credentials};
+pub(super) use departure::{await_departure, may_depart};
 pub(super) use drain::drain;
 pub(super) use sandbox::{release_sandbox, remove_sandbox, run_sandbox};
 pub(super) use start::start;

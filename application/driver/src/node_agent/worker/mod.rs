@@ -18,6 +18,7 @@ use super::write_queue::PendingStatus;
 use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use steersman_application::csi::is_released;
 use steersman_application::disk_health::withhold_readiness;
@@ -42,6 +43,7 @@ enum Effect {
     Probe(Str, ProbeKind),
     Drain,
     Stop(Str),
+    Departure,
 }
 
 /// The tasks of a pod. They are few, so a list is smaller than a tree.
@@ -69,6 +71,8 @@ pub(super) struct Worker {
     effects: Effects,
     /// State of the credentials for the API, if the pod can have any.
     credentials: Option<CredentialsReady>,
+    /// Set while a deleted pod may have to wait for its volumes to leave the node. The value is true once that is over.
+    departure: Option<Arc<AtomicBool>>,
     /// Time at which each stopping container is killed.
     kill_times: BTreeMap<Str, watch::Sender<Time>>,
     /// The newest status, written or queued.
@@ -103,6 +107,7 @@ impl Worker {
             resize,
             effects: Effects::default(),
             credentials: None,
+            departure: None,
             kill_times: BTreeMap::new(),
             status,
             endpoint_down: false,
@@ -122,7 +127,8 @@ impl Worker {
             if self.state.termination.is_some() {
                 self.inbox.begin_termination();
             }
-            match self.next_step(now) {
+            let step = self.next_step(now);
+            match self.after_departure(step) {
                 Step::Wait { until } => {
                     let held_until = self.state.status_held_until(now);
                     if held_until.is_none() {

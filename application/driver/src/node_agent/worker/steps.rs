@@ -7,6 +7,7 @@ use crate::node_agent::ports;
 use crate::node_agent::probes::{self, ProbeTask};
 use crate::spawner::Task;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_application::pod::{ContainerPhase, Observation, Step, TerminationCause};
 use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Str, Time};
@@ -133,6 +134,23 @@ impl Worker {
             let (ready, receiver) = watch::channel(false);
             self.credentials = Some(receiver);
             self.spawn(Effect::Credentials, Box::pin(effects::keep_credentials(self.context(), runtime, ready)));
+        }
+    }
+
+    /// Returns a step, or a wait in place of the removal of a pod whose volumes are leaving the node. The status shows
+    /// meanwhile that the pod has ended, which lets their last round begin.
+    pub(super) fn after_departure(&mut self, step: Step) -> Step {
+        if !matches!(step, Step::Report { delete: true }) {
+            return step;
+        }
+        if self.departure.is_none() && effects::may_depart(&self.shared, &self.pod) {
+            let is_over = Arc::new(AtomicBool::new(false));
+            self.departure = Some(Arc::clone(&is_over));
+            self.spawn(Effect::Departure, Box::pin(effects::await_departure(self.context(), is_over)));
+        }
+        match &self.departure {
+            Some(is_over) if !is_over.load(Ordering::Acquire) => Step::Wait { until: None },
+            Some(_) | None => step,
         }
     }
 
