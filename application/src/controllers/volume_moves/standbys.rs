@@ -3,11 +3,13 @@
 use super::group::Member;
 use super::obstacle::Obstacle;
 use super::plan::Plan;
+use crate::snapshot::Snapshot;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
-use steersman_domain::{DIRECTORY, Node, PersistentVolume, StorageClass, Str, Time, VOLUMES_DIRECTORY};
+use steersman_domain::{DIRECTORY, Node, PersistentVolume, Quantity, StorageClass, Str, Time, VOLUMES_DIRECTORY};
 
 /// Time for which a node that is not ready keeps its standbys. A reboot is shorter, and must not cause a whole new copy.
 const STANDBY_PATIENCE: Duration = Duration::from_secs(600);
@@ -17,6 +19,38 @@ const MAX_TRIALS: usize = 32;
 /// Returns when a node stopped being ready.
 pub(super) fn unready_since(node: &Node) -> Option<Time> {
     condition(&node.status.conditions, "Ready").filter(|ready| !ready.is_true())?.last_transition_time
+}
+
+/// The volumes and standbys on a node.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    /// The sum of their requested sizes.
+    bytes: i64,
+    count: usize,
+}
+
+/// Returns the load of each node that has any.
+fn loads(snapshot: &Snapshot) -> BTreeMap<Str, Load> {
+    let mut loads = BTreeMap::<Str, Load>::new();
+    for volume in snapshot.all::<PersistentVolume>() {
+        let copies = Copies::of(volume).unwrap_or_default();
+        let bytes = volume.spec.capacity.get("storage").map_or(0, Quantity::value);
+        for node in volume.made_by().into_iter().chain(copies.standby_node()) {
+            let load = loads.entry(node.clone()).or_default();
+            load.bytes = load.bytes.saturating_add(bytes);
+            load.count += 1;
+        }
+    }
+    loads
+}
+
+/// Returns the bytes of a node's disk that no volume or standby has requested. Requests may exceed the disk.
+fn room(node: &Node, load: Load) -> i64 {
+    node.status.allocatable.get("ephemeral-storage").map_or(0, Quantity::value).saturating_sub(load.bytes)
+}
+
+fn has_disk_pressure(node: &Node) -> bool {
+    condition(&node.status.conditions, "DiskPressure").is_some_and(|pressure| pressure.is_true())
 }
 
 impl Member<'_> {
@@ -128,25 +162,26 @@ impl Plan<'_> {
             }
             return !left.is_zero() && !is_needed;
         }
+        if self.lasting_failure().is_some() && self.node(name).is_some_and(has_disk_pressure) {
+            return false;
+        }
         !is_needed || self.check_node(name).is_ok() && self.fit.check(self.snapshot, &self.group.pods, name).is_ok()
     }
 
-    /// Returns a standby on the node with the fewest volumes and standbys on which the pods can run. If there is no such
+    /// Returns a standby on the node with the most room on which the pods can run. If there is no such
     /// node, any without a taint still saves the data.
     fn choose(&mut self) -> Option<StandbyRecord> {
         let mut nodes: Vec<&Node> = self.snapshot.all::<Node>().map(|node| &**node).collect();
         nodes.retain(|node| node.metadata.name != self.group.node && self.check_node(&node.metadata.name).is_ok());
+        nodes.retain(|node| !has_disk_pressure(node));
         if nodes.is_empty() {
             return None;
         }
-        let mut load: BTreeMap<Str, usize> = BTreeMap::new();
-        for volume in self.snapshot.all::<PersistentVolume>() {
-            let copies = Copies::of(volume).unwrap_or_default();
-            for node in volume.made_by().into_iter().chain(copies.standby_node()) {
-                *load.entry(node.clone()).or_default() += 1;
-            }
-        }
-        nodes.sort_by_key(|node| (is_tainted(node), load.get(&node.metadata.name).copied()));
+        let loads = loads(self.snapshot);
+        nodes.sort_by_key(|node| {
+            let load = loads.get(&node.metadata.name).copied().unwrap_or_default();
+            (is_tainted(node), Reverse(room(node, load)), load.count)
+        });
         for node in nodes.iter().take(MAX_TRIALS) {
             let name = &node.metadata.name;
             // Only a pod can show that a taint is tolerated.

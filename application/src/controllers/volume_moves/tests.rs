@@ -6,7 +6,7 @@ use crate::volume_jobs::{Job, JobResult, Record, RoundKind, Work, jobs};
 use serde_json::{Value, json};
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Cleanup, Failure, FailureKind, MAX_FAILURES, STANDBY_CONDITION};
-use steersman_domain::{Condition, DIRECTORY, OwnerReference, PersistentVolumeClaim, Pod, PodPhase, Str};
+use steersman_domain::{Condition, DIRECTORY, OwnerReference, PersistentVolumeClaim, Pod, PodPhase, Quantity, Str};
 
 const STANDBY: &str = "steersman.io/standby";
 
@@ -184,6 +184,27 @@ fn one_round_covers_the_standbys_of_a_pod_until_they_are_turned_off() {
     assert_eq!(world.state(), "a - Settled");
     assert!(!world.volume("data").metadata.has_finalizer(COPIES));
     assert!(world.cluster.get::<PersistentVolumeClaim>("d", "data").status.conditions.is_empty());
+}
+
+#[test]
+fn a_standby_goes_to_the_node_with_the_most_room_and_leaves_a_full_disk() {
+    let mut world = World::new(&[("data", json!({}))]);
+    for (name, bytes) in [("b", 1 << 30), ("c", 2 << 30)] {
+        world.edit_node(name, |node| {
+            node.status.allocatable.insert("ephemeral-storage", Quantity::from_bytes(bytes));
+        });
+    }
+    world.cluster.edit("d", "data", |claim: &mut PersistentVolumeClaim| {
+        claim.metadata.annotations.insert(STANDBY, "5m".into());
+    });
+    world.settle();
+    let pressure = Condition::new("DiskPressure", true, "", "", world.cluster.now.time);
+    world.edit_node("c", |node| node.status.conditions.push(pressure));
+    for _ in 0..MAX_FAILURES {
+        assert_eq!(world.state(), "a c Settled");
+        world.fail(FailureKind::Other);
+    }
+    assert_eq!(world.state(), "a b Settled");
 }
 
 #[test]
