@@ -10,11 +10,13 @@ use std::task::Poll;
 use steersman_application::client::ApiError;
 use steersman_application::volume_jobs::{Job, JobResult, Work};
 use steersman_domain::ports::{PodStream, StreamInput, StreamOutput, StreamReceiver, StreamSender};
-use steersman_domain::volume_copies::Failure;
+use steersman_domain::volume_copies::{Cleanup, Failure};
 use steersman_domain::{PersistentVolume, Str};
 
-/// The text by which nodes of earlier releases refuse a command that they do not know.
-const UNKNOWN_COMMAND: &str = "does not know the requested stream";
+/// The texts by which nodes of earlier releases refuse a command: that of the volume, and any other one.
+const REFUSALS: [&str; 2] = ["does not know the requested stream", "this node did not provision it"];
+/// The failure on such a node.
+const EARLIER_RELEASE: &str = "it runs an earlier release, which has no standbys: update steer there";
 /// Maximum length of the error output of a standby that is kept, since it becomes part of an annotation.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -25,7 +27,15 @@ type Relay = Pin<Box<dyn Future<Output = Failure> + Send>>;
 pub(super) async fn perform(api: &Api, job: &Job, volumes: &[Arc<PersistentVolume>]) -> JobResult {
     let Some(first) = volumes.first() else { return Ok(None) };
     match &job.work {
-        Work::Tidy(leftover) => ask(api, &leftover.node, first, &StandbyCommand::Tidy(leftover.cleanup)).await,
+        Work::Tidy(leftover) => match ask(api, &leftover.node, first, &StandbyCommand::Tidy(leftover.cleanup)).await {
+            // That node never took the standby, and must not keep the volume from being deleted.
+            Err(failure)
+                if leftover.cleanup == Cleanup::RemoveStandby && failure.message.ends_with(EARLIER_RELEASE) =>
+            {
+                Ok(None)
+            }
+            result => result,
+        },
         Work::Activate { node, accepts_mixed_moments } => {
             let volumes = job.volumes.clone();
             let command = StandbyCommand::Activate { volumes, accepts_mixed_moments: *accepts_mixed_moments };
@@ -60,8 +70,8 @@ async fn open(
     command: &StandbyCommand,
 ) -> Result<PodStream, Failure> {
     api.open_volume(node, volume, command.target()).await.map_err(|error| match error {
-        ApiError::BadRequest(message) if message.contains(UNKNOWN_COMMAND) => {
-            on_node(node, "it runs an earlier release, which has no standbys: update steer there")
+        ApiError::BadRequest(message) if REFUSALS.iter().any(|refusal| message.contains(*refusal)) => {
+            on_node(node, EARLIER_RELEASE)
         }
         error => on_node(node, error),
     })
