@@ -12,6 +12,7 @@ use std::sync::Arc;
 use steersman_application::client::{ApiError, DeleteOptions, Part, Selection, Write, only};
 use steersman_application::storage::ProvisioningMethod;
 use steersman_domain::ports::Scope;
+use steersman_domain::volume_copies::{COPIES, Cleanup, Copies, Leftover};
 use steersman_domain::{
     DIRECTORY, Key, Kind, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim, Resource as _,
     StorageClass, Str, Uid, VOLUME_PROTECTION, VOLUMES_DIRECTORY,
@@ -73,6 +74,7 @@ pub(super) async fn plan(
         return Err(refused(&claim, "is being deleted: restore it when it is gone"));
     }
     let mut writes = Vec::new();
+    let mut cleanups = None;
     if claim.spec.volume_name.is_empty() {
         claim.spec.volume_name = new_volume_name(server);
         let object = Object::PersistentVolumeClaim(Arc::new(claim.clone()));
@@ -93,12 +95,16 @@ pub(super) async fn plan(
             }
             return Ok(Some(Plan { volume: claim.spec.volume_name.clone(), writes }));
         }
+        cleanups = remaining_cleanups(&volume, &claim)?;
         writes.extend(abandon(&volume, &claim)?);
     }
     let node = choose_node(server, request.node.as_deref(), saved.volume).await?;
-    let Some(volume) = blocked_volume(&claim, saved.volume, &node) else {
+    let Some(mut volume) = blocked_volume(&claim, saved.volume, &node) else {
         return Err(refused(&claim, "waits for a volume that no node can provision: restore with --as"));
     };
+    if let Some(copies) = cleanups {
+        copies.write_to(&mut volume);
+    }
     writes.push(Write::Create(Object::PersistentVolume(Arc::new(volume))));
     Ok(Some(Plan { volume: claim.spec.volume_name.clone(), writes }))
 }
@@ -114,14 +120,40 @@ impl Plan {
     }
 }
 
+/// Returns the record by which the successor of a lost volume has its unfinished standbys removed. A complete standby
+/// forbids the restore, since it may have the only copy of the writes after the backup.
+fn remaining_cleanups(
+    volume: &PersistentVolume,
+    claim: &PersistentVolumeClaim,
+) -> Result<Option<Copies>, BackupRepositoryError> {
+    let Some(copies) = Copies::of(volume) else { return Ok(None) };
+    let mut leftovers = copies.leftovers;
+    // The directory on a former node stays, as it does after a promotion.
+    leftovers.retain(|leftover| leftover.cleanup == Cleanup::RemoveStandby);
+    for standby in copies.standby.into_iter().chain(copies.previous) {
+        if let Some(taken_at) = standby.taken_at {
+            let reason = format!(
+                "has a standby on node {} with the data of {taken_at}: first run `steer volume promote {} -n {}`. A \
+                 restore then keeps these files aside",
+                standby.node, claim.metadata.name, claim.metadata.namespace
+            );
+            return Err(refused(claim, &reason));
+        }
+        leftovers.push(Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby });
+    }
+    Ok(Some(Copies { generation: copies.generation, leftovers, ..Copies::default() }))
+}
+
 /// Returns the writes that remove the volume of a deleted node. Its claim is bound again to the next volume of that name.
 fn abandon(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Vec<Write>, BackupRepositoryError> {
-    let known = [DIRECTORY, VOLUME_PROTECTION];
+    let known = [COPIES, DIRECTORY, VOLUME_PROTECTION];
     if let Some(other) = volume.metadata.finalizers.iter().find(|finalizer| !known.contains(&finalizer.as_str())) {
         return Err(refused(claim, &format!("has a volume with the finalizer {other}: delete the claim first")));
     }
     let mut released = volume.clone();
     released.metadata.finalizers.clear();
+    // With the record, the controller would bring its finalizer back.
+    released.metadata.annotations.remove(COPIES);
     let mut writes = vec![Write::Update(Object::PersistentVolume(Arc::new(released)), Part::Main)];
     if !volume.metadata.is_deleting() {
         let options = DeleteOptions { uid: Some(volume.metadata.uid.clone()), ..DeleteOptions::default() };
@@ -184,4 +216,31 @@ fn blocked_volume(claim: &PersistentVolumeClaim, saved: &PersistentVolume, node:
     // With this finalizer, a cancelled restore leaves a missing directory and not an empty one.
     volume.metadata.finalizers.push(DIRECTORY.into());
     Some(*volume)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use steersman_domain::Time;
+    use steersman_domain::volume_copies::StandbyRecord;
+
+    fn volume(taken_at: Option<Time>) -> PersistentVolume {
+        let standby = StandbyRecord { node: "b".into(), taken_at, ..StandbyRecord::default() };
+        let leftovers = vec![Leftover { node: "c".into(), cleanup: Cleanup::RemoveDirectory }];
+        let mut volume = PersistentVolume::default();
+        Copies { standby: Some(standby), leftovers, ..Copies::default() }.write_to(&mut volume);
+        volume
+    }
+
+    #[test]
+    fn a_lost_volume_gives_way_unless_its_standby_is_complete() {
+        let claim = PersistentVolumeClaim::default();
+        let unfinished = volume(None);
+        assert_eq!(abandon(&unfinished, &claim).expect("the finalizer is known").len(), 2);
+        let cleanups = remaining_cleanups(&unfinished, &claim).expect("no data is lost").expect("a record");
+        assert_eq!(cleanups.leftovers, [Leftover { node: "b".into(), cleanup: Cleanup::RemoveStandby }]);
+
+        let refusal = remaining_cleanups(&volume(Some(Time::from_secs(1))), &claim).expect_err("it may be newer");
+        assert!(refusal.to_string().contains("steer volume promote"), "{refusal}");
+    }
 }
