@@ -29,14 +29,14 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server. It holds back the first writes until it has run for about 20 seconds.
+    /// Starts a server if `cargo xtask s3` has provided the program. It holds back the first writes until it has run for
+    /// about 20 seconds, which is too slow for the suites.
     ///
     /// # Panics
-    /// When the program is missing or does not start, with its output.
+    /// When the program does not start, with its output.
     #[must_use]
-    pub fn start() -> Self {
-        let programs = std::env::var_os("STEERSMAN_SEAWEEDFS")
-            .expect("there is no SeaweedFS: run `cargo xtask test --suite processes`, which fetches it");
+    pub fn start_if_provided() -> Option<Self> {
+        let programs = std::env::var_os("STEERSMAN_SEAWEEDFS")?;
         let dir = tempfile::tempdir().expect("a temporary folder");
         let credentials = json!([{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}]);
         let config = json!({"identities": [{"name": "tester", "credentials": credentials, "actions": ["Admin"]}]});
@@ -72,7 +72,7 @@ impl S3Server {
             }
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(|error| format!("{error}\n{}", started.log()))
         });
-        started
+        Some(started)
     }
 
     /// Returns the URL of the server.

@@ -40,6 +40,7 @@ mod released;
 #[path = "../../../domain/src/kubernetes_version/releases.rs"]
 mod releases;
 mod run;
+mod s3;
 mod schema;
 mod semver_report;
 mod simulate;
@@ -82,6 +83,7 @@ usage: cargo xtask TASK
                     measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
   backups [--megabytes N] [--steer FILE]
                     as root, measure backups of a database in a repository, and its restore, beside restic alone
+  s3                save backups to a bucket of SeaweedFS, and start a new machine from them
   moves [--megabytes N] [--moves N] [--steer FILE]
                     as root, measure the outage of a database whose volume moves to another node, beside restic
   fuzz [--seconds N]
@@ -134,6 +136,7 @@ fn main() -> ExitCode {
         ["compare", options @ ..] => compare::compare(options),
         ["bench", options @ ..] => bench::bench(options),
         ["backups", options @ ..] => backups::backups(options),
+        ["s3"] => s3::s3(),
         ["moves", options @ ..] => moves::moves(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),

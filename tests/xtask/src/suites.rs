@@ -51,7 +51,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
     Suite {
         name: "processes",
         targets: &["--test=processes"],
-        tools: &[Kubectl, Faketime, Images, Nftables, Postgres, Prometheus, Restic, Seaweedfs],
+        tools: &[Kubectl, Faketime, Images, Nftables, Postgres, Prometheus, Restic],
     },
     Suite {
         name: "released",

@@ -3,7 +3,7 @@
 use crate::kubectl::{kubectls, version};
 use crate::packages::{depends, programs, with_libraries};
 use crate::postgres::postgres;
-use crate::{clients, conda, npm, python};
+use crate::{clients, npm, python};
 use anyhow::{Context, Result};
 use std::ffi::OsString;
 
@@ -37,8 +37,6 @@ pub(crate) enum TestTool {
     /// The dependencies of our Python package.
     Python,
     Restic,
-    /// An S3 server.
-    Seaweedfs,
 }
 
 impl TestTool {
@@ -63,7 +61,6 @@ impl TestTool {
             Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
             Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML needs pip")?.into()),
             Self::Restic => ("STEERSMAN_RESTIC", restic()?),
-            Self::Seaweedfs => ("STEERSMAN_SEAWEEDFS", conda::seaweedfs()?.into()),
         };
         Ok(vec![(variable, value)])
     }

@@ -1,4 +1,4 @@
-//! Backups in a restic repository, with the real program: in a directory, and in a bucket.
+//! Backups in a restic repository, with the real program. `cargo xtask s3` runs one of the tests with a bucket.
 
 use super::{backup, command, names, ok, refused, text};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 use tempfile::TempDir;
 
-/// Each run of restic takes half a second for its key, and a step has up to twenty of them.
+/// With a key from `init`, each run of restic takes half a second for that key, and a step has up to twenty of them.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A repository, and a `restic` that fails as the file `fault` says.
@@ -28,15 +28,26 @@ struct Repository {
 }
 
 impl Repository {
+    /// Copies an empty repository whose key has the cheapest parameters of scrypt, which `restic init` never chooses.
     fn in_directory() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let address = text(&dir.path().join("repository"));
+        let empty = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/backups/empty-repository");
+        ok(&Command::new("cp").arg("-R").arg(empty).arg(&address).output().expect("it starts"));
+        fs::write(dir.path().join("key"), "not-a-secret").expect("written");
         Self::create(dir, address, "")
     }
 
-    fn in_bucket(server: &S3Server) -> Self {
+    /// Creates a repository and its key as a user does: in a bucket of this server, or else in a directory.
+    fn initialized(server: Option<&S3Server>) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
-        Self::create(dir, format!("s3:{}/backups/shop", server.url()), &server.variables())
+        let address = match server {
+            Some(server) => format!("s3:{}/backups/shop", server.url()),
+            None => text(&dir.path().join("repository")),
+        };
+        let repository = Self::create(dir, address, &server.map(S3Server::variables).unwrap_or_default());
+        assert!(ok(&repository.run(&["init"])).contains("keep a copy of"));
+        repository
     }
 
     fn create(dir: TempDir, address: String, variables: &str) -> Self {
@@ -67,7 +78,6 @@ exec '{real}' "$@"
         fs::write(dir.path().join("variables"), variables).expect("written");
         let repository = Repository { dir, address };
         repository.set_fault("none");
-        assert!(ok(&repository.run(&["init"])).contains("keep a copy of"));
         repository
     }
 
@@ -265,9 +275,21 @@ fn the_claim_of_a_lost_node_keeps_its_last_copy_and_returns_on_another_node() {
 }
 
 #[test]
-fn a_new_machine_starts_from_the_scheduled_backups_in_a_bucket_and_one_key() {
-    let bucket = S3Server::start();
-    let repository = Repository::in_bucket(&bucket);
+fn init_creates_a_repository_once_and_leaves_no_useless_key() {
+    let repository = Repository::initialized(None);
+    assert!(ok(&repository.run(&["list"])).contains("has no backups"));
+    fs::remove_file(repository.file("key")).expect("init has written it");
+    refused(&repository.run(&["init"]), "restic init failed");
+    assert!(!repository.file("key").exists());
+}
+
+#[test]
+fn a_new_machine_starts_from_the_scheduled_backups_and_one_key() {
+    let bucket = S3Server::start_if_provided();
+    let repository = match &bucket {
+        Some(server) => Repository::initialized(Some(server)),
+        None => Repository::in_directory(),
+    };
     let mut up = repository.start(&["--node-name", "old"], None);
     let [db] = repository.deploy(&up.kubectl(), ["db"]);
     write_word(&db, "early");
