@@ -34,7 +34,7 @@ fn loads(snapshot: &Snapshot) -> BTreeMap<Str, Load> {
     let mut loads = BTreeMap::<Str, Load>::new();
     for volume in snapshot.all::<PersistentVolume>() {
         let copies = Copies::of(volume).unwrap_or_default();
-        let bytes = volume.spec.capacity.get("storage").map_or(0, Quantity::value);
+        let bytes = volume.size();
         for node in volume.made_by().into_iter().chain(copies.standby_node()) {
             let load = loads.entry(node.clone()).or_default();
             load.bytes = load.bytes.saturating_add(bytes);

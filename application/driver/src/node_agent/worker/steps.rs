@@ -141,6 +141,8 @@ impl Worker {
     /// meanwhile that the pod has ended, which lets their last round begin.
     pub(super) fn after_departure(&mut self, step: Step) -> Step {
         if !matches!(step, Step::Report { delete: true }) {
+            // Another step may abort the effect, which then has to begin again.
+            self.departure = None;
             return step;
         }
         if self.departure.is_none() && effects::may_depart(&self.shared, &self.pod) {
