@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use steersman_application::claims::companions::Companions;
 use steersman_application::claims::last_backup::{BackupPlace, LAST_BACKUP, LastBackup};
 use steersman_application::client::{ApiError, Part, WriteOptions};
 use steersman_domain::ports::{SavedSecrets, SavedState};
@@ -49,7 +50,7 @@ impl Wanted {
 }
 
 /// The volumes of a state.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Contents {
     /// The volumes with files. Those of one pod are in one group, since their files only fit together at one moment.
     groups: Vec<Vec<Wanted>>,
@@ -61,7 +62,8 @@ impl Contents {
     fn of(objects: &[Object]) -> Self {
         let claims = objects.iter().filter_map(PersistentVolumeClaim::from_object);
         let claims: BTreeMap<Key, &Arc<PersistentVolumeClaim>> = claims.map(|claim| (claim.key(), claim)).collect();
-        let mut contents = Contents::default();
+        let mut local = Vec::new();
+        let mut foreign = Vec::new();
         for volume in objects.iter().filter_map(PersistentVolume::from_object) {
             let reference = volume.spec.claim_ref.as_ref();
             let key = reference.map(|to| Key::new(Kind::PersistentVolumeClaim, &to.namespace, &to.name));
@@ -72,36 +74,14 @@ impl Contents {
             let claim = claim.map(|claim| format!("{}/{}", claim.metadata.namespace, claim.metadata.name));
             let wanted = Wanted { volume: Arc::clone(volume), claim };
             if volume.made_by().is_none() {
-                contents.foreign.push(wanted);
+                foreign.push(wanted);
             } else if volume.metadata.has_finalizer(DIRECTORY) {
-                contents.groups.push(vec![wanted]);
+                local.push(wanted);
             }
         }
-        for pod in objects.iter().filter_map(Pod::from_object).filter(|pod| !pod.is_terminal()) {
-            let names = pod.claims().map(|(_, claim)| format!("{}/{claim}", pod.metadata.namespace));
-            contents.join(&names.collect::<Vec<_>>());
-        }
-        contents
-    }
-
-    /// Merges the groups that have any of these claims. Those on another node stay apart: their pod cannot run.
-    fn join(&mut self, claims: &[String]) {
-        if claims.len() < 2 {
-            return;
-        }
-        let mut joined: Vec<Wanted> = Vec::new();
-        for group in std::mem::take(&mut self.groups) {
-            let has_claim = group.iter().filter_map(|wanted| wanted.claim.as_ref()).any(|claim| claims.contains(claim));
-            let is_beside = joined.first().is_none_or(|first| first.volume.made_by() == group[0].volume.made_by());
-            if has_claim && is_beside {
-                joined.extend(group);
-            } else {
-                self.groups.push(group);
-            }
-        }
-        if !joined.is_empty() {
-            self.groups.push(joined);
-        }
+        let pods = objects.iter().filter_map(Pod::from_object).map(|pod| &**pod);
+        let companions = Companions::of(local.iter().map(|wanted| &*wanted.volume), pods);
+        Contents { groups: companions.divide(local, |wanted| &wanted.volume.metadata.name), foreign }
     }
 }
 
@@ -337,7 +317,7 @@ mod tests {
         let contents = Contents::of(&objects);
         let groups: Vec<String> = contents.groups.iter().map(|group| titles(group)).collect();
         let together = "claim shop/archive, claim shop/data, claim shop/log";
-        assert_eq!(groups, ["claim shop/alone", "volume released", together]);
+        assert_eq!(groups, ["claim shop/alone", together, "volume released"]);
         assert_eq!(titles(&contents.foreign), "claim shop/host");
     }
 }

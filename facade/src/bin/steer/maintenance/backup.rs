@@ -1,7 +1,6 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 mod download;
-mod groups;
 mod node_names;
 mod repository;
 pub(crate) mod repository_restore;
@@ -162,8 +161,8 @@ async fn save_backup(Save { name, volumes, backup_dir, client, place: store_opti
         );
         return Ok(());
     };
-    let sets = groups::shared_by_pods(&state)?;
-    download::save_all(&source, volumes, &sets, &VolumeArchives::of(&saved.path)).await
+    let companions = volumes::companions_of(&state)?;
+    download::save_all(&source, volumes, &companions, &VolumeArchives::of(&saved.path)).await
 }
 
 fn list(dir: &BackupFolder) -> anyhow::Result<()> {

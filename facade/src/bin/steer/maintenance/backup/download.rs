@@ -1,6 +1,5 @@
 //! Copies the volumes of a cluster into the archives of a backup.
 
-use super::groups::group;
 use super::volumes::{Progress, Volume, print_list};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::json;
@@ -10,9 +9,10 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use steersman::domain::Time;
 use steersman::domain::ports::{Clock as _, StreamOutput, VolumeDirectories as _};
-use steersman::domain::{Str, Time};
 use steersman::{SystemClock, VolumeArchives};
+use steersman_application::claims::companions::Companions;
 use steersman_application::claims::last_backup::{BackupPlace, LAST_BACKUP, LastBackup};
 use steersman_cli::client::{Api, ApiRequest, has_status};
 use steersman_cli::commands::exec::{RESULT, STDERR, STDOUT, exit_code};
@@ -44,11 +44,11 @@ enum Verdict {
     TooBusy,
 }
 
-/// Saves the provisioned volumes, those of each of `sets` at one moment. A failure does not keep the others from being saved.
+/// Saves the provisioned volumes, those of each group at one moment. A failure does not keep the others from being saved.
 pub(super) async fn save_all(
     source: &Source,
     volumes: Vec<Volume>,
-    sets: &[Vec<Str>],
+    companions: &Companions,
     archives: &VolumeArchives,
 ) -> anyhow::Result<()> {
     let directory = archives.path();
@@ -57,7 +57,7 @@ pub(super) async fn save_all(
     let (provisioned, others): (Vec<_>, Vec<_>) = volumes.into_iter().partition(|volume| volume.node.is_some());
     let total = provisioned.len();
     let mut failures = 0;
-    for volumes in group(provisioned, sets) {
+    for volumes in companions.divide(provisioned, |volume| &volume.name) {
         let started = SystemClock::new().now();
         if let Err(error) = save(source, &volumes, archives).await {
             for volume in &volumes {

@@ -2,13 +2,15 @@
 
 use anyhow::Context as _;
 use flate2::read::GzDecoder;
+use serde::de::DeserializeOwned;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use steersman::StateFile;
 use steersman::domain::ports::is_directory_name;
-use steersman::domain::{DIRECTORY, Kind, PersistentVolume, Str};
+use steersman::domain::{DIRECTORY, Kind, PersistentVolume, Pod, Str};
+use steersman_application::claims::companions::Companions;
 use steersman_cli::out;
 
 /// A volume that may have files.
@@ -21,12 +23,25 @@ pub(super) struct Volume {
     pub(super) node: Option<Str>,
 }
 
+fn objects<T: DeserializeOwned>(state: &StateFile, kind: Kind) -> anyhow::Result<Vec<T>> {
+    let mut all = Vec::new();
+    for object in state.objects.iter().filter(|object| object.key.kind == kind) {
+        all.push(serde_json::from_value(object.value()?).with_context(|| object.key.to_string())?);
+    }
+    Ok(all)
+}
+
+/// Returns the groups of the volumes of a saved state.
+pub(super) fn companions_of(state: &StateFile) -> anyhow::Result<Companions> {
+    let volumes: Vec<PersistentVolume> = objects(state, Kind::PersistentVolume)?;
+    let pods: Vec<Pod> = objects(state, Kind::Pod)?;
+    Ok(Companions::of(&volumes, &pods))
+}
+
 /// Returns the volumes of a saved state, except those that no pod has used yet.
 pub(super) fn volumes_of(state: &StateFile) -> anyhow::Result<Vec<Volume>> {
     let mut volumes = Vec::new();
-    for object in state.objects.iter().filter(|object| object.key.kind == Kind::PersistentVolume) {
-        let volume: PersistentVolume =
-            serde_json::from_value(object.value()?).with_context(|| object.key.to_string())?;
+    for volume in objects::<PersistentVolume>(state, Kind::PersistentVolume)? {
         let name = volume.metadata.name.clone();
         let node = volume.made_by().filter(|node| is_directory_name(node) && is_directory_name(&name)).cloned();
         if node.is_some() && !volume.metadata.has_finalizer(DIRECTORY) {
