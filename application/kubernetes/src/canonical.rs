@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
 /// Active fields that the domain types keep as raw JSON.
-const UNTYPED_FIELDS: [&str; 16] = [
+const UNTYPED_FIELDS: [&str; 18] = [
     "ephemeralContainers",
     "externalName",
     "hostIPC",
@@ -18,6 +18,7 @@ const UNTYPED_FIELDS: [&str; 16] = [
     "imagePullSecrets",
     "mountOptions",
     "nfs",
+    "parameters",
     "pullPolicy",
     "reference",
     "seccompProfile",
@@ -25,11 +26,12 @@ const UNTYPED_FIELDS: [&str; 16] = [
     "stdin",
     "stdinOnce",
     "tty",
+    "volumeDevices",
 ];
 
 /// Active fields in raw JSON whose inner fields no domain type reads either.
-const UNTYPED_OBJECTS: [&str; 6] =
-    ["clusterTrustBundle", "imagePullSecrets", "nfs", "podCertificate", "seccompProfile", "sysctls"];
+const UNTYPED_OBJECTS: [&str; 7] =
+    ["clusterTrustBundle", "csi", "imagePullSecrets", "nfs", "podCertificate", "seccompProfile", "sysctls"];
 
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 /// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.
@@ -146,6 +148,19 @@ mod tests {
         });
         assert_eq!(canonical("core.v1.PodSpec", written), expected);
         assert_eq!(canonical("core.v1.PodSpec", expected.clone()), expected);
+    }
+
+    /// Earlier releases have stored these fields without their zeros. Another form would replace the pods of a workload
+    /// whose manifest is applied again, and refuse that of a volume.
+    #[test]
+    fn the_fields_of_drivers_lose_their_zeros() {
+        let pod = json!({"containers": [{"name": "a", "volumeDevices": []}],
+            "volumes": [{"name": "v", "csi": {"driver": "d", "volumeAttributes": {}}}]});
+        let expected = json!({"containers": [{"name": "a"}], "volumes": [{"name": "v", "csi": {"driver": "d"}}]});
+        assert_eq!(canonical("core.v1.PodSpec", pod), expected);
+        let volume = json!({"csi": {"driver": "d", "volumeHandle": "h", "readOnly": false, "fsType": ""}});
+        let expected = json!({"csi": {"driver": "d", "volumeHandle": "h"}});
+        assert_eq!(canonical("core.v1.PersistentVolumeSpec", volume), expected);
     }
 
     #[test]
