@@ -3,13 +3,24 @@
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
 use crate::volume_settings::{Setting, local_parameters};
-use crate::{Container, KubernetesVersion, Map, Object, PodSpec, Quantity, StorageClass};
+use crate::{
+    Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, PodSpec, Quantity, StorageClass, Str,
+};
 use std::collections::BTreeMap;
 
 /// Returns probable mistakes in an object with their paths; usually empty.
 pub fn advice(object: &Object) -> Vec<String> {
     if let Object::StorageClass(class) = object {
-        return unknown_parameters(class);
+        let mut found = unknown_parameters(class);
+        if class.provisioner == LOCAL_PROVISIONER {
+            found.extend(unused_mount_options(&class.extra, "mountOptions"));
+        }
+        return found;
+    }
+    if let Object::PersistentVolume(volume) = object
+        && (volume.spec.local.is_some() || volume.spec.host_path.is_some())
+    {
+        return Vec::from_iter(unused_mount_options(&volume.spec.extra, "spec.mountOptions"));
     }
     let Some((path, spec)) = object.pod_spec() else { return Vec::from_iter(super::builtin::warning(object)) };
     let mut found = Vec::new();
@@ -28,6 +39,12 @@ fn unknown_parameters(class: &StorageClass) -> Vec<String> {
     let parameters = local_parameters(class);
     let unknown = parameters.keys().filter(|name| !known.contains(&name.as_str()));
     unknown.map(|name| format!("parameters[{name}] has no effect: the known ones are {}", known.join(", "))).collect()
+}
+
+/// Warns of the `mountOptions` of a directory, since a user may rely on one such as `noexec`.
+fn unused_mount_options(fields: &Extra, path: &str) -> Option<String> {
+    let options: Vec<Str> = fields.parse("mountOptions");
+    (!options.is_empty()).then(|| format!("{path} is stored but has no effect: only nfs and csi volumes have them"))
 }
 
 fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
@@ -145,6 +162,21 @@ mod tests {
         let expected = "parameters[standBy] has no effect: the known ones are standby, maxPause, onNodeLoss, maxLoss";
         assert_eq!(of("steersman.io/local"), [expected]);
         assert!(of("example.com/disk").is_empty());
+    }
+
+    #[test]
+    fn the_mount_options_of_a_directory_cause_a_warning() {
+        let options = json!(["noexec"]);
+        for (kind, object, expected) in [
+            (Kind::PersistentVolume, json!({"spec": {"local": {"path": "/a"}, "mountOptions": options}}), 1),
+            (Kind::PersistentVolume, json!({"spec": {"local": {"path": "/a"}}}), 0),
+            (Kind::PersistentVolume, json!({"spec": {"nfs": {"path": "/a"}, "mountOptions": options}}), 0),
+            (Kind::StorageClass, json!({"provisioner": LOCAL_PROVISIONER, "mountOptions": options}), 1),
+            (Kind::StorageClass, json!({"provisioner": "example.com/disk", "mountOptions": options}), 0),
+        ] {
+            let found = advice(&Object::from_value(kind, object.clone()).expect("decodes"));
+            assert_eq!(found.len(), expected, "{object}: {found:?}");
+        }
     }
 
     #[test]
