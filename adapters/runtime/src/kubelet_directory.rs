@@ -9,7 +9,7 @@
 //! A host can have several nodes and a real kubelet, and its user may not be root. So each node has a directory of its
 //! own, to which the `hostPath` volumes of its pods lead. Paths in requests to a driver begin with
 //! [`KubeletDirectory::PATH`], and [`KubeletDirectory::on_host`] translates them for the node's own use. For
-//! drivers that enter the host, the first node of a host also makes that path a link to its directory, unless it exists.
+//! drivers that enter the host, the first node that runs a driver makes that path a link to its directory, unless it exists.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -24,7 +24,7 @@ pub struct KubeletDirectory {
 
 impl KubeletDirectory {
     /// The path at which pods and drivers find the directory.
-    pub const PATH: &str = "/var/lib/kubelet";
+    pub const PATH: &str = steersman_domain::csi::KUBELET_DIRECTORY;
     /// The name of the directory in the data directory of a node.
     pub const NAME: &str = "kubelet";
     /// The subdirectory with the sockets by which drivers register.

@@ -90,7 +90,7 @@ fn claim(name: &str, mode: &str) -> [Value; 2] {
 #[test]
 #[ignore = "needs root"]
 fn containers_get_the_file_systems_and_block_devices_of_a_driver() {
-    let host = OwnHost::start("mount -t tmpfs none /var/lib", &["--nodes", "1"]);
+    let host = OwnHost::start("", &["--nodes", "1"]);
     let k = &host.k;
     let kubelet = json!([{"name": "k", "hostPath": {"path": "/var/lib/kubelet"}}]);
     let mounts = json!([{"name": "k", "mountPath": "/var/lib/kubelet", "mountPropagation": "Bidirectional"}]);

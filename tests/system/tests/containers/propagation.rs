@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use steersman_tests::wait::eventually;
 
 const SETUP: &str = "
-mount -t tmpfs none /var/lib
 mkdir shared private point precious
 echo kept > precious/file
 mount -t tmpfs none shared
@@ -63,7 +62,9 @@ fn check_directions(host: &OwnHost) {
 fn check_kubelet_directories(host: &OwnHost) {
     let k = &host.k;
     let registrar = mounting("registrar", "/var/lib/kubelet/plugins_registry/", "None");
-    start(k, &[registrar, mounting("driver", "/var/lib/kubelet/pods", "Bidirectional")]);
+    start(k, &[registrar]);
+    assert_eq!(host.shell("ls -A /var/lib"), "", "only a bidirectional mount needs the link");
+    start(k, &[mounting("driver", "/var/lib/kubelet/pods", "Bidirectional")]);
     shell(k, "registrar", "touch /v/driver.sock");
     shell(k, "driver", &format!("mkdir /v/volume && {}", mount_at("/v/volume")));
     let found = host.shell("cd /var/lib/kubelet; echo plugins_registry/* pods/*/*");

@@ -16,13 +16,18 @@ pub(super) fn redirect(inner: &Inner, path: &Path) -> io::Result<PathBuf> {
         return Ok(path.to_owned());
     }
     let kubelet = KubeletDirectory::open(inner.node_dir())?;
-    if inner.privileges.can_mount()
-        && let Err(error) = kubelet_link::claim(kubelet.root())
+    Ok(kubelet.on_host(path).unwrap_or_else(|| path.to_owned()))
+}
+
+/// Lets `/var/lib/kubelet` of the host lead to the kubelet's directory of the node, if that holds the source of a
+/// bidirectional mount. Only a CSI driver needs the link, and log collectors or exporters have no such mount.
+pub(super) fn link_on_host(inner: &Inner, source: &Path) {
+    if let Some(root) = containing(inner, source)
+        && let Err(error) = kubelet_link::claim(&root)
     {
         let link = KubeletDirectory::PATH;
         tracing::info!(%error, "{link} of the host does not lead to this node: CSI drivers that enter the host will fail");
     }
-    Ok(kubelet.on_host(path).unwrap_or_else(|| path.to_owned()))
 }
 
 /// Returns the kubelet's directory of the node, if it holds a path of the host.

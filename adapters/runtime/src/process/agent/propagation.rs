@@ -48,5 +48,6 @@ pub(super) fn prepare(
             source.display()
         )));
     }
+    kubelet_mounts::link_on_host(inner, source);
     Ok(MountPropagation::Bidirectional)
 }
