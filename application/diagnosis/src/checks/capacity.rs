@@ -1,5 +1,6 @@
 //! Pods that request more of a resource than any node has.
 
+use super::nodes::missing_device;
 use crate::finding::Finding;
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -44,6 +45,9 @@ impl View<'_> {
         let Lack { node, shortage } = self.smallest_lack(pod, nodes, room)?;
         let node = &node.metadata.name;
         let resource = &shortage.resource;
+        if let Some(missing) = nodes.iter().find_map(|node| missing_device(node, resource)) {
+            return Some(missing);
+        }
         let requested = quantity(resource, shortage.requested);
         let free = quantity(resource, shortage.free);
         let why;
@@ -56,7 +60,7 @@ impl View<'_> {
             remedy = "Lower the requests, run fewer pods, or add a node.";
         } else if shortage.free == 0 {
             why = format!("it requests {requested} {resource}, which no suitable node offers");
-            remedy = "Add a node with that resource, or correct its name.";
+            remedy = "Add a node with that resource, or correct its name. `--devices` offers a device of a host.";
         } else {
             why = format!("it requests {requested} {resource}, and the largest suitable node, {node}, has {free}");
             remedy = "Lower the request, or add a larger node.";

@@ -1,11 +1,12 @@
 //! The containers of a pod: the order in which their troubles are looked for, and containers that cannot start.
 
 use super::images::AwaitedImage;
-use super::nodes::ROUTER_REMEDY;
+use super::messages::word_after;
+use super::nodes::{ROUTER_REMEDY, missing_device};
 use super::pods::container_statuses;
 use crate::finding::{Fields, Finding};
 use crate::view::View;
-use steersman_domain::{Container, ContainerStateWaiting, ContainerStatus, Event, Pod};
+use steersman_domain::{Container, ContainerStateWaiting, ContainerStatus, Event, Node, Pod};
 
 /// A container with its status.
 #[derive(Clone, Copy)]
@@ -129,6 +130,14 @@ impl<'a> View<'a> {
             "CrashLoopBackOff" => return None,
             "ErrImagePull" | "ImagePullBackOff" => return Some(self.failed_pull(container, &waiting.message)),
             _ => {}
+        }
+        // The message has the form "the node has no 1 of RESOURCE free".
+        if waiting.message.contains("its condition Devices")
+            && let Some(resource) = word_after(&waiting.message, " of ")
+            && let Some(node) = self.get::<Node>("", &container.pod.spec.node_name)
+            && let Some(missing) = missing_device(node, resource)
+        {
+            return Some(missing);
         }
         let obstacle = Obstacle::of(container, waiting);
         let finding =

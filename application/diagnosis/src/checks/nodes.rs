@@ -9,6 +9,7 @@ use steersman_application::network::link::LINK_DOWN;
 use steersman_application::network::policy::missing_router;
 use steersman_domain::container_network::ROUTE_CONFLICT;
 use steersman_domain::meta::condition;
+use steersman_domain::ports::DEVICES_CONDITION;
 use steersman_domain::{Condition, EndpointSlice, Key, Kind, Node, Pod, Resource as _};
 
 /// The remedy for every finding about a node that cannot enforce NetworkPolicies.
@@ -22,6 +23,16 @@ pub(super) fn cordoned(node: &Node) -> Finding {
     Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods")
         .remedy(format!("`kubectl uncordon {}`, or add a node.", node.metadata.name))
         .suspect(&node.key(), &["spec.unschedulable"])
+}
+
+/// Returns a finding if a node is set to offer a resource, and does not find one of its devices.
+pub(super) fn missing_device(node: &Node, resource: &str) -> Option<Finding> {
+    let devices = condition(&node.status.conditions, DEVICES_CONDITION).filter(|devices| !devices.is_true())?;
+    // The message has the form "devices are missing: RESOURCE: problem; RESOURCE: problem".
+    let (_, problems) = devices.message.split_once(&format!(" {resource}: "))?;
+    let problem = problems.split_once("; ").map_or(problems, |(first, _)| first);
+    let finding = Finding::error(&node.key(), "DeviceMissing", format!("it lacks a device for {resource}: {problem}"));
+    Some(finding.remedy("Plug the device in, or correct `--devices` of that node. It is offered within a heartbeat."))
 }
 
 /// Returns the remedy for a type of condition that means trouble when it is true, and `None` for other types.
