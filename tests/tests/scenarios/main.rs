@@ -2,6 +2,7 @@
 //! is virtual and advances only when no task can run.
 
 mod admission;
+mod attachments;
 mod autoscaling;
 mod balancers;
 mod certificates;
