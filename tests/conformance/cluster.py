@@ -43,14 +43,14 @@ class Host:
         resolver.write_text(f"nameserver {ADDRESSES[0]}\n")
         self.run("mount", "--bind", resolver, "/etc/resolv.conf")
         # Tests write there through `hostPath` volumes, and nodes link their logs and the kubelet's directory.
-        for shared in ("/tmp", "/var/lib", "/var/log"):
+        self.run("mount", "--types=tmpfs", "tmpfs", "/var/lib")
+        for shared in ("/tmp", "/var/log"):
             if not self.directory.resolve().is_relative_to(shared):
                 self.run("mount", "--types=tmpfs", "tmpfs", shared)
         # The suite looks for a host by process 1 and by the kubelet's process. Its images ask this program instead.
         pidof = self.directory / "pidof"
         pidof.write_text(f"#!/bin/sh\necho {self.holder.pid}\n")
-        if not self.directory.resolve().is_relative_to("/var/lib"):
-            self.run("install", "-D", pidof.resolve(), f"{HOST_PROGRAMS}/pidof")
+        self.run("install", "-D", pidof.resolve(), f"{HOST_PROGRAMS}/pidof")
 
     def command(self, *words: Word) -> list[Word]:
         return ["nsenter", f"--target={self.holder.pid}", "--net", "--mount", "--uts", *words]
@@ -87,6 +87,8 @@ def prepare(output: Path) -> None:
     """Prepares this process for running clusters, and empties the directory for their files."""
     if os.geteuid() != 0:
         sys.exit("the tests create network namespaces: run them as root")
+    if output.resolve().is_relative_to("/var/lib"):
+        sys.exit("the hosts of the tests have their own /var/lib: set CARGO_TARGET_DIR to a directory outside it")
     # Unwinds the stack, which stops the clusters.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if output.exists():

@@ -41,7 +41,7 @@ int main() {
     for (;;) pause();
 }
 """
-# Tests run commands on their host with `nsenter --mount=/rootfs/proc/1/ns/mnt`, which here would be the real machine.
+# Tests run commands on their host with `nsenter --mount=/rootfs/proc/1/ns/mnt`, but process 1 is on no host.
 NSENTER = f"""#!/bin/sh
 set -e
 host=$(/rootfs{HOST_PROGRAMS}/pidof)

@@ -12,6 +12,7 @@ import drivers
 import images
 import specs
 from cluster import REGISTRY, Cluster, SimulatedCluster, prepare
+from enclosure import enclose
 
 # Clusters for the tests that need one to themselves. They run beside the cluster of all other tests.
 SERIAL_CLUSTERS = 3
@@ -122,6 +123,7 @@ def main() -> None:
     shares[options.output / "parallel"] = [name for name in names if name not in serial]
     shares = {directory: share for directory, share in shares.items() if share}
     print(f"-- running {len(names)} tests; logs are in {options.output}", flush=True)
+    enclose()
     with ExitStack() as stack:
         runs = []
         for directory, share in shares.items():
