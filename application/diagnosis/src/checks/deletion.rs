@@ -3,6 +3,7 @@
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_application::claims::source::being_copied_to;
+use steersman_domain::volume_copies::{COPIES, Copies};
 use steersman_domain::{CLAIM_PROTECTION, Kind, Namespace, Object, Resource as _, VOLUME_PROTECTION};
 
 /// The start of the cause of each finding in this file.
@@ -36,7 +37,10 @@ impl View<'_> {
     fn obstacles_to_deletion(&self, object: &Object) -> Vec<Finding> {
         let meta = object.meta();
         match object {
-            Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => self.lost_node(pod),
+            Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => {
+                let lost = self.lost_node(pod);
+                if lost.is_empty() && pod.is_terminal() { self.departures(pod) } else { lost }
+            }
             Object::Namespace(_) => {
                 let mut findings = self.check_all(&meta.name);
                 findings.retain(|finding| finding.cause.starts_with(PENDING));
@@ -69,6 +73,11 @@ impl View<'_> {
                 let claim = volume.spec.claim_ref.as_ref()?;
                 let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
                 Some(self.stuck(object, "InUse", &why).remedy("Delete that claim."))
+            }
+            Object::PersistentVolume(volume) if meta.has_finalizer(COPIES) => {
+                let copies = Copies::of(volume)?;
+                let why = format!("node {} has not removed its copy", copies.leftovers.first()?.node);
+                Some(self.stuck(object, "CopyRemains", &why).remedy("Start that node, or delete it if it is gone."))
             }
             _ => None,
         }

@@ -9,6 +9,9 @@ use steersman_kubernetes::human_duration;
 
 /// The reason of a finding that offers a promotion.
 const LOST: &str = "StandbyAvailable";
+/// The reasons of findings about a move that is under way, and about one that has met an obstacle.
+const MOVING: &str = "VolumeMoving";
+const NOT_MOVED: &str = "VolumeNotMoved";
 /// The reason of a finding about a standby that is missing or too old. It keeps no pod from running.
 pub(super) const BEHIND: &str = "StandbyBehind";
 
@@ -28,6 +31,13 @@ impl View<'_> {
     pub(super) fn promotions(&self, pod: &Pod) -> Vec<Finding> {
         let mut findings = self.claims_of(pod);
         findings.retain(|finding| finding.reason == LOST);
+        findings
+    }
+
+    /// Returns the moves for which a drained node keeps a pod that has ended.
+    pub(super) fn departures(&self, pod: &Pod) -> Vec<Finding> {
+        let mut findings = self.claims_of(pod);
+        findings.retain(|finding| finding.reason == MOVING || finding.reason == NOT_MOVED);
         findings
     }
 
@@ -97,15 +107,13 @@ impl View<'_> {
             ),
             (_, None, None) => {
                 let cause = format!("its volume is moving to node {target}");
-                return Some(
-                    Finding::warning(&key, "VolumeMoving", cause).remedy("Wait, and keep both nodes running."),
-                );
+                return Some(Finding::warning(&key, MOVING, cause).remedy("Wait, and keep both nodes running."));
             }
         };
         self.load(Kind::Pod, &key.namespace);
         let has_waiting_pod =
             self.scene.snapshot.pods_with(&key.namespace, &key.name).any(|pod| pod.spec.node_name.is_empty());
-        Some(Finding::error(&key, "VolumeNotMoved", cause).remedy(remedy).warning_if(!has_waiting_pod))
+        Some(Finding::error(&key, NOT_MOVED, cause).remedy(remedy).warning_if(!has_waiting_pod))
     }
 
     /// Warns of a claim that would lose more than its interval with its node.
