@@ -1,11 +1,14 @@
 //! Detects where cgroups can be created, by trying it.
 
+use super::freezer::has_freezer;
 use super::{Cgroups, Controller, Hierarchy};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Rounds of moving processes out of a cgroup. One that forks meanwhile leaves its child behind.
 const MAX_MOVES: u32 = 3;
+/// The name of the controller of version 1 that pauses processes.
+const FREEZER: &str = "freezer";
 
 /// The result of the detection.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +33,32 @@ struct Tree {
 pub(in crate::process) fn detect(parent: &str) -> Detected {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let current = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    detect_in(&trees(&mounts, &current), parent)
+    let mut found = detect_in(&trees(&mounts, &current), parent);
+    let hierarchies = &mut found.cgroups.hierarchies;
+    // Each hierarchy slows the start of a container, so this one is used only where no other can pause.
+    if !hierarchies.iter().any(|hierarchy| has_freezer(&hierarchy.root))
+        && let Some(freezer) = freezer_hierarchy(&mounts, &current, parent)
+    {
+        hierarchies.insert(0, freezer);
+    }
+    found
+}
+
+/// Creates the cgroup `parent` in the hierarchy of version 1 that has the freezer. That limits no resource, so the
+/// hierarchy has no controllers.
+pub(super) fn freezer_hierarchy(mounts: &str, current: &str, parent: &str) -> Option<Hierarchy> {
+    for line in mounts.lines() {
+        let mut fields = line.split(' ').skip(1);
+        let (Some(mount), Some("cgroup"), Some(options)) = (fields.next(), fields.next(), fields.next()) else {
+            continue;
+        };
+        if options.split(',').any(|option| option == FREEZER) {
+            let current = current_group(current, FREEZER);
+            let tree = Tree { mount: PathBuf::from(mount), unified: false, controllers: Vec::new(), current };
+            return detect_v1(&tree, parent).ok().map(|(hierarchy, _)| hierarchy);
+        }
+    }
+    None
 }
 
 fn detect_in(trees: &[Tree], parent: &str) -> Detected {
@@ -58,21 +86,21 @@ fn detect_in(trees: &[Tree], parent: &str) -> Detected {
     found
 }
 
+/// Returns the cgroup of this process in the hierarchy of a controller. The empty name stands for version 2.
+fn current_group(current: &str, controller: &str) -> PathBuf {
+    for line in current.lines() {
+        let mut parts = line.splitn(3, ':').skip(1);
+        if let (Some(names), Some(path)) = (parts.next(), parts.next())
+            && names.split(',').any(|name| name == controller)
+        {
+            return PathBuf::from(path);
+        }
+    }
+    PathBuf::from("/")
+}
+
 /// Returns the hierarchies with relevant controllers. Version 2 comes last.
 fn trees(mounts: &str, current: &str) -> Vec<Tree> {
-    let current_in = |controller: Option<Controller>| -> PathBuf {
-        current
-            .lines()
-            .filter_map(|line| {
-                let mut parts = line.splitn(3, ':').skip(1);
-                Some((parts.next()?, parts.next()?))
-            })
-            .find(|(names, _)| match controller {
-                None => names.is_empty(),
-                Some(c) => names.split(',').any(|n| n == c.name()),
-            })
-            .map_or_else(|| PathBuf::from("/"), |(_, path)| PathBuf::from(path))
-    };
     let mut found: Vec<Tree> = Vec::new();
     for line in mounts.lines() {
         let mut fields = line.split(' ').skip(1);
@@ -81,8 +109,8 @@ fn trees(mounts: &str, current: &str) -> Vec<Tree> {
             Controller::ALL.into_iter().filter(|c| options.split(',').any(|option| option == c.name())).collect();
         let unified = kind == "cgroup2";
         if unified || (kind == "cgroup" && !controllers.is_empty()) {
-            let current = current_in(controllers.first().copied().filter(|_| !unified));
             let controllers = if unified { Vec::new() } else { controllers };
+            let current = current_group(current, controllers.first().map_or("", |first| first.name()));
             found.push(Tree { mount: PathBuf::from(mount), unified, controllers, current });
         }
     }
@@ -277,6 +305,15 @@ mod tests {
         let memory = candidates(&found[1]);
         let shown: Vec<_> = memory.iter().map(|p| p.to_str().unwrap()).collect();
         assert_eq!(shown, ["/sys/fs/cgroup/memory", "/sys/fs/cgroup/memory/job", "/sys/fs/cgroup/memory/job/7"]);
+    }
+
+    #[test]
+    fn the_freezer_of_version_1_is_a_hierarchy_without_controllers() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(freezer_hierarchy(HYBRID, "0::/\n", "steersman"), None);
+        let mounts = format!("{HYBRID}cgroup {} cgroup rw,freezer 0 0\n", dir.path().display());
+        let expected = Hierarchy { root: dir.path().join("steersman"), unified: false, controllers: vec![] };
+        assert_eq!(freezer_hierarchy(&mounts, "7:freezer:/\n0::/\n", "steersman"), Some(expected));
     }
 
     #[test]

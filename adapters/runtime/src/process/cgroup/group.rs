@@ -1,6 +1,6 @@
 //! The cgroups of one container, one in each hierarchy of the host.
 
-use super::freezer::Freezer;
+use super::freezer::{Freezer, thaw_killed};
 use super::pod::{kill_process, pod_group, remove_dir};
 use super::settings::{CPU_QUOTA, apply, at};
 use super::{Cgroups, Controller, Hierarchy};
@@ -78,9 +78,10 @@ impl Group {
         !self.dirs.is_empty()
     }
 
-    /// Returns the freezer of the container. Only version 2 has one that lets SIGKILL through.
+    /// Returns the freezer of the container.
     pub(in crate::process) fn freezer(&self) -> Option<Freezer> {
-        self.dirs.iter().find(|(_, hierarchy)| hierarchy.unified).and_then(|(dir, _)| Freezer::of(dir))
+        // Version 2 comes last, and is preferred.
+        self.dirs.iter().rev().find_map(|(dir, _)| Freezer::of(dir))
     }
 
     /// Sends SIGKILL to all processes.
@@ -90,6 +91,9 @@ impl Group {
             for member in self.members() {
                 kill_process(member);
             }
+        }
+        for (dir, _) in &self.dirs {
+            thaw_killed(dir);
         }
     }
 
@@ -139,6 +143,7 @@ impl Group {
 mod tests {
     use super::super::remove_groups;
     use super::*;
+    use std::time::{Duration, Instant};
 
     #[test]
     fn members_are_killed_one_by_one_where_the_kernel_cannot_kill_a_group() {
@@ -160,6 +165,44 @@ mod tests {
         assert!(group.is_empty() && group.remove() && remove_groups(&cgroups, "u"));
         for hierarchy in super::super::detect(&parent).cgroups.hierarchies {
             fs::remove_dir(hierarchy.root).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_process_that_version_1_has_frozen_ends_by_a_kill_and_with_its_pod() {
+        let parent = format!("steersman-unit-freezer-{}", std::process::id());
+        let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
+        let current = fs::read_to_string("/proc/self/cgroup").unwrap();
+        // Only root has this hierarchy, and only on some hosts.
+        let Some(hierarchy) = super::super::detect::freezer_hierarchy(&mounts, &current, &parent) else { return };
+        let cgroups = Cgroups { hierarchies: vec![hierarchy] };
+        for is_shim_lost in [false, true] {
+            let group = Group::create(&cgroups, "u", "app-0", &Limits::default()).unwrap();
+            let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+            for mut join in group.procs_files().unwrap() {
+                std::io::Write::write_all(&mut join, child.id().to_string().as_bytes()).unwrap();
+            }
+            let freezer = group.freezer().unwrap();
+            assert!(!freezer.is_frozen());
+            freezer.freeze().unwrap();
+            wait_until("the process stands still", || freezer.is_frozen());
+            if is_shim_lost {
+                remove_groups(&cgroups, "u");
+            } else {
+                group.kill();
+            }
+            wait_until("the process has ended", || group.is_empty());
+            assert_eq!(std::os::unix::process::ExitStatusExt::signal(&child.wait().unwrap()), Some(9));
+            wait_until("the cgroups are gone", || remove_groups(&cgroups, "u"));
+        }
+        fs::remove_dir(&cgroups.hierarchies[0].root).unwrap();
+    }
+
+    fn wait_until(description: &str, holds: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while !holds() {
+            assert!(Instant::now() < deadline, "timed out before {description}");
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 

@@ -2,9 +2,9 @@
 //! container at once.
 //!
 //! `detect` finds out where cgroups can be created on this host. It supports version 1, version 2,
-//! and the hybrid mode, in which version 1 has the controllers and version 2 is only used to kill.
+//! and the hybrid mode, in which version 1 has the controllers and version 2 is only used to kill and to pause.
 //! `group` creates and uses the cgroups of one container, `pod` those of a whole pod, and `settings` has the files
-//! that both write.
+//! that both write. `freezer` pauses a container.
 //!
 //! ```text
 //! ROOT/pod-UID               the limits of the pod; it is also charged for the memory that ended containers leave

@@ -1,5 +1,6 @@
 //! The cgroups of a whole pod and of its shim, one in each hierarchy of the host.
 
+use super::freezer::thaw_killed;
 use super::settings::{CPU_QUOTA, apply, at, cpu_weight};
 use super::{Cgroups, Controller, Hierarchy};
 use std::fs;
@@ -70,6 +71,8 @@ pub(in crate::process) fn remove_groups(cgroups: &Cgroups, pod: &str) -> bool {
                 let text = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
                 text.lines().filter_map(|l| l.parse().ok()).for_each(kill_process);
             }
+            // The shim may have died during a pause.
+            thaw_killed(&group);
             all &= remove_dir(&group);
         }
         all &= remove_dir(&dir);

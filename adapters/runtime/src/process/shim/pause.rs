@@ -32,7 +32,7 @@ impl Pause {
         let deadline = Instant::now().checked_add(limit);
         let deadline = deadline.ok_or_else(|| Failure::Refused(format!("a pause of {limit:?} is too long")))?;
         let Some(freezers) = groups.map(Group::freezer).collect::<Option<Vec<Freezer>>>() else {
-            return Err(Failure::Refused("the node has no cgroups of version 2 for its containers".to_owned()));
+            return Err(Failure::Refused("the node has no cgroups that can freeze its containers".to_owned()));
         };
         for freezer in &freezers {
             freezer.freeze().map_err(|error| Failure::Unavailable(error.to_string()))?;
