@@ -12,6 +12,7 @@ mod apply;
 mod attributes;
 pub(super) mod driver;
 mod frames;
+mod hashes;
 mod places;
 mod receive;
 mod scan;

@@ -158,7 +158,7 @@ impl<'a> Receiver<'a> {
 
     fn store_hole(&mut self, index: u64) -> io::Result<()> {
         let id = self.file_with(index, 1)?.id;
-        self.table.hashes.entry(id).or_default().remove(&index);
+        self.table.hashes.entry(id).or_default().remove(index..index + 1);
         self.write(&Record::Hole(index), &[])
     }
 

@@ -235,11 +235,7 @@ impl Walk<'_> {
 
     /// Records that some blocks have only zeros.
     fn clear(&mut self, file: &mut Comparison, blocks: Range<u64>) -> io::Result<()> {
-        let hashes = self.scanner.table.hashes.entry(file.id).or_default();
-        let filled: Vec<u64> = hashes.range(blocks).map(|(index, _)| *index).collect();
-        for index in &filled {
-            hashes.remove(index);
-        }
+        let filled = self.scanner.table.hashes.entry(file.id).or_default().remove(blocks);
         for index in filled {
             self.announce(file)?;
             frames::write(self.changes, &Record::Hole(index), &[])?;

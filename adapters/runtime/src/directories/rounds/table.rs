@@ -4,6 +4,7 @@
 
 use super::attributes::{Attributes, Kind, Stamp};
 use super::frames::{self, invalid};
+use super::hashes::{BlockHash, Hashes};
 use super::places::{at, split};
 use bytes::{Buf as _, BufMut as _};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -26,11 +27,11 @@ pub(super) static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 pub(super) const BUFFER_BYTES: usize = 256 * 1024;
 /// Size of the index and the hash of a block in [`Record::Hashes`].
 const HASH_ENTRY_BYTES: usize = 24;
+/// Maximum size of the payload of [`Record::Hashes`].
+const MAX_HASHES_BYTES: usize = 8192 * HASH_ENTRY_BYTES;
 
 /// The number of a file, a directory or a link.
 pub(super) type Id = u64;
-/// The hashes of a file by the index of the block. Blocks of zeros have none, so a hole of any size costs nothing.
-pub(super) type Hashes = BTreeMap<u64, u128>;
 
 /// The start of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,8 +60,11 @@ impl Head {
     }
 
     /// Returns the hash of a block, or `None` if it has only zeros.
-    pub(super) fn hash(&self, block: &[u8]) -> Option<u128> {
-        if block == &ZEROS[..block.len()] { None } else { Some(xxh3_128_with_seed(block, self.seed)) }
+    pub(super) fn hash(&self, block: &[u8]) -> Option<BlockHash> {
+        if block == &ZEROS[..block.len()] {
+            return None;
+        }
+        Some(BlockHash::new(xxh3_128_with_seed(block, self.seed)).unwrap_or(BlockHash::MIN))
     }
 }
 
@@ -220,7 +224,7 @@ impl Table {
 
     /// Forgets the blocks beyond the size of a file.
     pub(super) fn truncate(&mut self, id: Id, size: u64) {
-        drop(self.hashes.entry(id).or_default().split_off(&size.div_ceil(BLOCK)));
+        self.hashes.entry(id).or_default().truncate(size.div_ceil(BLOCK));
     }
 
     /// Forgets the nodes that have no path.
@@ -243,14 +247,7 @@ impl Table {
         frames::write(&mut to, &Record::Head(self.head), &[])?;
         self.tree.write_changes(&Tree::default(), &mut to)?;
         for (id, hashes) in &self.hashes {
-            let mut entries: Vec<u8> = Vec::with_capacity(hashes.len() * HASH_ENTRY_BYTES);
-            for (index, hash) in hashes {
-                entries.put_u64(*index);
-                entries.put_u128(*hash);
-            }
-            for part in entries.chunks(HASH_ENTRY_BYTES * 8192) {
-                frames::write(&mut to, &Record::Hashes(*id), part)?;
-            }
+            write_hashes(*id, hashes, &mut to)?;
         }
         let digest = to.digest.digest128();
         frames::write(&mut to, &Record::End { digest }, &[])?;
@@ -272,7 +269,9 @@ impl Table {
                     let hashes = table.hashes.entry(id).or_default();
                     let mut entries = payload.as_slice();
                     while entries.len() >= HASH_ENTRY_BYTES {
-                        hashes.insert(entries.get_u64(), entries.get_u128());
+                        let index = entries.get_u64();
+                        let hash = BlockHash::new(entries.get_u128());
+                        hashes.insert(index, hash.ok_or_else(|| invalid("the table of the standby is damaged"))?);
                     }
                 }
                 record => table.tree.change(record, &payload)?,
@@ -293,6 +292,19 @@ impl Table {
         new.commit()?;
         Ok(digest)
     }
+}
+
+fn write_hashes(id: Id, hashes: &Hashes, to: &mut impl Write) -> io::Result<()> {
+    let mut entries: Vec<u8> = Vec::new();
+    for (index, hash) in hashes.iter() {
+        entries.put_u64(index);
+        entries.put_u128(hash.get());
+        if entries.len() == MAX_HASHES_BYTES {
+            frames::write(to, &Record::Hashes(id), &entries)?;
+            entries.clear();
+        }
+    }
+    if entries.is_empty() { Ok(()) } else { frames::write(to, &Record::Hashes(id), &entries) }
 }
 
 /// A reader or writer that hashes all bytes that pass.
