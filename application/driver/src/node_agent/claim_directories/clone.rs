@@ -25,8 +25,6 @@ enum CloneError {
     OriginalGone,
     #[error("that volume is being restored from a backup")]
     OriginalRestoring,
-    #[error("its files take {needed} MiB, and the disk has {available} MiB free")]
-    NoRoom { needed: u64, available: u64 },
     #[error(transparent)]
     Round(#[from] RoundError),
     #[error(transparent)]
@@ -139,16 +137,10 @@ async fn fill(shared: &Shared, claims: &ClaimDirectories, name: &Str, original: 
     if original.metadata.annotations.contains_key(RESTORING) {
         return Err(CloneError::OriginalRestoring);
     }
-    // No pod has used the original yet, so it is empty.
-    if !original.metadata.has_finalizer(DIRECTORY) {
+    // No pod has used the original yet, so it is empty. After a restore of the cluster's objects, a directory may lack
+    // its finalizer and still have files.
+    if !original.metadata.has_finalizer(DIRECTORY) && !directories.exists(&original.metadata.name).await? {
         return Ok(directories.make(name).await?);
-    }
-    // A copy that cannot fit would first take the room that the other volumes need.
-    if let Some(usage) = directories.usage(&original.metadata.name).await?
-        && let Some(disk) = usage.disk
-        && usage.size.bytes > disk.available
-    {
-        return Err(CloneError::NoRoom { needed: usage.size.bytes.div_ceil(1 << 20), available: disk.available >> 20 });
     }
     let standby = rounds::temporary_name(shared).await;
     let copies = [(original, standby.clone())];

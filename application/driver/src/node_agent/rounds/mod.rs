@@ -52,6 +52,8 @@ pub(super) enum RoundError {
     CannotPause(RuntimeError),
     #[error("files keep changing, although no container with the volume runs: stop the program that writes to them")]
     UnknownWriter,
+    #[error("its files take {needed} MiB, and the disk has {available} MiB free")]
+    NoRoom { needed: u64, available: u64 },
     /// A volume cannot be read, or its standby cannot be reached or written.
     #[error(transparent)]
     Files(#[from] RuntimeError),
@@ -91,9 +93,10 @@ pub(super) async fn run(shared: &Shared, transfers: Vec<Transfer>, max_pause: Du
     Ok(outcome)
 }
 
-/// Like [`run`], to standbys of this node: each volume comes with the name of its standby. The settings of the claims
+/// Like [`run`], to new standbys of this node: each volume comes with the name of its standby. The settings of the claims
 /// limit the pause.
 pub(super) async fn copy(shared: &Shared, copies: &[(Arc<PersistentVolume>, String)]) -> Result<Outcome, RoundError> {
+    ensure_room(directories(shared)?, copies).await?;
     let mut limits = Vec::new();
     let mut transfers = Vec::new();
     for (volume, name) in copies {
@@ -103,6 +106,24 @@ pub(super) async fn copy(shared: &Shared, copies: &[(Arc<PersistentVolume>, Stri
         transfers.push(Transfer { volume: Arc::clone(volume), request, standby });
     }
     run(shared, transfers, limits.into_iter().min().unwrap_or_default()).await
+}
+
+/// Fails if the copies cannot fit. The attempt would first take the room that the volumes need.
+async fn ensure_room(
+    directories: &dyn VolumeDirectories,
+    copies: &[(Arc<PersistentVolume>, String)],
+) -> Result<(), RoundError> {
+    let mut needed: u64 = 0;
+    for (volume, _) in copies {
+        let Some(usage) = directories.usage(&volume.metadata.name).await? else { continue };
+        needed = needed.saturating_add(usage.size.bytes);
+        if let Some(disk) = usage.disk
+            && needed > disk.available
+        {
+            return Err(RoundError::NoRoom { needed: needed.div_ceil(1 << 20), available: disk.available >> 20 });
+        }
+    }
+    Ok(())
 }
 
 /// Returns the node's directories, which also have its standbys.

@@ -102,6 +102,17 @@ async fn a_clone_that_does_not_fit_gives_no_pod_an_empty_directory_and_is_tried_
 }
 
 #[tokio::test]
+async fn an_original_without_its_finalizer_is_copied_if_it_has_a_directory() {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.directories.make("db").await.expect("it is newer than the restored objects");
+    fixture.directories.write("db", "tables");
+    create_claim(&fixture, "db", None);
+    create_claim(&fixture, "copy", Some("db"));
+    next_attempt(&fixture).await;
+    assert_eq!(fixture.directories.read("copy").as_deref(), Some("tables"), "{}", failures(&fixture));
+}
+
+#[tokio::test]
 async fn an_unused_original_gives_an_empty_clone_but_a_lost_one_gives_none() {
     let fixture = with_database().await;
     fixture.directories.remove("db").await.expect("an accident");
