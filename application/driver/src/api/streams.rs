@@ -19,6 +19,10 @@ use steersman_domain::{Key, Kind, PersistentVolume, Pod, Str};
 #[doc(hidden)]
 pub const RESTORING: &str = steersman_domain::volume_copies::RESTORING;
 
+/// The text by which a node refuses a stream that only later releases know.
+#[doc(hidden)]
+pub const UNKNOWN_STREAM: &str = "this version of steer does not know the requested stream";
+
 /// A stream of the files of a volume. It is a command that the node runs itself.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::command::StandbyCommand;
 use crate::api::Api;
-use crate::api::streams::VolumeCommand as _;
+use crate::api::streams::{UNKNOWN_STREAM, VolumeCommand as _};
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use steersman_domain::volume_copies::{Cleanup, Failure};
 use steersman_domain::{PersistentVolume, Str};
 
 /// The texts by which nodes of earlier releases refuse a command: that of the volume, and any other one.
-const REFUSALS: [&str; 2] = ["does not know the requested stream", "this node did not provision it"];
+const REFUSALS: [&str; 2] = [UNKNOWN_STREAM, "this node did not provision it"];
 /// The failure on such a node.
 const EARLIER_RELEASE: &str = "it runs an earlier release, which has no standbys: update steer there";
 /// Maximum length of the error output of a standby that is kept, since it becomes part of an annotation.

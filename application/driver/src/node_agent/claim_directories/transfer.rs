@@ -2,7 +2,7 @@
 
 use super::{Volume, save};
 use crate::api::saves::SaveVolumes;
-use crate::api::streams::{RESTORING, VolumeCommand as _, VolumeTransfer, mounts};
+use crate::api::streams::{RESTORING, UNKNOWN_STREAM, VolumeCommand as _, VolumeTransfer, mounts};
 use crate::node_agent::registry::PodView;
 use crate::node_agent::shared::Shared;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(in crate::node_agent) async fn open(
     };
     let is_restoring = volume.metadata.annotations.contains_key(RESTORING);
     let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
-        (None, _) => return Err(refused("this version of steer does not know the requested stream")),
+        (None, _) => return Err(refused(UNKNOWN_STREAM)),
         (Some(VolumeTransfer::Save), true) => return Err(refused("its restore is not complete")),
         (Some(VolumeTransfer::Save), false) => Ok(save::open(shared, vec![Arc::clone(volume)], false)),
         // Only the annotation keeps pods from starting meanwhile.

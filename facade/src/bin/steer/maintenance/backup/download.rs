@@ -18,15 +18,13 @@ use steersman_cli::client::{Api, ApiRequest, has_status};
 use steersman_cli::commands::exec::{RESULT, STDERR, STDOUT, exit_code};
 use steersman_cli::out;
 use steersman_driver::api::saves::{SaveNote, SaveVolumes};
+use steersman_driver::api::streams::UNKNOWN_STREAM;
 use steersman_runtime::Directories;
 
 /// Limits for copying volumes again whose files have changed meanwhile. A mostly idle database
 /// soon has a quiet moment; a large or busy volume would only take longer.
 const MAX_ATTEMPTS: u32 = 3;
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
-
-/// The response of a node of an earlier release to [`SaveVolumes`].
-const UNKNOWN_STREAM: &str = "does not know the requested stream";
 
 /// The way to the volumes.
 pub(super) enum Source {
