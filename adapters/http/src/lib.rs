@@ -49,8 +49,6 @@ pub use crate::auth::registration::claim_for_server;
 pub use crate::auth::settings::{Authentication, InvalidAuthentication};
 pub use crate::auth::user::TokenTable;
 pub use crate::client::peers::Peers;
-#[doc(hidden)]
-pub use crate::handlers::backups::BackupRequests;
 pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
@@ -68,5 +66,5 @@ pub use mount::HttpApi;
 pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
 #[doc(hidden)]
-pub use service::{Mirrored, api_server};
+pub use service::{BackupRequests, Mirrored, api_server};
 pub use steersman_apiserver::access::user::User;

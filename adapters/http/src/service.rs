@@ -13,7 +13,6 @@ use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
 use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
-use crate::handlers::backups::BackupRequests;
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -39,6 +38,7 @@ use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_driver::api::Api;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 /// Issues sign-in links to a dashboard.
@@ -53,6 +53,16 @@ pub trait LinkIssuer: Send + Sync {
     fn url(&self) -> Option<String> {
         None
     }
+}
+
+/// Carries out the requests of `steer backup repository`.
+#[async_trait::async_trait]
+pub trait BackupRequests: Send + Sync {
+    /// Carries out a request, and sends the lines of its response. The future is dropped when the client leaves.
+    ///
+    /// The channel has no limit, so that a client that does not read cannot hold up a backup. A response has about one
+    /// line for each object.
+    async fn serve(&self, request: &[u8], lines: UnboundedSender<String>);
 }
 
 /// The cluster that a service mirrors.

@@ -6,17 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderValue, Response, header};
 use steersman_apiserver::status::Failure;
-use tokio::sync::mpsc::{self, UnboundedSender};
-
-/// Carries out the requests of `steer backup repository`.
-#[async_trait::async_trait]
-pub trait BackupRequests: Send + Sync {
-    /// Carries out a request, and sends the lines of its response. The future is dropped when the client leaves.
-    ///
-    /// The channel has no limit, so that a client that does not read cannot hold up a backup. A response has about one
-    /// line for each object.
-    async fn serve(&self, request: &[u8], lines: UnboundedSender<String>);
-}
+use tokio::sync::mpsc;
 
 impl Call<'_> {
     /// Responds at once, and then with a line for each step, since a request may take hours.

@@ -5,7 +5,7 @@ mod admit;
 pub(crate) mod agents;
 mod apply;
 mod authority;
-pub(crate) mod backups;
+mod backups;
 pub(crate) mod cluster_admin;
 pub(crate) mod components;
 pub(crate) mod connect;
