@@ -46,7 +46,7 @@ pub(in crate::process) fn detect(parent: &str) -> Detected {
 
 /// Creates the cgroup `parent` in the hierarchy of version 1 that has the freezer. That limits no resource, so the
 /// hierarchy has no controllers.
-pub(super) fn freezer_hierarchy(mounts: &str, current: &str, parent: &str) -> Option<Hierarchy> {
+fn freezer_hierarchy(mounts: &str, current: &str, parent: &str) -> Option<Hierarchy> {
     for line in mounts.lines() {
         let mut fields = line.split(' ').skip(1);
         let (Some(mount), Some("cgroup"), Some(options)) = (fields.next(), fields.next(), fields.next()) else {

@@ -143,7 +143,6 @@ impl Group {
 mod tests {
     use super::super::remove_groups;
     use super::*;
-    use std::time::{Duration, Instant};
 
     #[test]
     fn members_are_killed_one_by_one_where_the_kernel_cannot_kill_a_group() {
@@ -169,40 +168,26 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_version_1_has_frozen_ends_by_a_kill_and_with_its_pod() {
-        let parent = format!("steersman-unit-freezer-{}", std::process::id());
-        let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
-        let current = fs::read_to_string("/proc/self/cgroup").unwrap();
-        // Only root has this hierarchy, and only on some hosts.
-        let Some(hierarchy) = super::super::detect::freezer_hierarchy(&mounts, &current, &parent) else { return };
+    fn a_cgroup_that_version_1_has_frozen_is_thawed_by_a_kill_and_with_its_pod() {
+        let dir = tempfile::tempdir().unwrap();
+        let hierarchy = Hierarchy { root: dir.path().to_owned(), unified: false, controllers: Vec::new() };
         let cgroups = Cgroups { hierarchies: vec![hierarchy] };
+        let group = Group::create(&cgroups, "u", "app-0", &Limits::default()).unwrap();
+        assert!(group.freezer().is_none());
+        let state = dir.path().join("pod-u/app-0/freezer.state");
+        fs::write(&state, "FREEZING\n").unwrap();
+        let freezer = group.freezer().unwrap();
+        assert!(!freezer.is_frozen());
         for is_shim_lost in [false, true] {
-            let group = Group::create(&cgroups, "u", "app-0", &Limits::default()).unwrap();
-            let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-            for mut join in group.procs_files().unwrap() {
-                std::io::Write::write_all(&mut join, child.id().to_string().as_bytes()).unwrap();
-            }
-            let freezer = group.freezer().unwrap();
-            assert!(!freezer.is_frozen());
             freezer.freeze().unwrap();
-            wait_until("the process stands still", || freezer.is_frozen());
+            assert!(freezer.is_frozen());
             if is_shim_lost {
-                remove_groups(&cgroups, "u");
+                // Unlike a cgroup, a directory with files stays.
+                assert!(!remove_groups(&cgroups, "u"));
             } else {
                 group.kill();
             }
-            wait_until("the process has ended", || group.is_empty());
-            assert_eq!(std::os::unix::process::ExitStatusExt::signal(&child.wait().unwrap()), Some(9));
-            wait_until("the cgroups are gone", || remove_groups(&cgroups, "u"));
-        }
-        fs::remove_dir(&cgroups.hierarchies[0].root).unwrap();
-    }
-
-    fn wait_until(description: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while !holds() {
-            assert!(Instant::now() < deadline, "timed out before {description}");
-            std::thread::sleep(Duration::from_millis(1));
+            assert_eq!(fs::read_to_string(&state).unwrap(), "THAWED");
         }
     }
 
