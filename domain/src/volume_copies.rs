@@ -128,6 +128,18 @@ pub struct Leftover {
     pub node: Str,
     /// Its task.
     pub cleanup: Cleanup,
+    /// [`Copies::generation`] when the task was given. A restored backup can bring the task back, so the node keeps all
+    /// files of a later generation.
+    #[serde(default)]
+    pub generation: u64,
+}
+
+impl Leftover {
+    /// Returns whether the task applies to a directory that was made from a standby of this generation. A directory that
+    /// has come back after the move has the move's generation, or a later one.
+    pub fn covers_directory(&self, generation: u64) -> bool {
+        self.cleanup != Cleanup::RemoveStandby && generation < self.generation
+    }
 }
 
 /// The end of a move or a promotion.

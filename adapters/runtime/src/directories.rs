@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod archive_tests;
 mod change_times;
+mod generation;
 pub(crate) mod pack;
 pub(crate) mod rounds;
 mod transfer;
@@ -31,6 +32,8 @@ use steersman_domain::ports::{
 const STANDBYS: &str = ".standbys";
 /// The directory with the files of the sending ends of rounds. The kept table of a volume has the volume's name.
 const SCRATCH: &str = ".rounds";
+/// The directory with the generation of each volume that has come from another node.
+const GENERATIONS: &str = ".generations";
 
 /// Returns the size in bytes of the file system of a directory, or `None` if it is unknown.
 pub fn disk_size(directory: &Path) -> Option<u64> {
@@ -95,6 +98,11 @@ impl Directories {
         Ok(self.root.join(STANDBYS).join(name))
     }
 
+    fn generation_path(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        self.path(name)?;
+        Ok(self.root.join(GENERATIONS).join(name))
+    }
+
     /// Performs a task on a standby.
     async fn perform(&self, standby: &Path, task: Task) -> Result<(), RuntimeError> {
         let helper = self.helper.clone();
@@ -109,9 +117,11 @@ impl Directories {
         transfer::open(path, move |_, socket| transfer::perform(helper.as_ref(), task, Some(socket)).map(|()| 0))
     }
 
-    /// Removes the table that a volume has kept from its last round, if there is one.
-    async fn forget_table(&self, volume: &str) {
-        let _only_takes_space = tokio::fs::remove_file(self.root.join(SCRATCH).join(volume)).await;
+    /// Removes the generation of a volume that is gone, and the table that it has kept from its last round.
+    async fn forget(&self, volume: &str) {
+        for directory in [GENERATIONS, SCRATCH] {
+            let _only_takes_space = tokio::fs::remove_file(self.root.join(directory).join(volume)).await;
+        }
     }
 
     async fn run_blocking(
@@ -168,7 +178,7 @@ impl VolumeDirectories for Directories {
             helper.map_or_else(|| remove_tree(path), |helper| helper.remove_tree(path)).map(|()| true)
         };
         self.run_blocking(name, remove).await?;
-        self.forget_table(name).await;
+        self.forget(name).await;
         Ok(())
     }
 
@@ -242,7 +252,15 @@ impl VolumeDirectories for Directories {
     async fn promote(&self, standby: &str, volume: &str) -> Result<(), RuntimeError> {
         let path = self.standby_path(standby)?;
         let task = Task::Promote { standby: path.clone(), volume: self.path(volume)? };
+        // The generation is stored first, so that no crash leaves a new directory that passes for an old one.
+        if let Some(shown) = self.standby(standby).await? {
+            blocking(self.generation_path(volume)?, move |file| generation::write(file, shown.generation)).await?;
+        }
         self.perform(&path, task).await
+    }
+
+    async fn generation(&self, volume: &str) -> Result<u64, RuntimeError> {
+        blocking(self.generation_path(volume)?, generation::read).await
     }
 
     async fn demote(&self, volume: &str, standby: &str, generation: u64, at: Time) -> Result<(), RuntimeError> {
@@ -250,7 +268,7 @@ impl VolumeDirectories for Directories {
         let taken_at_micros = at.micros();
         let task = Task::Demote { volume: self.path(volume)?, standby: path.clone(), generation, taken_at_micros };
         self.perform(&path, task).await?;
-        self.forget_table(volume).await;
+        self.forget(volume).await;
         Ok(())
     }
 }

@@ -90,6 +90,12 @@ pub trait VolumeDirectories: Send + Sync {
         Err(without_files())
     }
 
+    /// Returns the generation of the standby that has become the directory of a volume, or 0 if none has. The default
+    /// is 0.
+    async fn generation(&self, _volume: &str) -> Result<u64, RuntimeError> {
+        Ok(0)
+    }
+
     /// Turns the directory of a volume into a standby that shows the given moment, and replaces any standby of that name.
     /// No pod may use the volume. The default refuses.
     async fn demote(&self, _volume: &str, _standby: &str, _generation: u64, _at: Time) -> Result<(), RuntimeError> {

@@ -44,6 +44,7 @@ pub async fn rounds(directories: &dyn VolumeDirectories) {
         let standby = directories.standby(name).await.expect("the lookup succeeds");
         standby.map(|standby| (standby.generation, standby.taken_at.secs()))
     };
+    let generation = async |name: &str| directories.generation(name).await.expect("the lookup succeeds");
     assert_eq!(shown("s").await, None);
     assert!(directories.promote("s", "b").await.is_err(), "a missing standby became a volume");
     assert!(round(directories, "a", 2, 10).await.is_err(), "a missing volume was copied");
@@ -69,6 +70,7 @@ pub async fn rounds(directories: &dyn VolumeDirectories) {
         directories.promote("s", "b").await.expect("promotion is idempotent");
         assert!(directories.exists("b").await.expect("the lookup succeeds"));
         assert_eq!(shown("s").await, None);
+        assert_eq!((generation("a").await, generation("b").await), (0, 3));
     }
     assert!(round(directories, "a", 2, 40).await.is_err(), "a promoted standby forgot its generation");
     for _ in 0..2 {
@@ -90,6 +92,10 @@ pub async fn rounds(directories: &dyn VolumeDirectories) {
         assert!(directories.demote("b", bad, 4, Time::from_secs(70)).await.is_err(), "{bad:?} became a standby");
     }
     assert!(directories.exists("b").await.expect("the lookup succeeds"));
+
+    assert_eq!(generation("b").await, 3, "the generation of a volume went with its former standby");
+    directories.remove("b").await.expect("removal succeeds");
+    assert_eq!(generation("b").await, 0);
 }
 
 /// Copies a volume that nothing writes to into the standby `s`.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use steersman::simulation::SimulatedCluster;
 use steersman_application::client::{Client as _, DeleteOptions, Propagation};
 use steersman_domain::ports::{Change, SpawnHandle, VolumeDirectories as _};
-use steersman_domain::volume_copies::{Copies, MOVE_TO, PROMOTE, Stage};
-use steersman_domain::{Kind, PersistentVolume, PersistentVolumeClaim, Pod};
+use steersman_domain::volume_copies::{COPIES, Cleanup, Copies, Leftover, MOVE_TO, PROMOTE, Stage};
+use steersman_domain::{Kind, PersistentVolume, PersistentVolumeClaim, Pod, Time};
 use steersman_driver::virtual_time::SeededRng;
 
 const CLAIMS: [&str; 2] = ["data-db-0", "log-db-0"];
@@ -216,6 +216,47 @@ fn a_move_loses_no_commit_and_leaves_nothing_behind() {
                 let standbys = env.cluster.directories(&node).expect("a node").standbys().await;
                 assert_eq!(standbys, Ok(Vec::new()), "{node}");
             }
+        },
+        |_| {},
+    );
+}
+
+#[test]
+fn a_cleanup_from_a_restored_backup_spares_newer_files() {
+    check(
+        Setup::default(),
+        async |env| {
+            let database = Database::start(env, json!({})).await;
+            let volume = database.volumes[0].as_str();
+            let state = env.state().await;
+            let owner = database.node(&state);
+            let others: Vec<String> = (0..3).map(node_name).filter(|node| *node != owner).collect();
+            // The first node gets a directory and the second one a standby, both from after the move of generation 1.
+            let mut leftovers = Vec::new();
+            for node in &others {
+                let disk = env.cluster.directories(node).expect("a node");
+                disk.make(volume).await.expect("a valid name");
+                disk.write(volume, "newer");
+                disk.demote(volume, volume, 2, Time::from_secs(1)).await.expect("the directory exists");
+                leftovers.push(Leftover {
+                    node: node.as_str().into(),
+                    cleanup: Cleanup::RemoveDirectory,
+                    generation: 1,
+                });
+            }
+            let first = env.cluster.directories(&others[0]).expect("a node");
+            first.promote(volume, volume).await.expect("the standby shows a moment");
+
+            let restored = Copies { generation: 1, leftovers, ..Copies::default() };
+            database.request(env, COPIES, &json!(restored).to_string()).await;
+            let is_tidied = |state: &State| {
+                let copies = database.copies(state);
+                copies.generation == 1 && copies.leftovers.is_empty()
+            };
+            env.until("the cleanups are done", is_tidied).await;
+            assert_eq!(first.read(volume).as_deref(), Some("newer"));
+            let second = env.cluster.directories(&others[1]).expect("a node");
+            assert_eq!(second.read(&format!("{volume}.generation-2")).as_deref(), Some("newer"));
         },
         |_| {},
     );

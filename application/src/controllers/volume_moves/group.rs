@@ -167,7 +167,9 @@ impl<'a> Member<'a> {
 
     /// Has a node remove a standby.
     pub(super) fn discard(&mut self, standby: Option<StandbyRecord>) {
-        let leftover = standby.map(|standby| Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby });
+        let generation = self.copies.generation;
+        let leftover =
+            standby.map(|standby| Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby, generation });
         self.copies.leftovers.extend(leftover);
     }
 

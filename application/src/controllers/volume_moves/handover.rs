@@ -56,7 +56,7 @@ fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> S
             cleanup = Cleanup::Demote(taken_at);
             copies.standby = Some(StandbyRecord { node: from.clone(), taken_at: Some(taken_at), ..Default::default() });
         }
-        copies.leftovers.push(Leftover { node: from.clone(), cleanup });
+        copies.leftovers.push(Leftover { node: from.clone(), cleanup, generation: copies.generation });
         format!("The volume has moved from node {from} to node {to}")
     };
     copies.ending = Some(Ending { has_succeeded: true, message: message.clone() });

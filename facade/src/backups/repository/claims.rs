@@ -139,7 +139,7 @@ fn remaining_cleanups(
             );
             return Err(refused(claim, &reason));
         }
-        leftovers.push(Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby });
+        leftovers.push(Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby, generation: copies.generation });
     }
     Ok(Some(Copies { generation: copies.generation, leftovers, ..Copies::default() }))
 }
@@ -226,7 +226,7 @@ mod tests {
 
     fn volume(taken_at: Option<Time>) -> PersistentVolume {
         let standby = StandbyRecord { node: "b".into(), taken_at, ..StandbyRecord::default() };
-        let leftovers = vec![Leftover { node: "c".into(), cleanup: Cleanup::RemoveDirectory }];
+        let leftovers = vec![Leftover { node: "c".into(), cleanup: Cleanup::RemoveDirectory, generation: 0 }];
         let mut volume = PersistentVolume::default();
         Copies { standby: Some(standby), leftovers, ..Copies::default() }.write_to(&mut volume);
         volume
@@ -238,7 +238,7 @@ mod tests {
         let unfinished = volume(None);
         assert_eq!(abandon(&unfinished, &claim).expect("the finalizer is known").len(), 2);
         let cleanups = remaining_cleanups(&unfinished, &claim).expect("no data is lost").expect("a record");
-        assert_eq!(cleanups.leftovers, [Leftover { node: "b".into(), cleanup: Cleanup::RemoveStandby }]);
+        assert_eq!(cleanups.leftovers, [Leftover { node: "b".into(), cleanup: Cleanup::RemoveStandby, generation: 0 }]);
 
         let refusal = remaining_cleanups(&volume(Some(Time::from_secs(1))), &claim).expect_err("it may be newer");
         assert!(refusal.to_string().contains("steer volume promote"), "{refusal}");

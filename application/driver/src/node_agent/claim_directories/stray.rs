@@ -4,7 +4,7 @@
 use super::{ClaimDirectories, events};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
-use steersman_domain::volume_copies::{Cleanup, Copies};
+use steersman_domain::volume_copies::Copies;
 use steersman_domain::{Key, Kind, ObjectReference, PersistentVolume};
 
 /// Interval between reports, so that the Event does not expire while directories are left.
@@ -61,6 +61,7 @@ async fn has_moved_away(claims: &ClaimDirectories, name: &str) -> bool {
     let stored = claims.client.get(&Key::cluster(Kind::PersistentVolume, name)).await.ok();
     let copies = stored.as_ref().and_then(|stored| Copies::of(stored.typed::<PersistentVolume>()?));
     let leftovers = copies.unwrap_or_default().leftovers;
-    leftovers.iter().any(|leftover| leftover.node == claims.node && leftover.cleanup != Cleanup::RemoveStandby)
+    let Ok(generation) = claims.directories.generation(name).await else { return false };
+    leftovers.iter().any(|leftover| leftover.node == claims.node && leftover.covers_directory(generation))
         || claims.directories.exists(name).await == Ok(false)
 }

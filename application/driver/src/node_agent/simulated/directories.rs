@@ -101,7 +101,9 @@ impl VolumeDirectories for SimulatedDirectories {
     }
 
     async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
-        self.files(name)?.volumes.remove(name);
+        let mut files = self.files(name)?;
+        files.volumes.remove(name);
+        files.generations.remove(name);
         Ok(())
     }
 
@@ -143,12 +145,17 @@ impl VolumeDirectories for SimulatedDirectories {
         match files.standbys.get(standby).cloned() {
             Some(StandbyState::Shows(moment)) => {
                 files.volumes.insert(volume.to_owned(), moment.content);
+                files.generations.insert(volume.to_owned(), moment.generation);
                 files.standbys.insert(standby.to_owned(), StandbyState::Promoted { generation: moment.generation });
                 Ok(())
             }
             Some(StandbyState::Promoted { .. }) if files.volumes.contains_key(volume) => Ok(()),
             _ => Err(RuntimeError::Refused(format!("standby {standby} shows no moment"))),
         }
+    }
+
+    async fn generation(&self, volume: &str) -> Result<u64, RuntimeError> {
+        Ok(self.files(volume)?.generations.get(volume).copied().unwrap_or(0))
     }
 
     async fn demote(&self, volume: &str, standby: &str, generation: u64, at: Time) -> Result<(), RuntimeError> {
@@ -161,6 +168,7 @@ impl VolumeDirectories for SimulatedDirectories {
             None if self.assume_exists => String::new(),
             None => return Err(RuntimeError::Refused(format!("the directory of volume {volume} is missing"))),
         };
+        files.generations.remove(volume);
         let moment = Moment { generation, taken_at_micros: at.micros(), content };
         files.standbys.insert(standby.to_owned(), StandbyState::Shows(moment));
         Ok(())

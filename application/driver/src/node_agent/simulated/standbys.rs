@@ -35,6 +35,8 @@ pub(super) enum StandbyState {
 pub(super) struct Files {
     /// The content of each volume.
     pub(super) volumes: BTreeMap<String, String>,
+    /// The generation of each volume that was a standby.
+    pub(super) generations: BTreeMap<String, u64>,
     pub(super) standbys: BTreeMap<String, StandbyState>,
 }
 

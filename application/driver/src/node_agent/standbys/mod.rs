@@ -248,20 +248,34 @@ async fn tidy(shared: &Shared, name: &Str, cleanup: Cleanup) -> Result<(), Comma
     let node = &shared.config.node_name;
     let renaming = shared.standbys.renaming.lock().await;
     let Current { volume, copies } = read(shared, name).await?;
-    let is_next = copies.next_leftover(node).is_some_and(|leftover| leftover.cleanup == cleanup);
+    let outdated = || CommandError::Outdated(name.clone());
+    let leftover = copies.next_leftover(node).filter(|leftover| leftover.cleanup == cleanup).ok_or_else(outdated)?;
     // A directory is removed as a standby. A removal that takes long then cannot hit a volume that has returned.
     let (demoted_at, removes) = match cleanup {
         Cleanup::Demote(taken_at) => (Some(taken_at), false),
         Cleanup::RemoveDirectory => (Some(shared.clock.now()), true),
         Cleanup::RemoveStandby => (None, true),
     };
-    if !is_next || demoted_at.is_some() && volume.made_by() == Some(node) {
-        return Err(CommandError::Outdated(name.clone()));
+    if demoted_at.is_some() && volume.made_by() == Some(node) {
+        return Err(outdated());
+    }
+    // A standby that cannot be read, as on a full disk, must still be removable.
+    if let Ok(Some(standby)) = directories.standby(name).await
+        && standby.generation > leftover.generation
+    {
+        let aside = format!("{name}.generation-{}", standby.generation);
+        directories.promote(name, &aside).await?;
+        directories.remove_standby(name).await?;
+        tracing::warn!(volume = %name, "the standby is newer than the cluster's state: its files stay as {aside}");
     }
     if let Some(taken_at) = demoted_at
         && directories.exists(name).await?
     {
-        directories.demote(name, name, copies.generation, taken_at).await?;
+        if leftover.covers_directory(directories.generation(name).await?) {
+            directories.demote(name, name, leftover.generation, taken_at).await?;
+        } else {
+            tracing::warn!(volume = %name, "the directory is newer than the cluster's state, so it stays");
+        }
     }
     drop(renaming);
     if removes {
