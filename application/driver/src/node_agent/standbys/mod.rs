@@ -75,7 +75,7 @@ pub(super) async fn open(shared: &Arc<Shared>, name: &Str, command: StandbyComma
         StandbyCommand::Receive { step } => receive(shared, &VolumeStep { volume: name.clone(), step }).await,
         StandbyCommand::Connect { step } => {
             let pipe = Pipe::new();
-            shared.standbys.connected().insert(name.clone(), (step, pipe.round));
+            shared.standbys.connect(name, step, pipe.round, pipe.server_input);
             Ok(pipe.server)
         }
         StandbyCommand::Send { volumes, kind, max_pause_millis } => {
@@ -136,8 +136,8 @@ async fn send(
 ) -> Result<Option<Time>, CommandError> {
     let mut transfers = Vec::new();
     for own in volumes {
-        let connected = shared.standbys.connected().remove(&own.volume).filter(|(step, _)| *step == own.step);
-        let (_, standby) = connected.ok_or_else(|| CommandError::Outdated(own.volume.clone()))?;
+        let connected = shared.standbys.take(&own.volume, own.step);
+        let standby = connected.ok_or_else(|| CommandError::Outdated(own.volume.clone()))?;
         let Current { volume, copies } = read_step(shared, own, Role::Volume).await?;
         if kind == RoundKind::Last && !copies.stage.is_sealed() {
             return Err(CommandError::Outdated(own.volume.clone()));

@@ -14,6 +14,8 @@ pub(super) struct Pipe {
     pub(super) round: PodStream,
     /// The end for the server.
     pub(super) server: PodStream,
+    /// The sender of that end, which shows whether the end is still open.
+    pub(super) server_input: mpsc::WeakSender<StreamOutput>,
 }
 
 impl Pipe {
@@ -22,6 +24,7 @@ impl Pipe {
         let (to_round, from_server) = mpsc::channel(PIPE_MESSAGES);
         let lost = RuntimeError::Unavailable("the connection to the standby is lost".into());
         Pipe {
+            server_input: to_round.downgrade(),
             round: PodStream {
                 input: Box::new(Sender(to_server)),
                 output: Box::new(Receiver { messages: from_server, closed: Err(lost) }),
