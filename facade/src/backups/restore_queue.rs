@@ -77,7 +77,14 @@ impl RestoreQueue {
         });
     }
 
+    /// Subscribes to the progress. Restores that have ended are forgotten unless another subscriber may still read
+    /// them, so a caller subscribes before it adds its volumes.
     pub(super) fn watch(&self) -> watch::Receiver<BTreeMap<String, Progress>> {
+        self.progress.send_modify(|all| {
+            if self.progress.receiver_count() == 0 {
+                all.retain(|_, progress| matches!(progress, Progress::Queued | Progress::Running(_)));
+            }
+        });
         self.progress.subscribe()
     }
 }

@@ -138,10 +138,11 @@ impl VolumeRestore {
     /// Restores one volume after the other, and returns when none is left to try and none can be added.
     pub(crate) async fn run(self) {
         let mut failures = BTreeMap::<String, u32>::new();
-        let mut logged = BTreeMap::new();
+        let mut logged = BTreeMap::<String, String>::new();
         loop {
-            failures.retain(|name, _| !self.queue.is_queued(name));
             let mut pending = self.pending();
+            failures.retain(|name, _| pending.contains_key(name) && !self.queue.is_queued(name));
+            logged.retain(|name, _| pending.contains_key(name));
             pending.retain(|name, _| failures.get(name) < Some(&MAX_FAILURES));
             if pending.is_empty() && self.waits_for_more {
                 self.queue.added().await;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::{DIRECTORY, Kind, Object, PersistentVolume, PersistentVolumeClaim, Resource as _, Str, names};
 use steersman_store::StateFile;
+use tokio::sync::watch;
 
 /// The part of a backup that a request is about.
 struct Selected {
@@ -53,11 +54,12 @@ pub(super) async fn restore(
     }
     // Nothing has changed up to here.
     restore.create_namespace(&selected.namespace, namespace).await?;
+    let progress = server.restores.watch();
     restore.write_claims().await?;
     if request.claim.is_none() {
         restore.failures += objects::restore(&*server.core.host_client(), &selected.objects, namespace, report).await;
     }
-    restore.follow_copies().await;
+    restore.follow_copies(progress).await;
     match restore.failures {
         0 => Ok(()),
         count => Err(BackupRepositoryError::Incomplete(format!("the restore is incomplete in {count} of its objects"))),
@@ -247,8 +249,7 @@ impl Restore<'_> {
         added.map_err(|error| BackupRepositoryError::file(&self.server.data_dir, error))
     }
 
-    async fn follow_copies(&mut self) {
-        let mut all = self.server.restores.watch();
+    async fn follow_copies(&mut self, mut all: watch::Receiver<BTreeMap<String, Progress>>) {
         let mut shown = BTreeMap::<String, Progress>::new();
         loop {
             let current = all.borrow_and_update().clone();
