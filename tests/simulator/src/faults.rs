@@ -3,6 +3,7 @@
 
 use crate::machines::{COUNT, FIRST_ADDRESS, Machines};
 use crate::partitions::{bridge, partition};
+use crate::plan::Bug;
 use crate::servers::Servers;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,6 +65,15 @@ const MAX_WEIGHTS: [(FaultKind, usize); 14] = [
     (FaultKind::OlderDisk, 2),
 ];
 
+/// Returns further failures for a run with an injected bug that only they expose, so that few seeds find it.
+fn exposing_faults(bug: Bug) -> Vec<FaultKind> {
+    match bug {
+        Bug::EarlyAcks | Bug::EarlySyncs => vec![FaultKind::Outage; 8],
+        Bug::MissedFence => vec![FaultKind::Pause; 16],
+        _ => Vec::new(),
+    }
+}
+
 /// The failure mixture of a run.
 pub(crate) struct FaultMix {
     /// Each failure as often as its weight.
@@ -74,8 +84,8 @@ pub(crate) struct FaultMix {
 
 impl FaultMix {
     /// Creates a random mixture. Repairs are as likely as failures.
-    pub(crate) fn new(rng: &SeededRng) -> Self {
-        let mut weighted = Vec::new();
+    pub(crate) fn new(rng: &SeededRng, bug: Option<Bug>) -> Self {
+        let mut weighted = bug.map_or_else(Vec::new, exposing_faults);
         for (kind, max) in MAX_WEIGHTS {
             weighted.extend(std::iter::repeat_n(kind, rng.below(max + 1)));
         }
@@ -89,7 +99,7 @@ impl FaultMix {
 
 /// Injects failures for the duration in the plan.
 pub(crate) async fn inject_faults(servers: &mut Servers) {
-    let mix = FaultMix::new(&servers.rng);
+    let mix = FaultMix::new(&servers.rng, servers.plan.bug);
     let clock = servers.sim.clock.clone();
     let end = clock.monotonic() + servers.plan.fault_period;
     while clock.monotonic() < end && servers.sim.oracle().violations.is_empty() {
