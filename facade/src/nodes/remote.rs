@@ -174,6 +174,19 @@ fn api_client(config: &RemoteConfig, server: &str) -> Result<Arc<RemoteClient>, 
     Ok(Arc::new(client))
 }
 
+/// Returns the access to the cluster. A node whose certificate is revoked ends its pods instead.
+async fn admit(
+    options: &NodeOptions,
+    data_dir: &Arc<DataDir>,
+    name: &str,
+    clock: &dyn Clock,
+) -> Result<RemoteConfig, JoinError> {
+    match load_or_join(options, data_dir, name, clock.now()).await? {
+        Admission::Accepted(config) => Ok(config),
+        Admission::Revoked(reason) => Err(end_leftovers(data_dir.clone(), options, &reason).await),
+    }
+}
+
 /// Returns the metrics of a joined node, and those among them that a renewal of its certificate updates.
 fn meters(path: &HostNetwork, certificate: &str, clock: Arc<dyn Clock>) -> (Meters, CertificateExpiries) {
     let expiries = CertificateExpiries::new(clock);
@@ -207,10 +220,7 @@ impl JoinedNode {
         // A node that has joined keeps its name when the host name changes.
         let name = options.name.clone().or_else(|| stored_name(&data_dir)).unwrap_or_else(machine::node_name);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = match load_or_join(&options, &data_dir, &name, clock.now()).await? {
-            Admission::Accepted(config) => config,
-            Admission::Revoked(reason) => return Err(end_leftovers(data_dir, &options, &reason).await),
-        };
+        let config = admit(&options, &data_dir, &name, &*clock).await?;
         let client = api_client(&config, &options.server)?;
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
         let address = node_address(&options, &settings.network, &data_dir).await;

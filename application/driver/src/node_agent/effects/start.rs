@@ -59,11 +59,7 @@ pub(in crate::node_agent) async fn start(
         }
     };
     if super::provides_credentials(&context.shared, &context.pod, &**runtime) {
-        spec.mounts.retain(|mount| {
-            mount.volume != TOKEN_VOLUME || has_credentials && mount.path != Path::new(CREDENTIALS_PATH)
-        });
-        let elsewhere = spec.mounts.iter_mut().filter(|mount| mount.volume == TOKEN_VOLUME);
-        elsewhere.for_each(|mount| mount.volume = CREDENTIALS_VOLUME.into());
+        replace_token_mounts(&mut spec, has_credentials);
     }
     if has_credentials {
         spec.mounts.extend(credential_mount(&spec.mounts));
@@ -110,6 +106,14 @@ pub(in crate::node_agent) async fn start(
             }
         }
     }
+}
+
+/// Points the mounts of the token's volume at the credentials that the node provides.
+fn replace_token_mounts(spec: &mut ContainerSpec, has_credentials: bool) {
+    spec.mounts
+        .retain(|mount| mount.volume != TOKEN_VOLUME || has_credentials && mount.path != Path::new(CREDENTIALS_PATH));
+    let elsewhere = spec.mounts.iter_mut().filter(|mount| mount.volume == TOKEN_VOLUME);
+    elsewhere.for_each(|mount| mount.volume = CREDENTIALS_VOLUME.into());
 }
 
 fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {

@@ -104,7 +104,7 @@ pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
         Backup::Save(save) => save_backup(save).await,
         Backup::List(dir) => list(&dir.open()?),
         Backup::Prune(prune) => prune_series(&prune),
-        Backup::Restore(restore) => restore_cluster(restore).await,
+        Backup::Restore(restore) => Box::pin(restore_cluster(restore)).await,
         Backup::Repository(command) => Box::pin(repository::run(command)).await,
     }
 }
