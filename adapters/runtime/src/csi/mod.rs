@@ -3,7 +3,8 @@
 
 mod calls;
 mod files;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 mod wire;
 
