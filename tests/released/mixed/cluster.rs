@@ -191,7 +191,7 @@ fn server(release: Release, number: usize, options: Options) -> SteerUp {
 }
 
 /// Returns the output or the error of a client command of a release.
-fn steer(release: Release, server: &SteerUp, args: &[&str]) -> Result<String, String> {
+pub(crate) fn steer(release: Release, server: &SteerUp, args: &[&str]) -> Result<String, String> {
     let run = |binary: &Path| Command::new(binary).args(args).arg("--kubeconfig").arg(server.kubeconfig()).output();
     let output = run(&release.binary()).expect("steer starts");
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();

@@ -4,6 +4,7 @@ use super::volumes::{Progress, Volume, print_list};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::json;
 use std::fs::{self, DirBuilder, File};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -115,13 +116,21 @@ struct NewArchives<'a> {
     /// The number of complete archives.
     complete: usize,
     current: Option<(File, Progress<'a>)>,
+    /// The hash of all that was written.
+    digest: DefaultHasher,
     /// The node's reason why they show no single moment.
     reason: Option<String>,
 }
 
 impl<'a> NewArchives<'a> {
     fn new(volumes: &'a [Volume], archives: &'a VolumeArchives) -> Self {
-        NewArchives { volumes, archives, complete: 0, current: None, reason: None }
+        NewArchives { volumes, archives, complete: 0, current: None, digest: DefaultHasher::new(), reason: None }
+    }
+
+    /// Lets the next archive replace the first one. Returns the digest of those so far.
+    fn rewind(&mut self) -> u64 {
+        self.complete = 0;
+        std::mem::take(&mut self.digest).finish()
     }
 
     fn partial(&self, index: usize) -> PathBuf {
@@ -143,6 +152,7 @@ impl<'a> NewArchives<'a> {
             }
         };
         file.write_all(data).with_context(|| self.context())?;
+        self.digest.write(data);
         progress.add(data.len() as u64);
         self.current = Some((file, progress));
         Ok(())
@@ -190,7 +200,7 @@ impl Drop for NewArchives<'_> {
     }
 }
 
-/// Reads the archives from their node. A server or node of an earlier release sends one at a time, without a pause.
+/// Reads the archives from their node.
 async fn download(api: &Api, files: &mut NewArchives<'_>) -> anyhow::Result<Verdict> {
     let volumes = files.volumes;
     let names: Vec<&str> = volumes.iter().map(|volume| volume.name.as_str()).collect();
@@ -198,6 +208,19 @@ async fn download(api: &Api, files: &mut NewArchives<'_>) -> anyhow::Result<Verd
         Err(error) if has_status(&error, 200) || error.to_string().contains(UNKNOWN_STREAM) => {}
         result => return result,
     }
+    // A server or node of an earlier release checks each volume only while it sends that one. So several of them show
+    // one moment if a second reading gives the same archives.
+    let verdict = download_singly(api, &names, files).await?;
+    if verdict != Verdict::OneMoment || names.len() == 1 {
+        return Ok(verdict);
+    }
+    let first_digest = files.rewind();
+    let verdict = download_singly(api, &names, files).await?;
+    Ok(if files.digest.finish() == first_digest { verdict } else { Verdict::Changed })
+}
+
+/// Reads one archive at a time, without a pause.
+async fn download_singly(api: &Api, names: &[&str], files: &mut NewArchives<'_>) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::OneMoment;
     for name in names {
         let result = receive(api, "volume", name, files).await.map_err(|error| match has_status(&error, 200) {
@@ -208,9 +231,6 @@ async fn download(api: &Api, files: &mut NewArchives<'_>) -> anyhow::Result<Verd
             verdict = Verdict::Changed;
         }
         files.end_archive()?;
-    }
-    if volumes.len() > 1 {
-        out::eprintln("warning: volumes that share a pod were saved one after the other: update steer on all machines");
     }
     Ok(verdict)
 }
