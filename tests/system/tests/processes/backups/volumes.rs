@@ -64,7 +64,7 @@ fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
     fs::write(directory.join("word"), "late").expect("written");
     fs::remove_file(directory.join("large")).expect("removed");
     start_reader(&k, "later", mounts.path());
-    let later = names(&root).into_iter().find(|name| *name != volume).expect("another directory");
+    let later = names(&root).into_iter().find(|name| name.starts_with("pvc-") && *name != volume).expect("another");
     up.stop(Signal::TERM);
     refused(&backup(&up, &["save", "--volumes", "--name", "stopped", "--data-dir", &data_dir]), "lacks 2 of 2 volumes");
 
