@@ -25,10 +25,8 @@ impl View<'_> {
         for key in self.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
             let Some(pod) = self.get::<Pod>(&key.namespace, &key.name) else { continue };
             for (_, name) in pod.claims() {
-                let claim = self.get::<PersistentVolumeClaim>(&key.namespace, &name);
-                if let Some(mut finding) =
-                    claim.and_then(|claim| self.claim_usage(claim).or_else(|| self.standby_behind(claim)))
-                {
+                let Some(claim) = self.get::<PersistentVolumeClaim>(&key.namespace, &name) else { continue };
+                if let Some(mut finding) = self.claim_usage(claim).or_else(|| self.standby_behind(claim)) {
                     finding.affected.insert(key.into());
                     findings.push(finding);
                 }

@@ -119,7 +119,12 @@ impl View<'_> {
     /// Warns of a claim that would lose more than its interval with its node.
     pub(super) fn standby_behind(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
         condition(&claim.status.conditions, STANDBY_CONDITION)?;
-        let copies = Copies::of(self.get::<PersistentVolume>("", &claim.spec.volume_name)?)?;
+        let volume = self.get::<PersistentVolume>("", &claim.spec.volume_name)?;
+        let copies = Copies::of(volume)?;
+        // The finding about a lost volume states the age of its standby.
+        if self.lost_volume(claim, volume, &copies).is_some() {
+            return None;
+        }
         let key = claim.key();
         let Some(standby) = &copies.standby else {
             let cause = format!("it asks for a standby, but {}", copies.obstacle.as_ref()?);
