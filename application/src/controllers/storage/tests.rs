@@ -224,6 +224,28 @@ fn a_surplus_volume_of_an_external_provisioner_is_released_for_deletion() {
 }
 
 #[test]
+fn a_volume_of_a_driver_is_released_whichever_object_is_deleted_first() {
+    for is_volume_first in [false, true] {
+        let mut cluster = Cluster::new();
+        let source = json!({"driver": "disk.example.com", "volumeHandle": "1"});
+        let mut disk = volume("v", json!({"csi": source, "persistentVolumeReclaimPolicy": "Delete"}));
+        disk.metadata.finalizers.push("external-provisioner.volume.kubernetes.io/finalizer".into());
+        cluster.put(disk);
+        cluster.put(claim("c", json!({})));
+        let mut storage = Storage::default();
+        cluster.converge(&mut storage);
+        if is_volume_first {
+            delete(&mut cluster, Key::cluster(Kind::PersistentVolume, "v"));
+            cluster.process_changes(&mut storage);
+            assert_eq!(phases(&cluster, "c", "v").1, "Bound");
+        }
+        delete(&mut cluster, claim_named("c"));
+        cluster.process_changes(&mut storage);
+        assert_eq!(cluster.get::<PersistentVolume>("", "v").status.phase, "Released");
+    }
+}
+
+#[test]
 fn an_immediate_class_takes_the_node_with_the_fewest_volumes() {
     let mut cluster = Cluster::new();
     for name in ["n1", "n2"] {

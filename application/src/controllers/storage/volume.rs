@@ -7,6 +7,7 @@ use crate::snapshot::Snapshot;
 use crate::storage::release_volume;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::csi::CsiSource;
 use steersman_domain::{
     DIRECTORY, Key, Node, Object, PROVISIONED_BY, PersistentVolume, PersistentVolumeClaim, Resource, Str, Time,
     VOLUME_PROTECTION,
@@ -92,7 +93,9 @@ fn delete(volume: &Volume) -> Write {
 fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
     const NOT_DELETED: &str = "directories with a user-defined path are not deleted automatically: delete the directory and \
         then this object, or set persistentVolumeReclaimPolicy to Retain";
-    let provisioner = volume.metadata.annotations.get(PROVISIONED_BY);
+    // A CSI driver also deletes the volumes that an administrator has created for it.
+    let driver = CsiSource::of(volume).map(|source| source.driver);
+    let provisioner = volume.metadata.annotations.get(PROVISIONED_BY).or(driver.as_ref());
     match (volume.spec.reclaim_policy.as_str(), volume.made_by(), provisioner) {
         ("Delete", Some(_), _) => {
             outcome.why.push("its claim no longer exists: deleting it".into());
@@ -141,5 +144,9 @@ fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, o
             outcome.why.push(format!("node {node} no longer exists: its directory is left there"));
             outcome.writes.push(without(DIRECTORY));
         }
+    } else if volume.status.phase == "Bound" {
+        // An external provisioner deletes the storage, and removes its own finalizer, only in this phase.
+        outcome.why.push("terminating, and released for the owners of its other finalizers".into());
+        set_phase(volume, "Released", "", "", now, outcome);
     }
 }
