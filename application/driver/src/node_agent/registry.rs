@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::Observation;
 use steersman_domain::ledger::Resources;
-use steersman_domain::{Key, Pod, Uid};
+use steersman_domain::{Key, Pod, PodPhase, Uid};
 use tokio::sync::Notify;
 
 /// State of a pod for log readers.
@@ -26,6 +26,23 @@ struct Entry {
     worker: SpawnHandle,
     /// True if the deletion of the object was observed.
     is_gone: bool,
+    /// The claims that no other pod may use while this one has not completed.
+    reserved_claims: BTreeSet<Key>,
+}
+
+impl Entry {
+    fn uses(&self, claim: &Key) -> bool {
+        let pod = &self.view.pod;
+        pod.metadata.namespace == claim.namespace && pod.claims().any(|(_, name)| name == claim.name)
+    }
+
+    /// Returns whether the pod has reserved a claim, or runs with it since before the start of this agent.
+    fn holds(&self, claim: &Key) -> bool {
+        match self.view.status.phase {
+            PodPhase::Running => self.uses(claim),
+            phase => !phase.is_terminal() && self.reserved_claims.contains(claim),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -73,7 +90,8 @@ impl Registry {
     pub(super) fn insert(&self, inbox: Arc<Inbox>, view: PodView, start: impl FnOnce() -> SpawnHandle) {
         let mut pods = self.lock();
         let uid = inbox.uid().clone();
-        pods.entries.entry(uid).or_insert_with(|| Entry { inbox, view, worker: start(), is_gone: false });
+        let entry = || Entry { inbox, view, worker: start(), is_gone: false, reserved_claims: BTreeSet::new() };
+        pods.entries.entry(uid).or_insert_with(entry);
     }
 
     /// Updates the state for log readers.
@@ -99,6 +117,15 @@ impl Registry {
             entry.view.pod = Arc::clone(pod);
         }
         Ok(())
+    }
+
+    /// Reserves a claim for one pod. Returns false if only another pod holds it.
+    pub(super) fn reserve_claim(&self, uid: &Uid, claim: &Key) -> bool {
+        let mut pods = self.lock();
+        let is_held = pods.entries.values().any(|entry| entry.holds(claim));
+        let Some(own) = pods.entries.get_mut(uid).filter(|own| !is_held || own.holds(claim)) else { return false };
+        own.reserved_claims.insert(claim.clone());
+        true
     }
 
     /// Returns the state of a pod for log readers.
@@ -154,10 +181,7 @@ impl Registry {
     pub(super) async fn wait_for_unused_claim(&self, claim: &Key) {
         loop {
             let changed = self.changed.notified();
-            let uses_claim = |pod: &Pod| {
-                pod.metadata.namespace == claim.namespace && pod.claims().any(|(_, name)| name == claim.name)
-            };
-            if !self.lock().entries.values().any(|e| e.is_gone && uses_claim(&e.view.pod)) {
+            if !self.lock().entries.values().any(|e| e.is_gone && e.uses(claim)) {
                 return;
             }
             changed.await;

@@ -20,7 +20,7 @@ use steersman_application::sandbox::{Budget, needed_volumes};
 use steersman_domain::certificates::BundleProjection;
 use steersman_domain::dynamic::builtin::CLUSTER_TRUST_BUNDLE;
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
-use steersman_domain::{Key, Shared, Volume};
+use steersman_domain::{Key, Kind, PersistentVolumeClaim, Shared, Volume};
 
 const REASON: &str = "ContainerCreating";
 
@@ -91,6 +91,22 @@ async fn read_sources(context: &Context, keys: Vec<Key>) -> Result<Sources, ApiE
     Ok(sources)
 }
 
+/// Reserves the `ReadWriteOncePod` claims. The scheduler has not checked them for a pod that was created with a node.
+fn reserve_claims(context: &Context, sources: &Sources) -> Result<(), Block> {
+    // The kubelet's words.
+    const IN_USE: &str = "volume uses the ReadWriteOncePod access mode and is already in use by another pod";
+    let meta = &context.pod.metadata;
+    for (volume, name) in context.pod.claims() {
+        let key = Key::new(Kind::PersistentVolumeClaim, &meta.namespace, &name);
+        let claim = sources.objects.get(&key).and_then(|stored| stored.as_ref()?.typed::<PersistentVolumeClaim>());
+        let is_exclusive = claim.is_some_and(|claim| claim.spec.access_modes.iter().any(|m| m == "ReadWriteOncePod"));
+        if is_exclusive && !context.shared.registry.reserve_claim(&meta.uid, &key) {
+            return Err(mount_failure(context, &volume.name, IN_USE, RETRY_INTERVAL));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the renewal of the token that is due first.
 async fn try_volumes(
     context: &Context,
@@ -106,6 +122,7 @@ async fn try_volumes(
         return Err(mount_failure(context, volume, &reason, certificates.retry_interval()));
     }
     let sources = read_sources(context, keys).await.map_err(|error| context.unreachable(REASON, &error))?;
+    reserve_claims(context, &sources)?;
     let root = shared.directories.as_ref().map(|directories| directories.root());
     let allocatable = &shared.config.allocatable();
     let content_of = if runtime.images().is_some() { container_volume_content } else { volume_content };

@@ -95,6 +95,23 @@ async fn lost_directory_is_not_replaced_by_an_empty_one() {
 }
 
 #[tokio::test]
+async fn a_second_pod_waits_for_a_claim_that_only_one_pod_may_use() {
+    let fixture = new_fixture();
+    let claim = json!({"metadata": {"name": "c", "namespace": "default", "uid": "u"},
+        "spec": {"volumeName": "pvc-u", "accessModes": ["ReadWriteOncePod"]}});
+    fixture.api.apply(Write::Delete(Key::new(Kind::PersistentVolumeClaim, "default", "c"), DeleteOptions::default()));
+    fixture.create(Object::from_value(Kind::PersistentVolumeClaim, claim).expect("a claim"));
+    fixture.create_pod("p", POD);
+    fixture.until("p", |p| p.is_ready()).await;
+    fixture.create_pod("q", POD);
+    fixture.until("q", |p| message(p).contains("is already in use by another pod")).await;
+    fixture.delete_pod("p", None);
+    fixture.until_gone("p").await;
+    fixture.advance(Duration::from_secs(5)).await;
+    fixture.until("q", |p| p.is_ready()).await;
+}
+
+#[tokio::test]
 async fn a_claim_without_a_volume_is_waited_for() {
     let fixture = new_fixture();
     let key = Key::new(Kind::PersistentVolumeClaim, "default", "c");
