@@ -69,6 +69,7 @@ const MAX_WEIGHTS: [(FaultKind, usize); 14] = [
 fn exposing_faults(bug: Bug) -> Vec<FaultKind> {
     match bug {
         Bug::EarlyAcks | Bug::EarlySyncs => vec![FaultKind::Outage; 8],
+        Bug::UncheckedRestarts => vec![FaultKind::OlderDisk; 4],
         Bug::MissedFence => vec![FaultKind::Pause; 16],
         _ => Vec::new(),
     }
