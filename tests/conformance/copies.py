@@ -228,7 +228,7 @@ class Run:
         is_killed = False
         while victim and not is_killed and client.poll() is None:
             is_killed = self.has_reached(step, frozen)
-            time.sleep(0.001)
+            time.sleep(0.001 if step == "pause" else 0.004)
         if is_killed and victim == "shims":
             kill(lambda process: (process / "comm").read_text() == "steer-shim\n")
         elif is_killed:

@@ -29,7 +29,12 @@ export PGDATA=$1/data PGHOST=$1 PGUSER=postgres
 rm -f $PGDATA/postmaster.pid $1/.s.PGSQL.*
 postgres -k $1 -c listen_addresses= -c max_wal_size=16MB -c min_wal_size=2MB -c dynamic_shared_memory_type=mmap &
 until pg_isready --quiet; do sleep 0.2; done
-[ -e $1/filled ] || pgbench --initialize --quiet
+if [ ! -e $1/filled ]; then
+    # The templates never change, and would be two thirds of the files.
+    psql --quiet --command='update pg_database set datistemplate = false'
+    dropdb template0 && dropdb template1
+    pgbench --initialize --quiet
+fi
 sync $1 && touch $1/filled
 while psql --quiet --command=checkpoint; do sleep 1; done &
 exec pgbench --no-vacuum --client=2 --rate=200 --time=1000000
