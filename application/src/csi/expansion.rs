@@ -64,9 +64,17 @@ pub fn finished(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Per
     claim
 }
 
-/// Returns the claim after a failed call. An infeasible size is not tried again.
+/// Returns whether the request was lowered after the resizer had taken it.
+fn is_withdrawn(claim: &PersistentVolumeClaim) -> bool {
+    let allocated: Map<Quantity> = field(&claim.status.extra, "allocatedResources");
+    allocated.get(STORAGE).is_some_and(|allocated| claim.size() < allocated.value())
+}
+
+/// Returns the claim after a failed call. An infeasible or withdrawn size is not tried again, which lets the resizer
+/// take a lower one.
 pub fn failed(claim: &PersistentVolumeClaim, error: &DriverError, now: Time) -> PersistentVolumeClaim {
-    let status = if error.is_infeasible() { "NodeResizeInfeasible" } else { "NodeResizeInProgress" };
+    let is_given_up = error.is_infeasible() || is_withdrawn(claim);
+    let status = if is_given_up { "NodeResizeInfeasible" } else { "NodeResizeInProgress" };
     let mut claim = with_resize_status(claim, Some(status));
     let message = format!("failed to expand pvc with {error}");
     set_condition(&mut claim.status.conditions, Condition::new(FAILED, true, "", message, now.truncated()));
@@ -80,7 +88,8 @@ mod tests {
 
     fn claim(mut status: Value) -> PersistentVolumeClaim {
         status["capacity"] = json!({"storage": "1Gi"});
-        serde_json::from_value(json!({"spec": {"accessModes": ["ReadWriteMany"]}, "status": status})).unwrap()
+        let spec = json!({"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "2Gi"}}});
+        serde_json::from_value(json!({"spec": spec, "status": status})).unwrap()
     }
 
     fn volume(size: &str) -> PersistentVolume {
@@ -103,7 +112,16 @@ mod tests {
     }
 
     #[test]
-    fn only_an_infeasible_size_ends_the_attempts() {
+    fn a_failure_ends_the_attempts_once_the_request_is_lowered() {
+        let error = DriverError::Status { code: 7, message: "no".into() };
+        for (size, is_tried_again) in [("2Gi", true), ("9Gi", false)] {
+            let begun = in_progress(&claim(json!({"allocatedResources": {"storage": size}})));
+            assert_eq!(awaits_node(&failed(&begun, &error, Time::from_secs(1)), &volume(size)), is_tried_again);
+        }
+    }
+
+    #[test]
+    fn an_infeasible_size_ends_the_attempts() {
         let begun = in_progress(&claim(json!({"conditions": [{"type": PENDING, "status": "True"}]})));
         let after = |code| failed(&begun, &DriverError::Status { code, message: "no".into() }, Time::from_secs(1));
         assert!(!awaits_node(&after(11), &volume("2Gi")), "OutOfRange");
