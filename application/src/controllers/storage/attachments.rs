@@ -234,7 +234,7 @@ impl<'a> DriverVolume<'a> {
         let mut holder = None;
         for (object, attachment) in mentioning(self.snapshot, &self.volume.metadata.name) {
             let node = attachment.spec.node_name;
-            // Attachments under other names belong to whoever made them.
+            // Attachments under other names are managed by their creators.
             if object.meta().name != self.attachment_name(&node) {
                 continue;
             }

@@ -41,7 +41,7 @@ pub(super) fn is_ephemeral(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.controller().is_some_and(|owner| owner.kind == "Pod")
 }
 
-/// Returns the settings that apply to a volume. One that nobody will use again needs no standby.
+/// Returns the settings that apply to a volume. A volume that will not be used again needs no standby.
 pub(in crate::controllers) fn settings(snapshot: &Snapshot, volume: &PersistentVolume) -> VolumeSettings {
     let claim = claim_of(snapshot, volume).filter(|claim| !is_ephemeral(claim));
     let Some(claim) = claim else { return VolumeSettings::default() };

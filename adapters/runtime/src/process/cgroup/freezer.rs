@@ -1,6 +1,6 @@
 //! The freezer of a cgroup, in both versions.
 //!
-//! A process that version 1 has frozen does not even end by SIGKILL. So whoever kills the members of a cgroup must
+//! A process that version 1 has frozen does not even end by SIGKILL. So code that kills the members of a cgroup must
 //! then call [`thaw_killed`].
 
 use super::settings::at;

@@ -33,7 +33,7 @@ enum RegistrationError {
 }
 
 impl RegistrationError {
-    /// Returns whether the plugin has to be told, since waiting does not help. A registrar then exits with the message.
+    /// Returns whether the error is permanent and is reported to the plugin. A registrar then exits with the message.
     fn is_refusal(&self) -> bool {
         match self {
             RegistrationError::Topology(_) => true,
