@@ -16,6 +16,8 @@ mod auto_traits;
 mod backoff;
 #[doc(hidden)]
 pub mod certificates;
+#[doc(hidden)]
+pub mod compose;
 pub mod container_network;
 pub mod cron;
 #[doc(hidden)]
