@@ -1,0 +1,48 @@
+//! The surroundings of a project: the options of the command, its variables, and the files.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The options and variables of a command that reads Compose files.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Input {
+    /// The absolute working directory. Relative paths of this struct begin there, and so do those in messages.
+    pub directory: PathBuf,
+    /// The Compose files, of which later ones override earlier ones. The directory of the first is that of the project.
+    /// If empty: those of `COMPOSE_FILE`, or else the [`default_files`](crate::default_files) of `directory`.
+    pub files: Vec<PathBuf>,
+    /// The name of the project. Without it: `COMPOSE_PROJECT_NAME`, the key `name`, or the name of the directory.
+    pub name: Option<String>,
+    /// The active profiles, or `*` for all. If empty: those of `COMPOSE_PROFILES`.
+    pub profiles: Vec<String>,
+    /// The files with variables for interpolation. If empty: `.env`, if it exists.
+    pub env_files: Vec<PathBuf>,
+    /// The variables of the process, which precede those of `env_files`. `HOME` replaces `~` in paths.
+    pub environment: BTreeMap<String, String>,
+}
+
+impl Input {
+    /// Returns the input of a command without options and variables, in an absolute working directory.
+    #[must_use]
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
+        Self { directory: directory.into(), ..Self::default() }
+    }
+}
+
+/// Read access to the files of a project.
+pub trait Files {
+    /// Returns the content of the file at an absolute path.
+    ///
+    /// # Errors
+    /// Those of [`std::fs::read`]. An optional file is skipped after `NotFound` or `IsADirectory`.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+}
+
+/// Files in memory, by their absolute paths.
+impl Files for BTreeMap<PathBuf, Vec<u8>> {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+}

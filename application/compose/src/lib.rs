@@ -1,0 +1,29 @@
+//! Compose files, by the Compose Specification.
+//!
+//! [`load()`] resolves the files of a project to a [`model::Project`]. The crate does no I/O: the caller passes the
+//! variables in an [`Input`], and the files as [`Files`].
+//!
+//! ```
+//! use std::collections::BTreeMap;
+//! use std::path::PathBuf;
+//! use steersman_compose::{Input, load};
+//!
+//! let files = BTreeMap::from([
+//!     (PathBuf::from("/shop/compose.yaml"), b"services:\n  web:\n    image: nginx:${TAG}\n".to_vec()),
+//!     (PathBuf::from("/shop/.env"), b"TAG=1.27\n".to_vec()),
+//! ]);
+//! let project = load(&Input::new("/shop"), &files)?;
+//!
+//! let web = &project.services["web"];
+//! assert_eq!(project.name, "shop");
+//! assert_eq!(web.image.as_deref(), Some("nginx:1.27"));
+//! assert_eq!(web.keys.of("image").to_string(), "compose.yaml:3");
+//! # Ok::<(), steersman_compose::LoadError>(())
+//! ```
+
+mod input;
+mod load;
+pub mod model;
+
+pub use input::{Files, Input};
+pub use load::{LoadError, default_files, is_compose, load};

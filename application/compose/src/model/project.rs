@@ -1,0 +1,100 @@
+//! The project, and the entries that its services share.
+
+use super::keys::{Extension, Key, Keys, Place};
+use super::service::Service;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The active services, with the networks, volumes, secrets and configs that they use.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Project {
+    /// Lower-case letters, digits, `-` and `_`, beginning with a letter or digit.
+    pub name: String,
+    #[serde(skip)]
+    pub directory: PathBuf,
+    /// Every file that was read: Compose files, and files of variables and labels.
+    #[serde(skip)]
+    pub files: Vec<PathBuf>,
+    pub services: BTreeMap<String, Service>,
+    /// The names of the services whose profiles are not active.
+    #[serde(skip)]
+    pub inactive_services: Vec<String>,
+    /// Includes `default` if a service uses it.
+    pub networks: BTreeMap<String, Network>,
+    pub volumes: BTreeMap<String, Volume>,
+    pub secrets: BTreeMap<String, FileObject>,
+    pub configs: BTreeMap<String, FileObject>,
+    #[serde(skip)]
+    pub extensions: BTreeMap<String, Extension>,
+    /// `version` and `models`, if they were written.
+    #[serde(skip)]
+    pub other_keys: Vec<Key>,
+    /// The warnings that the command has to show.
+    #[serde(skip)]
+    pub warnings: Vec<Warning>,
+    #[serde(skip)]
+    pub keys: Keys,
+}
+
+/// A likely mistake with which the project still loads.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Warning {
+    #[error("{place}: the variable {name} is not set, so it is empty: set it in .env, or write $$ for a dollar sign")]
+    UnsetVariable { place: Place, name: String },
+    #[error("{ignored} is not read, since there is also {used}: remove one, or name the file with -f")]
+    SeveralFiles { used: String, ignored: String },
+}
+
+/// An entry of the top-level `networks`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Network {
+    /// The name outside of the project. The default is `PROJECT_KEY`, and the key for an external network.
+    pub name: String,
+    pub external: bool,
+    pub internal: bool,
+    pub driver: Option<String>,
+    pub labels: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub other_keys: Vec<Key>,
+    #[serde(skip)]
+    pub keys: Keys,
+}
+
+/// An entry of the top-level `volumes`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Volume {
+    /// The name outside of the project. The default is `PROJECT_KEY`, and the key for an external volume.
+    pub name: String,
+    pub external: bool,
+    pub driver: Option<String>,
+    pub driver_opts: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub extensions: BTreeMap<String, Extension>,
+    #[serde(skip)]
+    pub keys: Keys,
+}
+
+/// An entry of the top-level `secrets` or `configs`. Unless it is external, it has either `file` or `content`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct FileObject {
+    /// The name outside of the project. The default is `PROJECT_KEY`, and the key for an external object.
+    pub name: String,
+    pub external: bool,
+    /// The loader has not read this file.
+    pub file: Option<PathBuf>,
+    /// The variable from which `content` comes.
+    pub environment: Option<String>,
+    pub content: Option<String>,
+    pub labels: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub other_keys: Vec<Key>,
+    #[serde(skip)]
+    pub keys: Keys,
+}
