@@ -36,6 +36,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "steersman-domain",
             "steersman-application",
+            "steersman-compose",
             "steersman-diagnosis",
             "steersman-files",
             "steersman-kubernetes",

@@ -4,6 +4,7 @@ pub mod access;
 pub mod apply;
 pub mod authority;
 pub mod cluster;
+pub mod convert;
 pub mod delete;
 pub mod describe;
 pub mod events;

@@ -10,6 +10,8 @@ use steersman_kubernetes::k4s::kind_of;
 
 /// Maximum file size in bytes, many times the limit of a server for one object.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
+/// The extensions of the manifests in a directory.
+pub(crate) const ENDINGS: &[&str] = &["yaml", "yml", "json"];
 
 /// A document and its source.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,13 +40,32 @@ pub fn is_definition(document: &Document) -> bool {
 /// not an object.
 pub fn read(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
-    for (origin, text) in texts(sources, recursive, &["yaml", "yml", "json"])? {
+    for (origin, text) in texts(sources, recursive, ENDINGS)? {
         documents.extend(parse(&origin, &text)?);
     }
     if documents.is_empty() {
-        bail!("no objects in {}", sources.iter().map(|s| s.display().to_string()).collect::<Vec<_>>().join(", "));
+        return Err(no_objects(sources));
     }
     Ok(documents)
+}
+
+pub(crate) fn no_objects(sources: &[PathBuf]) -> anyhow::Error {
+    let names: Vec<String> = sources.iter().map(|source| source.display().to_string()).collect();
+    anyhow::anyhow!("no objects in {}", names.join(", "))
+}
+
+/// Returns whether a file has Kubernetes objects.
+pub(crate) fn is_manifest(content: Vec<u8>) -> bool {
+    let text = decode_text(content).unwrap_or_default();
+    let documents = steersman_kubernetes::yaml_documents(&text).unwrap_or_default();
+    documents.iter().map(object_kind).any(|(api_version, kind)| !api_version.is_empty() && !kind.is_empty())
+}
+
+/// Returns the readable files of a directory that have Kubernetes objects.
+pub(crate) fn manifests_in(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = expand(directory, false, ENDINGS).unwrap_or_default();
+    paths.retain(|path| path.is_file() && std::fs::File::open(path).and_then(read_limited).is_ok_and(is_manifest));
+    paths
 }
 
 /// Returns the name and the text of each file. In directories, only those with one of some extensions or names count.
@@ -52,7 +73,7 @@ pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> a
     let mut texts = Vec::new();
     for source in sources {
         if source == Path::new("-") {
-            let text = read_limited(std::io::stdin().lock()).context("cannot read standard input")?;
+            let text = read_text(std::io::stdin().lock()).context("cannot read standard input")?;
             texts.push(("standard input".to_owned(), text));
             continue;
         }
@@ -60,7 +81,7 @@ pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> a
         for path in expand(source, recursive, endings)? {
             let context = || format!("cannot read {}", path.display());
             let file = std::fs::File::open(&path).with_context(context)?;
-            let text = read_limited(file).with_context(context)?;
+            let text = read_text(file).with_context(context)?;
             // Before any file is parsed: patches and templates beside this one have errors that would mislead.
             other_tools::refuse_project_file(&path, &text)?;
             texts.push((path.display().to_string(), text));
@@ -69,11 +90,17 @@ pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> a
     Ok(texts)
 }
 
-fn read_limited(reader: impl std::io::Read) -> anyhow::Result<String> {
+pub(crate) fn read_limited(reader: impl std::io::Read) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     reader.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
-    anyhow::ensure!(bytes.len() as u64 <= MAX_FILE_BYTES, "larger than {MAX_FILE_BYTES} bytes");
-    decode_text(bytes)
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(std::io::Error::other(format!("larger than {MAX_FILE_BYTES} bytes")));
+    }
+    Ok(bytes)
+}
+
+fn read_text(reader: impl std::io::Read) -> anyhow::Result<String> {
+    decode_text(read_limited(reader)?)
 }
 
 /// Decodes a file in UTF-8, or in UTF-16 as PowerShell's `>` writes it.
@@ -160,6 +187,11 @@ pub(crate) fn flatten(origin: String, value: Value, into: &mut Vec<Document>) ->
         _ => bail!("{origin} is not an object: it needs apiVersion, kind and metadata"),
     }
     let text = |field: &str| value[field].as_str().filter(|text| !text.is_empty());
+    if text("kind").is_none() && value["services"].is_object() {
+        bail!(
+            "{origin} is a Compose file: run it with `steer apply -f FILE`, or print its manifests with `steer convert`"
+        );
+    }
     let Some(kind) = text("kind") else { bail!("{origin} has no kind") };
     if text("apiVersion").is_none() && kind_of(&value).is_none() {
         bail!("{origin} ({kind}) has no apiVersion");
@@ -207,6 +239,7 @@ mod tests {
         assert!(failed("kind: A").contains("f (A) has no apiVersion"));
         assert!(failed("kind: Service\nspec: {selector: {app: a}}").contains("f (Service) has no apiVersion"));
         assert!(failed("apiVersion: v1").contains("f has no kind"));
+        assert!(failed("services: {db: {image: postgres}}").contains("f is a Compose file"));
         assert!(failed("```yaml\nkind: A\n```\n").contains("remove the ```"));
         assert!(failed("kind: A\nmetadata:\u{a0}\n  name: a\n").contains("non-breaking space"));
         assert!(failed("kind: A\nspec:\n  replicas: {{ .Values.n }}\n").contains("looks like a Helm template"));

@@ -25,4 +25,5 @@ pub mod mirror;
 pub mod out;
 mod point_in_time;
 pub mod settings;
+pub mod sources;
 pub mod table;

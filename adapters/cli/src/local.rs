@@ -95,11 +95,6 @@ pub fn has_agent(data_dir: &Path) -> bool {
     data_dir.join("membership.json").exists()
 }
 
-/// Returns the command to run next on a cluster that has just started.
-pub fn next_command(kubeconfig: &Path, has_workloads: bool) -> String {
-    on_cluster(kubeconfig, if has_workloads { "steer get pods" } else { "steer apply -f FILE" })
-}
-
 /// Returns a command together with what it needs to find the cluster of a kubeconfig.
 pub fn on_cluster(kubeconfig: &Path, command: &str) -> String {
     let is_default = match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {

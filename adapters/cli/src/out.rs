@@ -171,7 +171,7 @@ pub fn widths(lines: &[Vec<String>], min_widths: &[usize]) -> Vec<usize> {
 ///
 /// # Errors
 /// When serialization fails, which no JSON value causes.
-pub fn yaml(value: &Value) -> anyhow::Result<String> {
+pub fn yaml(value: &impl serde::Serialize) -> anyhow::Result<String> {
     let options = serde_saphyr::ser_options! { compact_list_indent: true };
     serde_saphyr::to_string_with_options(value, options).context("cannot convert the object to YAML")
 }

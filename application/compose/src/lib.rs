@@ -24,6 +24,8 @@
 mod input;
 mod load;
 pub mod model;
+mod translate;
 
 pub use input::{Files, Input};
 pub use load::{LoadError, default_files, is_compose, load};
+pub use translate::{Object, Options, Translation, image_name, object_name, pod_selector, translate};

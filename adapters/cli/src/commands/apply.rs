@@ -2,12 +2,14 @@
 //! apply. An annotation keeps the last manifest, so that the next apply can detect removed fields.
 
 mod placement;
+mod project;
 mod three_way;
 
 use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
 use crate::commands::why::print_addresses;
 use crate::follow::progress::workloads;
 use crate::follow::{FollowOptions, Source, follow};
+use crate::sources::{ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
@@ -44,6 +46,8 @@ pub struct Apply {
     /// Give up waiting after this time, such as `30s` or `2m`
     #[arg(long, requires = "wait", value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     timeout: Option<Duration>,
+    #[command(flatten)]
+    compose: ComposeFlags,
 }
 
 /// Options that control how objects are applied.
@@ -60,7 +64,7 @@ pub struct ApplyOptions {
 /// Manifests to read.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ManifestArgs {
-    /// Manifest file, directory, or `-` for standard input; can be repeated
+    /// Manifest or Compose file, directory, or `-` for standard input; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", required = true)]
     pub files: Vec<PathBuf>,
     /// Include subdirectories
@@ -94,12 +98,14 @@ impl Validate {
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
 pub async fn run(apply: Apply) -> anyhow::Result<()> {
-    let documents = files::read(&apply.files.files, apply.files.recursive)?;
+    let requested = apply.target.namespace.as_deref();
+    let mut sources = Sources::read(&apply.files.files, apply.files.recursive, &apply.compose, requested)?;
     let api = Arc::new(Api::new(&apply.target.client)?);
-    apply_documents(&api, &documents, apply.target.namespace.as_deref(), apply.how).await?;
+    apply_sources(&api, &mut sources, requested, apply.how).await?;
     if !apply.wait {
         return Ok(());
     }
+    let documents = sources.documents();
     let namespace = apply.target.namespace(&api.namespace);
     let only = Some(workloads(&documents, &namespace));
     let ready =
@@ -115,6 +121,24 @@ pub async fn run(apply: Apply) -> anyhow::Result<()> {
         out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
     }
     Ok(())
+}
+
+/// Applies the Compose project and the manifests, and removes the objects that the project no longer has. The images of
+/// `build` have to be loaded before, with their IDs in the project's options.
+///
+/// # Errors
+/// As [`apply_documents`].
+pub async fn apply_sources(
+    api: &Api,
+    sources: &mut Sources,
+    namespace: Option<&str>,
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    let Some(compose) = &mut sources.compose else {
+        return apply_documents(api, &sources.manifests, namespace, options).await;
+    };
+    project::apply(api, compose, options).await?;
+    apply_documents(api, &sources.manifests, namespace, options).await
 }
 
 /// Applies documents in order, CustomResourceDefinitions first, and prints each result. Continues

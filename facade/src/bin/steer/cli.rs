@@ -16,8 +16,8 @@ use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
+    past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 
 /// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
@@ -60,8 +60,10 @@ pub(crate) enum Command {
     /// Manage the servers of a cluster
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Create or update objects from manifests
+    /// Create or update objects from manifests or Compose files
     Apply(Box<apply::Apply>),
+    /// Print the manifests for a Compose file
+    Convert(convert::Convert),
     /// Show objects
     Get(Box<get::Get>),
     /// Show an object in detail
@@ -174,6 +176,10 @@ mod tests {
         for line in [
             "up -f a.yaml --nodes 2",
             "up --leave-pods --strict",
+            "up --profile debug --env-file prod.env",
+            "apply -f . --profile debug --profile tools",
+            "convert",
+            "convert -f compose.yaml -f compose.prod.yaml -n shop",
             "down --data-dir d --grace 0s",
             "up --detach --wait -f a.yaml",
             "server --detach --forget",

@@ -10,6 +10,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
         "Deploy",
         &[
             "apply -f app.yaml --wait",
+            "convert -f compose.yaml",
             "get pods -o wide",
             "describe deploy/web",
             "scale deploy/web --replicas 3",
@@ -56,7 +57,8 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 ];
 
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
-const OPTIONS: [(&str, &str); 9] = [
+const OPTIONS: [(&str, &str); 10] = [
+    ("Compose", "profile env-file no-compose"),
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction system-reserved devices metrics usage horizontal rebalance"),

@@ -28,8 +28,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
+    past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
 use steersman_cli::out;
@@ -119,6 +119,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Man(options) => manual::run(&options, help::arrange(Cli::command())),
         Command::Completion { shell } => out::print(cli::completion(shell)),
         Command::Apply(apply) => run_client(apply::run(*apply)),
+        Command::Convert(args) => convert::run(&args),
         Command::Get(get) => run_client(get::run(*get)),
         Command::Describe(describe) => run_client(describe::run(*describe)),
         Command::Delete(delete) => run_client(delete::run(*delete)),

@@ -23,7 +23,7 @@ pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// Flags that are not settings: each is about one call of the command.
-const NON_SETTING_FLAGS: [&str; 3] = ["help", "detach", "forget"];
+const NON_SETTING_FLAGS: [&str; 5] = ["help", "detach", "forget", "profile", "env-file"];
 
 const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
     steersman.toml: `steer config show` lists them with their values.";
@@ -273,7 +273,10 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
         let runtimes = from("runtimes");
         found.push(format!("{runtime} needs nodes with that runtime, but {runtimes} does not include it"));
     }
-    if matches.get_flag("wait") && matches.get_many::<std::path::PathBuf>("files").is_none() {
+    if matches.get_flag("wait")
+        && matches.get_many::<std::path::PathBuf>("files").is_none()
+        && steersman_cli::sources::compose_files(std::path::Path::new(".")).is_empty()
+    {
         found.push(format!("{} needs manifests to wait for: add --filename", from("wait")));
     }
     found

@@ -34,7 +34,7 @@ const KEPT: [&str; 9] = [
     "node-ip",
 ];
 /// The settings that are not recorded: the place of the record, and what a start does only once.
-const UNRECORDED: [&str; 7] = ["data-dir", "filename", "wait", "strict", "join", "token", "restore"];
+const UNRECORDED: [&str; 8] = ["data-dir", "filename", "no-compose", "wait", "strict", "join", "token", "restore"];
 
 /// Settings with their values. A switch has none.
 pub(super) type Flags = BTreeMap<String, Vec<String>>;
@@ -49,6 +49,12 @@ pub(crate) struct Start {
     flags: Flags,
     /// The settings whose values are left out, since they have a password.
     withheld: BTreeSet<String>,
+    /// True if `steer up` applies the Compose file of its directory by default. The first start of a cluster sets it.
+    #[serde(default)]
+    pub(crate) applies_folder: bool,
+    /// The entries of `--devices` that a Compose file has added.
+    #[serde(default)]
+    pub(crate) compose_devices: Vec<String>,
 }
 
 /// Returns whether a URL has a password, before its host or as a parameter.
@@ -79,6 +85,21 @@ pub(super) fn is_service() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some() && std::env::var_os(BACKGROUND_ENV).is_none()
 }
 
+/// Returns the data directory of a parsed command.
+fn data_dir(command: &Command, matches: &ArgMatches) -> Option<PathBuf> {
+    let default = if command.get_name() == AGENT { local::default_agent_dir() } else { default_state_dir() };
+    matches.get_one::<PathBuf>("data_dir").cloned().or(default.ok())
+}
+
+/// Returns whether a data directory has no cluster yet, or one that was created with the default of `steer up`.
+fn applies_folder(data_dir: &Path) -> bool {
+    match Start::read(data_dir) {
+        Ok(Some(last)) => last.applies_folder,
+        // Every server writes this file.
+        Ok(None) | Err(_) => !data_dir.join("kubeconfig").exists(),
+    }
+}
+
 impl Start {
     /// Returns the record of a parsed command.
     pub(super) fn new(command: &Command, matches: &ArgMatches) -> Self {
@@ -87,6 +108,8 @@ impl Start {
             directory: std::env::current_dir().unwrap_or_default(),
             flags: Flags::new(),
             withheld: BTreeSet::new(),
+            applies_folder: data_dir(command, matches).is_some_and(|dir| applies_folder(&dir)),
+            compose_devices: Vec::new(),
         };
         let config = command.get_arguments().filter(|arg| arg.get_long() == Some(CONFIG_FLAG));
         for (key, arg) in settings(command).chain(config.map(|arg| (CONFIG_FLAG, arg))) {
@@ -149,7 +172,14 @@ impl Start {
                 "--{key} had a password, so it was not recorded: set {name} to its value"
             );
         }
-        Ok(words(&self.flags))
+        let mut flags = self.flags.clone();
+        for device in &self.compose_devices {
+            let devices = flags.entry("devices".to_owned()).or_default();
+            if !devices.contains(device) {
+                devices.push(device.clone());
+            }
+        }
+        Ok(words(&flags))
     }
 
     /// Returns the value of a setting that is a path.
@@ -171,10 +201,7 @@ impl Remembered {
     /// Looks into the data directory of a parsed command.
     pub(super) fn find(command: &Command, matches: &ArgMatches, file: Option<&File>) -> Self {
         let is_agent = command.get_name() == AGENT;
-        let default = if is_agent { local::default_agent_dir() } else { default_state_dir() };
-        let Some(data_dir) = matches.get_one::<PathBuf>("data_dir").cloned().or(default.ok()) else {
-            return Remembered::default();
-        };
+        let Some(data_dir) = data_dir(command, matches) else { return Remembered::default() };
         match Start::read(&data_dir) {
             Ok(Some(last)) if (last.command == AGENT) == is_agent => Remembered::of(last, command, matches, file),
             // The start itself reports a directory that cannot be used.
@@ -261,6 +288,30 @@ mod tests {
         );
         assert_eq!(remembered(last, "server --listen 127.0.0.1:1"), ["", "--advertise-address=192.0.2.1"]);
         assert_eq!(remembered("agent --server https://h:1 --token a.b.c", "agent"), ["--server=https://h:1", ""]);
+    }
+
+    #[test]
+    fn only_a_new_cluster_applies_the_compose_file_of_the_folder() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let line = format!("up --data-dir {}", dir.path().display());
+        let first = record(&line);
+        assert!(first.applies_folder);
+
+        std::fs::write(dir.path().join("kubeconfig"), "").expect("written");
+        let updated = record(&line);
+        assert!(!updated.applies_folder, "an earlier release has left no record");
+        updated.save(dir.path());
+        assert!(!record(&line).applies_folder);
+
+        first.save(dir.path());
+        assert!(record(&line).applies_folder);
+    }
+
+    #[test]
+    fn a_restart_offers_the_devices_of_a_compose_file() {
+        let mut start = record("up --devices a.io/b=/dev/b");
+        start.compose_devices = vec!["a.io/b=/dev/b".to_owned(), "a.io/c=/dev/c".to_owned()];
+        assert_eq!(start.flags().expect("whole"), ["--devices=a.io/b=/dev/b", "--devices=a.io/c=/dev/c"]);
     }
 
     #[test]

@@ -38,6 +38,10 @@ pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Resu
     };
     let mut line: Vec<OsString> = vec!["steer".into(), start.command.as_str().into()];
     line.extend(start.flags()?.into_iter().map(OsString::from));
+    if start.command == "up" {
+        // A restart applies nothing.
+        line.push("--no-compose".into());
+    }
     line.extend(["--detach".into(), "--data-dir".into(), data_dir.clone().into()]);
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     if let Err(error) = std::env::set_current_dir(&start.directory) {

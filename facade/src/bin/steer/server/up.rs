@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 pub(crate) mod check;
+mod folder;
 
 use crate::config::Start;
 use crate::dashboard;
@@ -22,17 +23,23 @@ use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::commands::{apply, why};
-use steersman_cli::files;
 use steersman_cli::follow::{self, FollowOptions, Source, progress};
 use steersman_cli::local;
 use steersman_cli::out;
+use steersman_cli::sources::{ComposeFlags, Sources};
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]
 pub(crate) struct Up {
-    /// Manifest file, directory, or `-` for standard input to apply; can be repeated
+    /// Manifest or Compose file, directory, or `-` for standard input to apply; can be repeated. Default: the Compose
+    /// file of the current directory
     #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
+    /// Without `--filename`, do not apply the Compose file of the current directory
+    #[arg(long)]
+    no_compose: bool,
+    #[command(flatten)]
+    compose: ComposeFlags,
     /// Number of nodes on this machine. The first runs inside `steer`, the others as
     /// `--provisioner` says
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=32))]
@@ -98,8 +105,11 @@ pub(crate) struct Up {
 /// Options of `up`, with defaults applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UpOptions {
-    /// Manifests to apply once the API is ready; see [`steersman_cli::files::read`].
+    /// Sources to apply once the API is ready; see [`Sources::read`].
     pub(crate) files: Vec<PathBuf>,
+    /// True if the current directory is not the default of `files`.
+    pub(crate) no_compose: bool,
+    pub(crate) compose: ComposeFlags,
     pub(crate) serve: ServeOptions,
     /// Number of nodes in this process, and in their own processes; 0 to 32 in total.
     pub(crate) nodes: (u16, u16),
@@ -163,6 +173,8 @@ impl Up {
         let nodes = (in_process, nodes - in_process);
         Ok(UpOptions {
             files,
+            no_compose: self.no_compose,
+            compose: self.compose,
             serve,
             nodes,
             node_restarts,
@@ -194,14 +206,12 @@ impl Up {
 /// When a manifest is malformed, which is reported before anything starts. When an address or the
 /// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
 /// workload cannot become ready. In these cases, pods from an earlier start keep running.
-pub(crate) fn run_up(options: UpOptions, start: Option<Start>) -> anyhow::Result<()> {
+pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow::Result<()> {
+    let folder = folder::add_default(&mut options, start.as_ref());
     if options.detach && !background::detach_if_background() {
         return background::start(options);
     }
-    let documents = if options.files.is_empty() { Vec::new() } else { files::read(&options.files, false)? };
-    if options.strict {
-        check::documents(&documents)?;
-    }
+    let mut sources = folder::read(&mut options, folder, start.as_mut())?;
     let rules = RecoveryRules { restarts: options.node_restarts, ..RecoveryRules::default() };
     let builder = options.serve.builder()?.healing(options.serve.healing().recovery(rules));
     let program = std::env::current_exe().context("cannot find the path of this program")?;
@@ -242,14 +252,14 @@ pub(crate) fn run_up(options: UpOptions, start: Option<Start>) -> anyhow::Result
         }
         let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal(), None)?;
         if let Some(kubeconfig) = cluster.kubeconfig_path() {
-            let next = local::next_command(kubeconfig, !documents.is_empty());
+            let next = local::on_cluster(kubeconfig, &folder::next_command(&sources));
             ignore_closed_output(out::println(format!("next: {next}")))?;
         }
         let (result, pods) = tokio::select! {
             biased;
             result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &documents, &options, began) => {
+            Err(error) = apply_and_follow(&cluster, &mut sources, &options, began) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -273,7 +283,7 @@ fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
 /// Applies the manifests and shows the progress of workloads; returns only on errors.
 async fn apply_and_follow(
     cluster: &Cluster,
-    documents: &[files::Document],
+    sources: &mut Sources,
     options: &UpOptions,
     started: Time,
 ) -> anyhow::Result<()> {
@@ -285,9 +295,9 @@ async fn apply_and_follow(
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
     let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;
-    if !documents.is_empty() {
+    if !options.files.is_empty() {
         let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
-        let applied = ignore_closed_output(apply::apply_documents(&api, documents, None, apply_options).await);
+        let applied = ignore_closed_output(apply::apply_sources(&api, sources, None, apply_options).await);
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);
@@ -297,10 +307,11 @@ async fn apply_and_follow(
             }
             out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
         }
-        if let Err(error) = ignore_closed_output(why::print_addresses(&api, documents, &api.namespace).await) {
+        let documents = sources.documents();
+        if let Err(error) = ignore_closed_output(why::print_addresses(&api, &documents, &api.namespace).await) {
             out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
         }
-        only = Some(progress::workloads(documents, &api.namespace));
+        only = Some(progress::workloads(&documents, &api.namespace));
     }
     let source = Source::InProcess(cluster.handle().client());
     let following = FollowOptions { only, until_ready: false, explain_with: Some(api) };

@@ -53,8 +53,16 @@ pub(super) fn suggest_apply(error: anyhow::Error, options: &UpOptions) -> anyhow
     if !is_in_use || options.files.is_empty() {
         return error;
     }
-    let flags = options.files.iter().map(|file| format!(" -f {}", local::shell_quote(&file.display().to_string())));
-    let command = format!("steer apply{}", flags.collect::<String>());
+    let mut command = "steer apply".to_owned();
+    for file in &options.files {
+        command += &format!(" -f {}", local::shell_quote(&file.display().to_string()));
+    }
+    for profile in &options.compose.profiles {
+        command += &format!(" --profile {}", local::shell_quote(profile));
+    }
+    for file in &options.compose.env_files {
+        command += &format!(" --env-file {}", local::shell_quote(&file.display().to_string()));
+    }
     let command = local::on_cluster(&options.serve.data_dir.join("kubeconfig"), &command);
     anyhow!("{error}. To apply the manifests to the cluster that runs there: {command}")
 }

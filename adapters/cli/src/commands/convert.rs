@@ -1,0 +1,104 @@
+//! `steer convert`: prints the manifests that `steer apply` makes of a Compose project. It needs no cluster.
+
+use crate::out;
+use crate::sources::{ComposeFlags, Sources};
+use anyhow::bail;
+use clap::Args;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+use std::path::PathBuf;
+use steersman_compose::Object;
+
+/// The keys that come first in a mapping, as people write manifests. The others follow in the order of the alphabet.
+const FIRST_KEYS: [&str; 15] = [
+    "apiVersion",
+    "kind",
+    "metadata",
+    "name",
+    "namespace",
+    "labels",
+    "type",
+    "replicas",
+    "selector",
+    "podSelector",
+    "containers",
+    "image",
+    "imagePullPolicy",
+    "command",
+    "args",
+];
+
+/// The arguments of `convert`.
+#[derive(Debug, Args)]
+pub struct Convert {
+    /// Compose file, its directory, or `-` for standard input; later ones override earlier ones
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-", default_value = ".")]
+    files: Vec<PathBuf>,
+    /// Existing namespace for the objects. Default: a new one with the name of the project
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    compose: ComposeFlags,
+}
+
+/// Runs `convert`.
+///
+/// # Errors
+/// When the sources are no Compose project, or it cannot be translated.
+pub fn run(convert: &Convert) -> anyhow::Result<()> {
+    for source in &convert.files {
+        if source.is_dir() && crate::sources::compose_files(source).is_empty() {
+            bail!("{} has no compose.yaml or docker-compose.yml: name the Compose file with -f", source.display());
+        }
+    }
+    let sources = Sources::read(&convert.files, false, &convert.compose, convert.namespace.as_deref())?;
+    if let Some(manifest) = sources.manifests.first() {
+        bail!("{} is a manifest already: name only Compose files", manifest.origin);
+    }
+    let Some(compose) = sources.compose else { bail!("name a Compose file with -f") };
+    for (name, service) in &compose.project.services {
+        if service.build.is_some() {
+            let place = service.keys.of("build");
+            let image = steersman_compose::image_name(&compose.project, name);
+            out::eprintln(format!("note: {place}: manifests build nothing: push or load the image {image} yourself"));
+        }
+    }
+    if let Some(place) = &compose.translation.host_path {
+        out::eprintln(format!(
+            "note: {place}: the manifests name paths of this machine: in a cluster with several hosts, give those pods \
+             a nodeSelector"
+        ));
+    }
+    compose.note_devices();
+    out::print(manifests(&compose.translation.objects)?)
+}
+
+/// Returns the objects as YAML documents, each below a comment with its origin.
+fn manifests(objects: &[Object]) -> anyhow::Result<String> {
+    let mut documents = Vec::new();
+    for object in objects {
+        documents.push(format!("# {}\n{}", object.place, out::yaml(&Ordered(&object.manifest))?));
+    }
+    Ok(documents.join("---\n"))
+}
+
+/// A value whose mappings begin with their [`FIRST_KEYS`].
+struct Ordered<'a>(&'a Value);
+
+impl Serialize for Ordered<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Object(fields) => {
+                let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
+                fields.sort_by_key(|(key, _)| rank(key));
+                serializer.collect_map(fields.into_iter().map(|(key, value)| (key, Ordered(value))))
+            }
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Ordered)),
+            scalar => scalar.serialize(serializer),
+        }
+    }
+}
+
+fn rank(key: &str) -> usize {
+    FIRST_KEYS.iter().position(|first| *first == key).unwrap_or(FIRST_KEYS.len())
+}

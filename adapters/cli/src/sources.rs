@@ -1,0 +1,197 @@
+//! The sources of `-f` for the commands that deploy: manifests, and the files of one Compose project.
+
+use crate::files::{self, Document};
+use crate::out;
+use anyhow::{Context as _, bail};
+use clap::Args;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use steersman_compose::model::Project;
+use steersman_compose::{Files, Input, Options, Translation};
+
+/// The flags that only Compose files use.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub struct ComposeFlags {
+    /// Include the services of this profile of a Compose file; can be repeated. Default: $COMPOSE_PROFILES
+    #[arg(long = "profile", value_name = "NAME", help_heading = "Compose")]
+    pub profiles: Vec<String>,
+    /// File with the variables of a Compose file; can be repeated. Default: `.env` beside that file
+    #[arg(long = "env-file", value_name = "FILE", help_heading = "Compose")]
+    pub env_files: Vec<PathBuf>,
+}
+
+/// The content of the sources of one command.
+#[derive(Debug, Default)]
+pub struct Sources {
+    pub manifests: Vec<Document>,
+    pub compose: Option<Compose>,
+}
+
+/// A Compose project and its objects.
+#[derive(Debug)]
+pub struct Compose {
+    pub project: Project,
+    /// A change takes effect with the next [`Compose::translate`], which every apply calls.
+    pub options: Options,
+    pub translation: Translation,
+    disk: Disk,
+}
+
+/// The files of this machine.
+#[derive(Debug, Default)]
+struct Disk {
+    /// The sources that were read to find their format. A pipe cannot be read again.
+    read_before: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl Files for Disk {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        match self.read_before.get(path) {
+            Some(content) => Ok(content.clone()),
+            None => files::read_limited(std::fs::File::open(path)?),
+        }
+    }
+}
+
+/// Returns the Compose file of a directory and its override file, or nothing.
+pub fn compose_files(directory: &Path) -> Vec<PathBuf> {
+    // The last part of the path is the name of the project, so it must not be `..`.
+    let Ok(directory) = directory.canonicalize() else { return Vec::new() };
+    let disk = Disk::default();
+    let found = steersman_compose::default_files(&directory, &disk);
+    // Manifests may have such a name too.
+    let is_manifest = found.first().and_then(|file| disk.read(file).ok()).is_some_and(files::is_manifest);
+    if is_manifest { Vec::new() } else { found }
+}
+
+impl Sources {
+    /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that project.
+    /// `namespace` replaces the project's own.
+    ///
+    /// # Errors
+    /// When a source cannot be read, is malformed, or asks for something that a cluster cannot do.
+    pub fn read(
+        paths: &[PathBuf],
+        recursive: bool,
+        flags: &ComposeFlags,
+        namespace: Option<&str>,
+    ) -> anyhow::Result<Self> {
+        let mut sources = Self::default();
+        let mut project = ProjectSources::default();
+        for path in paths {
+            if project.add_directory(path) {
+                continue;
+            }
+            for (origin, text) in files::texts(std::slice::from_ref(path), recursive, files::ENDINGS)? {
+                if !path.is_dir() && steersman_compose::is_compose(text.as_bytes()) {
+                    project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
+                } else {
+                    sources.manifests.extend(files::parse(&origin, &text)?);
+                }
+            }
+        }
+        if !project.files.is_empty() {
+            sources.compose = Some(project.load(flags, namespace)?);
+        } else if *flags != ComposeFlags::default() {
+            bail!("--profile and --env-file apply only to Compose files: name one with -f");
+        } else if sources.manifests.is_empty() && !paths.is_empty() {
+            return Err(files::no_objects(paths));
+        }
+        Ok(sources)
+    }
+
+    /// Returns the objects of the project, and then the manifests.
+    pub fn documents(&self) -> Vec<Document> {
+        let mut documents = self.compose.as_ref().map(Compose::documents).unwrap_or_default();
+        documents.extend_from_slice(&self.manifests);
+        documents
+    }
+}
+
+impl Compose {
+    /// Translates the project again, with the current options and the current files of its secrets and configs.
+    ///
+    /// # Errors
+    /// When one of those files cannot be used any longer.
+    pub fn translate(&mut self) -> anyhow::Result<()> {
+        self.translation = translate(&self.project, &self.options, &self.disk)?;
+        Ok(())
+    }
+
+    /// Returns the objects in the order in which they are to be applied.
+    pub fn documents(&self) -> Vec<Document> {
+        let objects = self.translation.objects.iter();
+        objects.map(|object| Document { origin: object.place.to_string(), object: object.manifest.clone() }).collect()
+    }
+}
+
+fn translate(project: &Project, options: &Options, disk: &Disk) -> anyhow::Result<Translation> {
+    match steersman_compose::translate(project, options, disk) {
+        Ok(translation) => Ok(translation),
+        Err(refusal) => {
+            for problem in &refusal.problems {
+                out::eprintln(format!("error: {problem}"));
+            }
+            Err(crate::errors::AlreadyPrinted(refusal.problems.len()).into())
+        }
+    }
+}
+
+/// The sources that belong to the Compose project.
+#[derive(Default)]
+struct ProjectSources {
+    files: Vec<PathBuf>,
+    /// The directory that is the only source so far.
+    only_directory: Option<PathBuf>,
+    disk: Disk,
+}
+
+impl ProjectSources {
+    /// Adds the Compose files of a directory, and returns whether it has any.
+    fn add_directory(&mut self, directory: &Path) -> bool {
+        let found = if directory.is_dir() { compose_files(directory) } else { Vec::new() };
+        let Some(first) = found.first() else { return false };
+        self.only_directory = if self.files.is_empty() { first.parent().map(Path::to_owned) } else { None };
+        self.files.extend(found);
+        for file in files::manifests_in(directory) {
+            let file = file.display();
+            out::eprintln(format!("note: {file} is left out, since its directory has a Compose file: add it with -f"));
+        }
+        true
+    }
+
+    fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
+        let path = std::path::absolute(path).context("cannot find the current directory")?;
+        self.only_directory = None;
+        self.disk.read_before.insert(path.clone(), text.into_bytes());
+        self.files.push(path);
+        Ok(())
+    }
+
+    fn load(self, flags: &ComposeFlags, namespace: Option<&str>) -> anyhow::Result<Compose> {
+        let current = std::env::current_dir().context("cannot find the current directory")?;
+        let mut input = Input::new(&current);
+        match self.only_directory {
+            // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
+            Some(directory) => input.directory = directory,
+            None => input.files = self.files,
+        }
+        input.profiles.clone_from(&flags.profiles);
+        input.env_files = flags.env_files.iter().map(|file| current.join(file)).collect();
+        for (name, value) in std::env::vars_os() {
+            input.environment.insert(name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
+        }
+        let project = steersman_compose::load(&input, &self.disk)?;
+        for warning in &project.warnings {
+            out::eprintln(format!("Warning: {warning}"));
+        }
+        let mut options = Options::default();
+        options.namespace = namespace.map(str::to_owned);
+        let translation = translate(&project, &options, &self.disk)?;
+        for warning in &translation.warnings {
+            out::eprintln(format!("Warning: {warning}"));
+        }
+        Ok(Compose { project, options, translation, disk: self.disk })
+    }
+}
