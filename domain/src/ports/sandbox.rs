@@ -83,7 +83,7 @@ pub struct DnsSettings {
     pub last: Resolver,
     /// Fully qualified name of the pod; empty if it only has a host name.
     pub full_name: Str,
-    /// Additional addresses with their host names.
+    /// Additional addresses with their host names. An empty address stands for that of the pod.
     pub hosts: Vec<(Str, Vec<Str>)>,
 }
 
@@ -279,6 +279,8 @@ pub struct StartOptions {
     pub target_container: Str,
     /// If true, the user is in no group because of the image's `/etc/group`.
     pub ignores_image_groups: bool,
+    /// The volumes that get the image's files at their mount path, while they are empty.
+    pub filled_volumes: Vec<Str>,
 }
 
 /// Options of a volume that [`VolumeContent`] does not contain. The default requests nothing.

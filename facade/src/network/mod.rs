@@ -25,6 +25,7 @@ mod routing;
 mod server_name;
 mod settings;
 mod specs;
+mod stable_address;
 mod threads;
 mod trials;
 
@@ -34,6 +35,7 @@ use self::exposure::OwnAddresses;
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
 use self::ports_bound::PortsBound;
+use self::stable_address::Targets;
 pub(crate) use handover::stop_processes;
 pub(crate) use host::{HostNetwork, pages};
 pub use path::PathError;
@@ -55,7 +57,7 @@ use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{EndpointSlice, Key, Kind, Node, Object, Service, Stored, Str};
 use steersman_network::host_addresses;
 use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
-use steersman_network::router::Router;
+use steersman_network::router::{RoutedPort, Router};
 use tokio::sync::{mpsc, oneshot};
 
 /// Delay before the objects are listed again after an API error.
@@ -285,8 +287,10 @@ impl Network {
             None if spec.is_none() => _ = self.proxy.remove(key),
             None => {}
         }
+        let is_stable = self.local.1.is_some() && service.is_some_and(stable_address::is_wanted);
+        let targets = if is_stable { Targets::of(&slices, &self.local, self.cluster_cidr) } else { None };
         // The proxy serves an address before DNS returns it.
-        let changes = self.names.update(key, service, &slices, &self.local);
+        let changes = self.names.update(key, service, &slices, &self.local, targets.is_some());
         self.proxy.admit(key, &changes.local);
         for removed in &changes.removed {
             self.proxy.remove(removed);
@@ -309,10 +313,11 @@ impl Network {
         let endpoints = if health_port == 0 { 0 } else { specs::local_endpoints(&slices, &self.local) };
         self.health_ports.set(key, health_port, endpoints);
         let Some(router) = &self.local.1 else { return };
-        let ports = spec
-            .as_ref()
-            .map(|spec| specs::routed_ports(spec, &slices, exposure.is_handled, self.cluster_cidr))
-            .unwrap_or_default();
+        let ports = match (&spec, changes.stable_address.zip(targets)) {
+            (Some(spec), _) => specs::routed_ports(spec, &slices, exposure.is_handled, self.cluster_cidr),
+            (None, Some((address, targets))) => vec![RoutedPort::all_of(address, &targets.ready, &targets.fallback)],
+            (None, None) => Vec::new(),
+        };
         if let Err(error) = router.set_service(&key.to_string(), ports) {
             tracing::warn!(%error, service = %key, "cannot route a Service");
         }

@@ -2,7 +2,7 @@
 //! the DNS server.
 //!
 //! Pods on other hosts have no address that is valid here, except routed containers. If they have a name, they get a local
-//! stand-in address, which the proxy serves.
+//! stand-in address, which the proxy serves. The stable address of a headless Service is from the same range.
 
 use super::LocalNodeNames;
 use super::specs::{endpoint, transport, width};
@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_application::controllers::fnv64;
 use steersman_application::network::services::endpoint_limit;
-use steersman_domain::{DNS_SERVICE, EndpointSlice, Service};
+use steersman_domain::{DNS_SERVICE, EndpointSlice, Service, compose};
 use steersman_network::AddressRange;
 use steersman_network::dns::{DnsServer, NamedEndpoint, NamedPort, NamedService, Zone};
 use steersman_network::proxy::{Endpoint, EndpointState, PodUid, PortSpec, ServiceKey, ServiceSpec, SessionAffinity};
@@ -55,8 +55,7 @@ impl StandInAddresses {
 
     /// Returns the keys of the pods of a Service.
     fn keys_of(&self, service: &ServiceKey) -> impl Iterator<Item = &ServiceKey> {
-        let first = ServiceKey::new(service.namespace.clone(), format!("{}{POD_SEPARATOR}", service.name));
-        self.assigned.range(first..).map(|(key, _)| key).take_while(move |key| owner(key) == *service)
+        self.assigned.range(stable_key(service)..).map(|(key, _)| key).take_while(move |key| owner(key) == *service)
     }
 
     fn release(&mut self, key: &ServiceKey) {
@@ -75,6 +74,8 @@ pub(super) struct NameChanges {
     pub(super) local: Vec<Endpoint>,
     /// Keys to remove from the proxy.
     pub(super) removed: Vec<ServiceKey>,
+    /// The address that the router is to translate to the pods of a headless Service.
+    pub(super) stable_address: Option<Ipv4Addr>,
 }
 
 /// The DNS names of a cluster on this host.
@@ -92,6 +93,11 @@ pub(super) fn owner(key: &ServiceKey) -> ServiceKey {
     }
 }
 
+/// Returns the key of the stable address of a Service: that of a pod without a name.
+fn stable_key(service: &ServiceKey) -> ServiceKey {
+    ServiceKey::new(service.namespace.clone(), format!("{}{POD_SEPARATOR}", service.name))
+}
+
 impl DnsNames {
     pub(super) fn new(server: DnsServer, stand_ins: StandInAddresses) -> Self {
         DnsNames { server, stand_ins }
@@ -101,16 +107,22 @@ impl DnsNames {
         self.server.zone().clone()
     }
 
-    /// Updates the names of a Service. `None` removes them.
+    /// Updates the names of a Service. `None` removes them. With `is_stable`, a headless Service gets one address.
     pub(super) fn update(
         &mut self,
         key: &ServiceKey,
         service: Option<&Service>,
         slices: &[&Arc<EndpointSlice>],
         local: &LocalNodeNames,
+        is_stable: bool,
     ) -> NameChanges {
-        let mut changes = NameChanges::default();
+        let stable = is_stable.then(|| stable_key(key));
+        let stable_address = stable.as_ref().and_then(|stable| self.stand_ins.assign(stable));
+        let mut changes = NameChanges { stable_address, ..NameChanges::default() };
         let named = service.and_then(|service| {
+            if let Some(address) = stable_address {
+                return Some(NamedService::Virtual { address, ports: Vec::new() });
+            }
             let Ok(address) = service.spec.cluster_ip.parse() else {
                 let limit = endpoint_limit(width(service, slices));
                 return service.is_headless().then(|| self.headless(key, slices, limit, local, &mut changes));
@@ -122,7 +134,7 @@ impl DnsNames {
             });
             Some(NamedService::Virtual { address, ports: ports.collect() })
         });
-        let served: BTreeSet<&ServiceKey> = changes.remote.iter().map(|spec| &spec.key).collect();
+        let served: BTreeSet<&ServiceKey> = changes.remote.iter().map(|spec| &spec.key).chain(&stable).collect();
         changes.removed = self.stand_ins.keys_of(key).filter(|key| !served.contains(key)).cloned().collect();
         for removed in &changes.removed {
             self.stand_ins.release(removed);
@@ -132,6 +144,9 @@ impl DnsNames {
             (Some(named), _) => zone.put(key, named),
             (None, Some(target)) => zone.put_alias(key, &target),
             (None, None) => zone.remove(key),
+        }
+        if let Some(service) = service {
+            zone.set_further_names(key, &compose::items(&service.metadata, compose::ALIASES));
         }
         drop(zone);
         changes
@@ -256,7 +271,7 @@ mod tests {
                 {"addresses": ["127.72.0.1"], "conditions": {"ready": true}, "hostname": "db-1", "nodeName": there, "targetRef": {"uid": "b"}},
                 {"addresses": ["127.72.0.2"], "conditions": {"ready": false}, "hostname": "db-2", "nodeName": there, "targetRef": {"uid": "c"}}]}))
         };
-        let first = names.update(&key, Some(&service), &[&slice("there")], &local_nodes);
+        let first = names.update(&key, Some(&service), &[&slice("there")], &local_nodes, false);
         let [remote] = &first.remote[..] else { panic!("{first:?}") };
         let address = remote.virtual_ip;
         let port = &remote.ports[0];
@@ -266,11 +281,25 @@ mod tests {
         assert_eq!(owner(&remote.key), key);
         let local: Vec<String> = first.local.iter().map(|e| e.address.to_string()).collect();
         assert_eq!(local, ["127.72.0.1:5432"], "others reach it by name alone");
-        let moved = names.update(&key, Some(&service), &[&slice("yonder")], &local_nodes);
+        let moved = names.update(&key, Some(&service), &[&slice("yonder")], &local_nodes, false);
         assert_eq!(moved.remote[0].virtual_ip, address, "the pod keeps its address");
-        let home = names.update(&key, Some(&service), &[&slice("here")], &local_nodes);
+        let home = names.update(&key, Some(&service), &[&slice("here")], &local_nodes, false);
         assert!(home.remote.is_empty());
         assert_eq!(home.removed, std::slice::from_ref(&remote.key));
+    }
+
+    #[tokio::test]
+    async fn a_stable_address_lasts_as_long_as_its_service() {
+        let mut names = names().await;
+        let local = LocalNodeNames(Vec::new(), None);
+        let key = ServiceKey::new("shop", "db");
+        let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
+        let first = names.update(&key, Some(&service), &[], &local, true);
+        let second = names.update(&key, Some(&service), &[], &local, true);
+        assert!(first.stable_address.is_some() && second.removed.is_empty(), "{first:?} {second:?}");
+        assert_eq!(second.stable_address, first.stable_address);
+        assert_eq!(names.update(&key, None, &[], &local, false).stable_address, None);
+        assert!(names.stand_ins.used.is_empty());
     }
 
     #[tokio::test]

@@ -79,6 +79,28 @@ fn names_resolve_as_the_schema_specifies() {
 }
 
 #[test]
+fn further_names_hold_in_the_namespace_of_their_service() {
+    let mut zone = zone();
+    let [web, twin] = ["web", "twin"].map(|name| ServiceKey::new("default", name));
+    let [of_web, of_twin] = [9, 10].map(|host| Ipv4Addr::new(127, 64, 0, host));
+    zone.put(&twin, NamedService::Virtual { address: of_twin, ports: Vec::new() });
+    zone.set_further_names(&web, &["My_Web", "www.example.org", "shared"]);
+    zone.set_further_names(&twin, &["shared", "web"]);
+    let found = |zone: &Zone, name: &str| zone.find(&format!("{name}.svc.cluster.local"), QueryType::Address);
+    let only_web = Some(vec![RecordData::Address(of_web)]);
+    for name in ["my_web.default", "www.example.org.default", "web.default"] {
+        assert_eq!(found(&zone, name), only_web, "{name}");
+    }
+    assert_eq!(found(&zone, "shared.default"), Some([of_twin, of_web].map(RecordData::Address).to_vec()));
+    assert_eq!(zone.find("my_web.default.svc.cluster.local", QueryType::AddressV6), Some(Vec::new()));
+    assert_eq!(found(&zone, "my_web.data"), None);
+    zone.remove(&twin);
+    assert_eq!(found(&zone, "shared.default"), only_web);
+    zone.set_further_names(&web, &[]);
+    assert_eq!(found(&zone, "my_web.default"), None);
+}
+
+#[test]
 fn addresses_that_moved_keep_their_new_names() {
     let mut zone = zone();
     let old = ServiceKey::new("default", "web");

@@ -83,6 +83,8 @@ pub struct Zone {
     services: BTreeMap<ServiceKey, NamedService>,
     /// Targets of Services of type `ExternalName`.
     aliases: BTreeMap<ServiceKey, String>,
+    /// The names that Services have in their namespaces beside their own. Several Services may share one.
+    further_names: BTreeMap<ServiceKey, Vec<String>>,
     /// Full names by address.
     addresses: BTreeMap<Ipv4Addr, String>,
     pub(super) custom: CustomNames,
@@ -97,6 +99,7 @@ impl Zone {
             domain: domain.trim_matches('.').to_ascii_lowercase(),
             services: BTreeMap::new(),
             aliases: BTreeMap::new(),
+            further_names: BTreeMap::new(),
             addresses: BTreeMap::new(),
             custom: CustomNames::default(),
             servers: BTreeMap::new(),
@@ -141,6 +144,15 @@ impl Zone {
         self.aliases.insert(key.clone(), target.trim_end_matches('.').to_ascii_lowercase());
     }
 
+    /// Replaces the further names of a Service. Call it after [`Zone::put`], which may remove them.
+    pub fn set_further_names(&mut self, key: &ServiceKey, names: &[&str]) {
+        if names.is_empty() {
+            self.further_names.remove(key);
+        } else {
+            self.further_names.insert(key.clone(), names.iter().map(|name| name.to_ascii_lowercase()).collect());
+        }
+    }
+
     /// Returns the chain of targets of a name; empty unless it is an alias.
     pub(super) fn follow(&self, name: &str) -> Vec<&str> {
         let target = |name: &str| {
@@ -154,6 +166,7 @@ impl Zone {
     /// Removes a Service.
     pub fn remove(&mut self, key: &ServiceKey) {
         self.aliases.remove(key);
+        self.further_names.remove(key);
         let Some(old) = self.services.remove(key) else { return };
         for (address, name) in self.names(key, &old) {
             // The address may belong to another Service by now, and a pod can be behind several.
@@ -166,6 +179,7 @@ impl Zone {
     /// Removes all Services for which `exists` returns false.
     pub fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
         self.aliases.retain(|key, _| exists(key));
+        self.further_names.retain(|key, _| exists(key));
         let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !exists(key)).cloned().collect();
         for key in gone {
             self.remove(&key);
@@ -208,6 +222,26 @@ impl Zone {
             return self.pointer(name, qtype).or_else(|| self.custom_records(name, qtype));
         }
         let Some(inner) = name.strip_suffix(self.domain.as_str())?.strip_suffix('.') else { return Some(Vec::new()) };
+        self.schema_records(inner, qtype).or_else(|| self.further_records(inner, qtype))
+    }
+
+    /// Resolves `my_db.default.svc`: a further name of one or more Services.
+    fn further_records(&self, inner: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
+        let (name, namespace) = inner.strip_suffix(".svc")?.rsplit_once('.')?;
+        let from_namespace = self.further_names.range(ServiceKey::new(namespace, "")..);
+        let mut found: Option<Vec<RecordData>> = None;
+        for (key, names) in from_namespace.take_while(|(key, _)| *key.namespace == *namespace) {
+            if names.iter().any(|further| further == name)
+                && let Some(service) = self.services.get(key)
+            {
+                found.get_or_insert_default().extend(self.service_records(key, service, qtype));
+            }
+        }
+        found
+    }
+
+    /// Resolves the names of Kubernetes' DNS schema. `inner` is the name without the domain.
+    fn schema_records(&self, inner: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
         let labels: Vec<&str> = inner.split('.').collect();
         match labels[..] {
             ["dns-version"] => {

@@ -156,6 +156,11 @@ impl Rule {
         self.push("nat", &numbers(&[[1, 1], [2, 2], [3, FIRST], [5, FIRST + 1]]))
     }
 
+    /// Rewrites the address, and keeps the port.
+    pub(super) fn rewrite_destination_address(self) -> Self {
+        self.push("nat", &numbers(&[[1, 1], [2, 2], [3, FIRST]]))
+    }
+
     /// Gives the packet to its socket, or else to the listener at the loaded port.
     pub(super) fn deliver(self) -> Self {
         self.push("tproxy", &numbers(&[[1, 2], [3, FIRST]]))

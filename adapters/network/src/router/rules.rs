@@ -93,15 +93,19 @@ pub(super) fn base(relay: u16, cluster: ClusterCidr) -> BTreeSet<Item> {
         range(Rule::default()).is(&containers).load(FlowMark).map("node").rewrite_source(),
         when(Source).load(Destination).map("hairpin").rewrite_source(),
     ];
+    let destination =
+        [when(Destination).load(Protocol).load(Port).dispatch("services"), when(Destination).dispatch("addresses")];
     BTreeSet::from([
         map("services", &[ADDRESS, PROTOCOL, PORT], &[]),
         map("endpoints", &[ADDRESS, PROTOCOL, PORT, NUMBER], &[ADDRESS, PORT]),
+        map("addresses", &[ADDRESS], &[]),
+        map("pods", &[ADDRESS, NUMBER], &[ADDRESS]),
         map("egress", &[ADDRESS], &[]),
         map("ingress", &[ADDRESS], &[]),
         map("hairpin", &[ADDRESS, ADDRESS], &[ADDRESS]),
         map("node", &[NUMBER], &[ADDRESS]),
         chain("raw", ("filter", 0, -300), &raw),
-        chain("destination", ("nat", 0, -100), &[when(Destination).load(Protocol).load(Port).dispatch("services")]),
+        chain("destination", ("nat", 0, -100), &destination),
         chain("steer", ("filter", 0, -50), &steer),
         chain("forward", ("filter", 2, 0), &[&forward[..], &policy].concat()),
         chain("output", ("route", 3, -150), &[&output[..], &policy].concat()),
@@ -127,6 +131,7 @@ pub(super) fn samples() -> BTreeSet<Item> {
     let mut items = isolation(pod, &Isolation { ingress: Some(vec![ingress]), egress: Some(vec![egress]) });
     let endpoints = [80, 81].map(|port| SocketAddrV4::new(pod, port));
     items.extend(service(number(protocol), SocketAddrV4::new(cluster_ip, 80), &endpoints));
+    items.extend(all_ports(cluster_ip, &endpoints));
     items.extend(sources(node, &BTreeSet::from([node])));
     items
 }
@@ -151,6 +156,22 @@ pub(super) fn service(protocol: u8, address: SocketAddrV4, endpoints: &[SocketAd
     });
     let entry = Item::Element { map: "services", key: key.clone(), data: Jump(&name).data() };
     elements.chain([entry, Item::Chain { name, rules: vec![choice.map("endpoints").rewrite_destination()] }]).collect()
+}
+
+/// Returns the translation of an address with all its ports and protocols. The ports of `pods` have no meaning.
+pub(super) fn all_ports(address: Ipv4Addr, pods: &[SocketAddrV4]) -> Vec<Item> {
+    if pods.is_empty() {
+        return Vec::new();
+    }
+    let name = format!("all-ports-of-{}", pods.len());
+    let choice = when(Destination).load(Random(pods.len() as u32)).map("pods").rewrite_destination_address();
+    let elements = (0_u32..).zip(pods).map(|(index, pod)| Item::Element {
+        map: "pods",
+        key: [address.octets(), index.to_ne_bytes()].concat(),
+        data: value(&pod.ip().octets()),
+    });
+    let entry = Item::Element { map: "addresses", key: address.octets().to_vec(), data: Jump(&name).data() };
+    elements.chain([entry, Item::Chain { name, rules: vec![choice] }]).collect()
 }
 
 /// Returns a name for content, so that pods with the same rules share them.

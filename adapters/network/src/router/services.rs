@@ -18,6 +18,8 @@ const HOLD: Duration = Duration::from_secs(10);
 /// Minimum interval between two searches for unused routes, each of which lists all connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const CONNTRACK: u16 = 1 << 8;
+/// The port number that stands for all ports and protocols of an address. No Service can have it.
+const ALL_PORTS: u16 = 0;
 
 /// A port of a Service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +54,24 @@ pub(super) struct FormerAddresses {
     swept_at: Option<Instant>,
 }
 
+fn with_all_ports(address: Ipv4Addr) -> SocketAddrV4 {
+    SocketAddrV4::new(address, ALL_PORTS)
+}
+
 impl RoutedPort {
+    /// Returns the translation of all ports and protocols of an address to the same ports of routed containers. The
+    /// `fallback` pods get new connections only if no ready one does.
+    pub fn all_of(address: Ipv4Addr, ready: &[Ipv4Addr], fallback: &[Ipv4Addr]) -> Self {
+        RoutedPort {
+            is_translated: true,
+            // The protocol only decides whether the flows to a former endpoint are deleted, which UDP needs.
+            protocol: Protocol::Udp,
+            address: with_all_ports(address),
+            ready: ready.iter().copied().map(with_all_ports).collect(),
+            terminating: fallback.iter().copied().map(with_all_ports).collect(),
+        }
+    }
+
     fn endpoints(&self, withdrawn: &Withdrawn) -> Vec<SocketAddrV4> {
         let reason = |endpoint: &SocketAddrV4| withdrawn.get(endpoint.ip()).map(|(reason, _)| *reason);
         let ready: Vec<_> = self.ready.iter().copied().filter(|endpoint| reason(endpoint).is_none()).collect();
@@ -75,7 +94,11 @@ impl State {
     fn translate(&mut self, service: &str) -> io::Result<()> {
         let ports = self.services.get(service).into_iter().flatten().filter(|port| port.is_translated);
         let items = ports.flat_map(|port| {
-            rules::service(rules::number(port.protocol), port.address, &port.endpoints(&self.withdrawn))
+            let endpoints = port.endpoints(&self.withdrawn);
+            match port.address.port() {
+                ALL_PORTS => rules::all_ports(*port.address.ip(), &endpoints),
+                _ => rules::service(rules::number(port.protocol), port.address, &endpoints),
+            }
         });
         self.table.replace(service, items.collect())
     }
@@ -194,14 +217,27 @@ fn flow_end(flow: &[u8], direction: u16, end: u16) -> Option<SocketAddrV4> {
     Some(SocketAddrV4::new(ip.into(), u16::from_be_bytes(*port)))
 }
 
+/// Returns whether a flow to one of the `services` leads to an endpoint that this Service no longer has.
+fn is_stale(
+    services: &BTreeMap<SocketAddrV4, BTreeSet<SocketAddrV4>>,
+    destination: SocketAddrV4,
+    endpoint: SocketAddrV4,
+) -> bool {
+    if let Some(kept) = services.get(&destination) {
+        return !kept.contains(&endpoint);
+    }
+    let kept = services.get(&with_all_ports(*destination.ip()));
+    kept.is_some_and(|kept| !kept.contains(&with_all_ports(*endpoint.ip())))
+}
+
 /// Deletes the UDP flows to Service ports that lead elsewhere than to their endpoints. A flow has
 /// no end, and would keep its endpoint for as long as the client sends.
 fn forget_datagrams(netlink: &Netlink, services: &BTreeMap<SocketAddrV4, BTreeSet<SocketAddrV4>>) -> io::Result<()> {
     for flow in list_flows(netlink)? {
         let flow = flow.get(4..).unwrap_or_default();
         if attribute(flow, &[1, 2, 1]) == Some(&[17])
-            && let Some(kept) = flow_end(flow, 1, 2).and_then(|service| services.get(&service))
-            && flow_end(flow, 2, 1).is_some_and(|endpoint| !kept.contains(&endpoint))
+            && let Some(destination) = flow_end(flow, 1, 2)
+            && flow_end(flow, 2, 1).is_some_and(|endpoint| is_stale(services, destination, endpoint))
             && let Some(tuple) = attribute(flow, &[1])
         {
             let tuple = crate::netlink::Body(tuple.to_vec());
@@ -229,5 +265,16 @@ mod tests {
         assert_eq!(port.endpoints(&withdrawn), [b]);
         withdrawn.insert(*b.ip(), (Withdrawal::Draining, Instant::now()));
         assert_eq!(port.endpoints(&withdrawn), [b, c]);
+    }
+
+    #[test]
+    fn flows_to_any_port_of_an_address_end_with_their_pod() {
+        let [stable, kept, gone] = [1, 2, 3].map(|host| Ipv4Addr::new(192, 0, 2, host));
+        let port = RoutedPort::all_of(stable, &[kept], &[]);
+        let services = BTreeMap::from([(port.address, BTreeSet::from_iter(port.ready))]);
+        let statsd = |address| SocketAddrV4::new(address, 8125);
+        assert!(is_stale(&services, statsd(stable), statsd(gone)));
+        assert!(!is_stale(&services, statsd(stable), statsd(kept)));
+        assert!(!is_stale(&services, statsd(gone), statsd(gone)), "a flow to another address stays");
     }
 }

@@ -3,7 +3,7 @@
 //! `pkg/kubelet/network/dns`.
 
 use steersman_domain::ports::{DnsSettings, HostDnsSettings, Resolver};
-use steersman_domain::{CLUSTER_DOMAIN, MAX_HOST_NAME_BYTES, Pod, Str};
+use steersman_domain::{CLUSTER_DOMAIN, MAX_HOST_NAME_BYTES, Pod, Str, compose};
 
 /// Returns whether the pod uses the cluster DNS.
 pub fn uses_cluster_dns(pod: &Pod) -> bool {
@@ -39,8 +39,19 @@ pub fn dns_settings(pod: &Pod, dns: Option<&str>) -> DnsSettings {
         host,
         last: pod_resolver(pod),
         full_name: pod.full_name().unwrap_or_default().into(),
-        hosts: pod.spec.host_aliases.iter().map(|a| (a.ip.clone(), a.hostnames.clone())).collect(),
+        hosts: hosts(pod),
     }
+}
+
+/// Returns the entries of `/etc/hosts`. The pod's own aliases have an empty address, which the runtime fills in. A
+/// program can then listen on them, which it could not at the address that the DNS has for them.
+fn hosts(pod: &Pod) -> Vec<(Str, Vec<Str>)> {
+    let mut hosts: Vec<_> = pod.spec.host_aliases.iter().map(|a| (a.ip.clone(), a.hostnames.clone())).collect();
+    let aliases = compose::items(&pod.metadata, compose::ALIASES);
+    if !aliases.is_empty() {
+        hosts.push((Str::default(), aliases.into_iter().map(Str::from).collect()));
+    }
+    hosts
 }
 
 /// Returns the resolver configuration from the pod's `dnsConfig`.

@@ -90,6 +90,7 @@ fn hosts(spec: &SandboxSpec, ip: Ipv4Addr, host: &str) -> String {
         let _ = writeln!(text, "{ip}\t{}", names.join("\t"));
     }
     for (address, names) in &spec.lookup.hosts {
+        let address = if address.is_empty() { ip.to_string() } else { address.to_string() };
         let _ = writeln!(text, "{address}\t{}", names.iter().map(Str::as_str).collect::<Vec<_>>().join("\t"));
     }
     text + host
@@ -209,12 +210,18 @@ mod tests {
     fn the_pods_own_name_comes_before_the_hosts() {
         let mut spec = SandboxSpec { hostname: "db-0".into(), ..SandboxSpec::default() };
         spec.lookup.full_name = "db-0.db.data.svc.cluster.local".into();
-        spec.lookup.hosts = vec![("10.1.1.1".into(), vec!["a".into(), "b".into()])];
+        spec.lookup.hosts =
+            vec![("10.1.1.1".into(), vec!["a".into(), "b".into()]), (Str::default(), vec!["c_1".into()])];
         let text = hosts(&spec, Ipv4Addr::new(127, 72, 0, 1), "127.0.0.1 localhost\n");
         let lines: Vec<&str> = text.lines().skip(1).collect();
         assert_eq!(
             lines,
-            ["127.72.0.1\tdb-0.db.data.svc.cluster.local\tdb-0", "10.1.1.1\ta\tb", "127.0.0.1 localhost"]
+            [
+                "127.72.0.1\tdb-0.db.data.svc.cluster.local\tdb-0",
+                "10.1.1.1\ta\tb",
+                "127.72.0.1\tc_1",
+                "127.0.0.1 localhost"
+            ]
         );
     }
 }
