@@ -1,6 +1,9 @@
 //! The annotations that give objects the behaviour of Docker Compose where Kubernetes has no field for it.
 //! `docs/guides/docker-behaviour.md` describes each. Kubernetes and earlier releases ignore them.
 
+use crate::{Kind, ObjectMeta, Pod, Str, Volume};
+use serde::Deserialize;
+
 /// On a Service: further names in the DNS domain of its namespace, separated by commas. They may have underscores and
 /// dots. On a pod: names that `/etc/hosts` gives to the pod's own address.
 pub const ALIASES: &str = "steersman.io/aliases";
@@ -19,6 +22,9 @@ pub const DEPENDENCIES_MET: &str = "steersman.io/DependenciesMet";
 /// The reason of that condition, and of the containers' state, while a dependency may still be met by itself.
 pub const WAITING_FOR_DEPENDENCY: &str = "WaitingForDependency";
 
+/// The reason in place of [`WAITING_FOR_DEPENDENCY`] when a Job has failed.
+pub const DEPENDENCY_FAILED: &str = "DependencyFailed";
+
 /// On a pod: a container without a readiness probe gets the `HEALTHCHECK` of its image, and the first success of
 /// either is noticed early. The value is a JSON object whose `periodSeconds`, `timeoutSeconds` and `failureThreshold`
 /// replace the settings of the image, and is usually `{}`.
@@ -33,7 +39,112 @@ pub const RESTART: &str = "steersman.io/restart";
 pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 
 /// Returns the items of an annotation that is a list.
-pub fn items<'a>(metadata: &'a crate::ObjectMeta, annotation: &str) -> Vec<&'a str> {
-    let list = metadata.annotations.get(annotation).map_or("", crate::Str::as_str);
+pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
+    let list = metadata.annotations.get(annotation).map_or("", Str::as_str);
     list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+}
+
+/// Returns whether [`FILL_VOLUMES`] may name a volume. The copy is made as root, so it must not reach a path of the
+/// host, or a claim that the pod may only read.
+pub fn can_be_filled(volume: &Volume) -> bool {
+    let is_writable_claim = volume.persistent_volume_claim.as_ref().is_some_and(|claim| !claim.read_only);
+    is_writable_claim || volume.empty_dir.is_some() || volume.ephemeral.is_some()
+}
+
+/// The state that a pod awaits of a workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Awaited {
+    /// The containers of one of its pods have started.
+    Started,
+    /// The containers of one of its pods are ready.
+    Healthy,
+    /// The Job is complete.
+    Completed,
+}
+
+/// An item of [`DEPENDS_ON`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Dependency<'a> {
+    /// A Deployment, a StatefulSet or a Job.
+    pub kind: Kind,
+    /// The name of the workload.
+    pub name: &'a str,
+    /// The state to wait for.
+    pub awaited: Awaited,
+}
+
+impl<'a> Dependency<'a> {
+    /// Parses an item such as `job/migrate=completed`.
+    pub fn parse(item: &'a str) -> Option<Self> {
+        let (workload, awaited) = item.split_once('=')?;
+        let (kind, name) = workload.split_once('/')?;
+        let kind = match kind {
+            "deployment" => Kind::Deployment,
+            "statefulset" => Kind::StatefulSet,
+            "job" => Kind::Job,
+            _ => return None,
+        };
+        let awaited = match awaited {
+            "started" => Awaited::Started,
+            "healthy" => Awaited::Healthy,
+            "completed" if kind == Kind::Job => Awaited::Completed,
+            _ => return None,
+        };
+        crate::names::subdomain(name).is_ok().then_some(Dependency { kind, name, awaited })
+    }
+}
+
+/// The value of [`RESTART`]. Whatever its limit, a container that has succeeded does not restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestartLimit {
+    max_restarts: u32,
+}
+
+impl RestartLimit {
+    /// Parses the value. As in Docker, `on-failure:0` has no limit.
+    pub fn parse(value: &str) -> Option<Self> {
+        let max_restarts = match value {
+            "no" => 0,
+            "on-failure" | "on-failure:0" => u32::MAX,
+            _ => value.strip_prefix("on-failure:")?.parse().ok()?,
+        };
+        Some(RestartLimit { max_restarts })
+    }
+
+    /// Returns the limit of a pod, if it has one.
+    pub fn of(pod: &Pod) -> Option<Self> {
+        Self::parse(pod.metadata.annotations.get(RESTART)?)
+    }
+
+    /// Returns whether a container that has restarted so often does so again after an exit.
+    pub fn allows(self, exit_code: i32, restarts: u32) -> bool {
+        exit_code != 0 && restarts < self.max_restarts
+    }
+}
+
+/// The value of [`HEALTH_CHECK`]. A missing field keeps the setting of the image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CheckTimings {
+    /// Seconds between checks.
+    pub period_seconds: Option<i32>,
+    /// Timeout of a check in seconds.
+    pub timeout_seconds: Option<i32>,
+    /// Consecutive failures after which the container counts as unhealthy.
+    pub failure_threshold: Option<i32>,
+}
+
+impl CheckTimings {
+    /// Parses the value.
+    pub fn parse(value: &str) -> Option<Self> {
+        serde_json::from_str(value).ok()
+    }
+
+    /// Returns the timings of a pod, if it has the annotation.
+    pub fn of(pod: &Pod) -> Option<Self> {
+        Self::parse(pod.metadata.annotations.get(HEALTH_CHECK)?)
+    }
 }

@@ -9,6 +9,7 @@ mod advice;
 mod autoscaling;
 mod batch;
 mod builtin;
+mod compose;
 mod config;
 mod container;
 mod dns;

@@ -1,5 +1,6 @@
 //! Validation of pods and pod specs.
 
+use super::compose;
 use super::container::{self, PodContext};
 use super::meta;
 use super::path::{Errors, Path};
@@ -15,6 +16,7 @@ use std::collections::BTreeSet;
 /// Validates a pod.
 pub(super) fn check(pod: &Pod, errors: &mut Errors) {
     placement::gang(&pod.metadata.annotations, &Path::root().field("metadata").field("annotations"), errors);
+    compose::pod(&pod.metadata, &pod.spec, &Path::root().field("metadata").field("annotations"), errors);
     spec(&pod.spec, &Path::root().field("spec"), errors);
 }
 
@@ -40,6 +42,7 @@ pub(super) fn any_template(template: &crate::PodTemplateSpec, path: &Path<'_>, e
     meta::labels(&template.metadata.labels, &metadata.field("labels"), errors);
     meta::annotations(&template.metadata.annotations, &metadata.field("annotations"), errors);
     placement::gang(&template.metadata.annotations, &metadata.field("annotations"), errors);
+    compose::pod(&template.metadata, &template.spec, &metadata.field("annotations"), errors);
     spec(&template.spec, &path.field("spec"), errors);
 }
 

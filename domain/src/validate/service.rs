@@ -1,5 +1,6 @@
 //! Validation of Services and endpoints.
 
+use super::compose;
 use super::container::port_or_name;
 use super::meta;
 use super::path::{Errors, Path};
@@ -53,6 +54,7 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
         }
     }
     addresses(service, &path, errors);
+    compose::service(service, &root.field("metadata").field("annotations"), errors);
     errors.ratcheting(|errors| external_addresses(service, &path.field("externalIPs"), errors));
     errors.ratcheting(|errors| traffic_policies(service, &path, errors));
     errors.ratcheting(|errors| family_policy(service, &path, errors));
