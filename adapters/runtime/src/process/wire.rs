@@ -242,6 +242,9 @@ pub(super) struct MountPoint {
     pub(super) placeholder: bool,
     #[serde(default)]
     pub(super) propagation: MountPropagation,
+    /// If true and the source is empty, it gets the files that the image has at the target.
+    #[serde(default)]
+    pub(super) is_filled: bool,
 }
 
 impl MountPoint {
@@ -254,6 +257,7 @@ impl MountPoint {
             read_only: false,
             placeholder: false,
             propagation: MountPropagation::None,
+            is_filled: false,
         }
     }
 }

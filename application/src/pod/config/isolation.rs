@@ -6,7 +6,7 @@ use crate::sandbox::namespaces;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::{NO_HOST_LOOPBACK, NODE_LOOPBACK, seen_from_container};
 use steersman_domain::ports::{Image, SandboxOptions, StartOptions};
-use steersman_domain::{Container, Pod, Str};
+use steersman_domain::{Container, Pod, Str, compose};
 
 /// Returns the namespaces of a pod on a node with these addresses, which allows only safe sysctls. The error names a
 /// forbidden one.
@@ -31,6 +31,7 @@ pub fn with_image(
     options.no_new_privileges =
         container.security_context.as_ref().and_then(|context| context.allow_privilege_escalation) == Some(false);
     options.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
+    options.filled_volumes = filled_volumes(pod);
     options.target_container = container.target_container();
     options.is_unconfined = match pod.spec.seccomp_type(container).as_str() {
         "" | "RuntimeDefault" => false,
@@ -40,6 +41,13 @@ pub fn with_image(
         }
     };
     Ok(options)
+}
+
+/// Returns the volumes that are to start with the files of an image.
+fn filled_volumes(pod: &Pod) -> Vec<Str> {
+    let names = compose::items(&pod.metadata, compose::FILL_VOLUMES);
+    let named = pod.spec.volumes.iter().filter(|volume| names.contains(&volume.name.as_str()));
+    named.filter(|volume| compose::can_be_filled(volume)).map(|volume| volume.name.clone()).collect()
 }
 
 /// Returns the host by which a pod reaches one that is valid on its node. `has_images`: the pod

@@ -61,6 +61,7 @@ pub(super) async fn prepare(
             MountPoint { read_only: true, ..mount_point(volume.source.clone(), mount)? }
         } else {
             let (mut point, kind) = volume_mount(inner, pod, options, mount)?;
+            point.is_filled = options.filled_volumes.contains(&mount.volume);
             if let VolumeFile::Managed { files, pending_memory, .. } = kind {
                 point.read_only |= files;
                 memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));

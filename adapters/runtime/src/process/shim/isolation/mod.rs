@@ -14,6 +14,7 @@
 //! seccomp `profile` and its capabilities before it runs anything of the image.
 
 mod devices;
+mod fill;
 mod implied;
 mod kernel_mounts;
 mod profile;

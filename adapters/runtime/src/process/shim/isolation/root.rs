@@ -2,7 +2,7 @@
 //! volumes. It is built by the container's first process, in a mount namespace of its own.
 
 use super::tree::{self, INERT, READ_ONLY, Tree};
-use super::{devices, implied, kernel_mounts};
+use super::{devices, fill, implied, kernel_mounts};
 use crate::process::id_map::is_in_user_namespace;
 use crate::process::layout;
 use crate::process::shim::mounts::{check_target, open_source};
@@ -53,6 +53,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
             return Err(Failure::Refused(format!("/{name} of the image is a symbolic link, but must be a directory")));
         }
     }
+    fill_volumes(&root, launch)?;
     step("/proc", kernel_mounts::proc(&root, image.is_privileged, plan.has_own_pids))?;
     step("/sys", kernel_mounts::sys(&root, image.is_privileged))?;
     step("/dev", kernel_mounts::dev(&root, image.is_privileged, plan.shared_memory))?;
@@ -84,6 +85,21 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
         step("read-only", add_mount_attributes(mount.as_fd(), READ_ONLY, false))?;
     }
     step("the new root", pivot(&root.0))
+}
+
+/// Fills the volumes that ask for it. Call it before anything is mounted in the root: a mount would hide files of the
+/// image, and its own files would be copied.
+fn fill_volumes(root: &Tree, launch: &Launch) -> Result<(), Failure> {
+    for mount in launch.mounts.iter().filter(|mount| mount.is_filled) {
+        let Ok(in_image) = root.open(&mount.target) else { continue };
+        fill::fill(&in_image, &open_source(mount)?).map_err(|error| {
+            Failure::Unavailable(format!(
+                "cannot copy {} from the image to its volume: {error}",
+                mount.target.display()
+            ))
+        })?;
+    }
+    Ok(())
 }
 
 /// Returns copies of the volumes whose mounts reach the host, by their targets. Call it before [`stop_propagation`],
