@@ -85,6 +85,7 @@
 //! 5. Test it in `tests/machine.rs`, which needs neither runtime nor clock.
 
 mod backoff;
+mod compose;
 pub mod config;
 mod container_run;
 mod deadlines;

@@ -6,7 +6,7 @@ use super::outcome::final_phase;
 use super::roles::{Role, all_containers, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Earliest, Progress, Step, TerminationCause};
-use super::{backoff, ephemeral, termination};
+use super::{backoff, compose, ephemeral, termination};
 use std::time::Duration;
 use steersman_domain::{Container, Pod, ProbeKind, Time};
 
@@ -125,6 +125,7 @@ fn next_container_step(
     let deadlines = &observed.deadlines;
     let start = || Some(Step::Start { container: container.name.clone(), attempt: run.next_attempt() });
     match &run.phase {
+        ContainerPhase::Waiting { .. } if compose::unmet_dependency(pod).is_some() => None,
         ContainerPhase::Waiting { .. } => {
             deadlines.has_passed(&Deadline::StartRetry(name.clone()), now, until).then(start).flatten()
         }
@@ -139,10 +140,10 @@ fn next_container_step(
                     deadline: now.after(restart_grace(pod, container, failed_probe)),
                 });
             }
-            next_check(container, run.attempt, r)
+            next_check(pod, container, run.attempt, r)
         }
         ContainerPhase::Exited(end) => {
-            if !restarts(pod, role, container, end) {
+            if !restarts(pod, role, container, end) || compose::stays_ended(pod, role, run) {
                 return None;
             }
             let restart = Deadline::Restart(name.clone());
@@ -165,7 +166,7 @@ fn restart_grace(pod: &Pod, container: &Container, failed_probe: Option<ProbeKin
 
 /// Returns the next check of a running container: its ports, if it has no readiness probe, and its
 /// probes.
-fn next_check(container: &Container, attempt: u32, r: &Running) -> Option<Step> {
+fn next_check(pod: &Pod, container: &Container, attempt: u32, r: &Running) -> Option<Step> {
     if !r.hook_done || r.stopping {
         return None;
     }
@@ -174,7 +175,7 @@ fn next_check(container: &Container, attempt: u32, r: &Running) -> Option<Step> 
         return Some(Step::ProbePorts { container: name(), attempt });
     }
     let due = |kind: &ProbeKind| {
-        container.probe(*kind).is_some()
+        (container.probe(*kind).is_some() || *kind == ProbeKind::Readiness && compose::uses_image_check(pod, container))
             && !r.probes.of(*kind).active
             && (*kind == ProbeKind::Startup) != r.has_started(container)
     };

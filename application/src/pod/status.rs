@@ -3,6 +3,7 @@
 //! preserved. Source of the rules: Kubernetes "Pod Lifecycle".
 
 use super::backoff;
+use super::compose::{has_completed, stays_ended, unmet_dependency, uses_image_check};
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
 use super::merge::{OWN_DISRUPTION, OWNED_CONDITIONS};
@@ -133,15 +134,17 @@ fn running_phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
 }
 
 /// Returns whether a container is ready: it runs, has started, and its readiness probe succeeds.
-/// Without one, its declared ports must accept connections.
+/// Without one, its declared ports must accept connections, and the check of its image must succeed if the pod asks for it.
 ///
 /// A stopping container is not ready, unless it gets a new image or its pod is being deleted. Then
 /// readiness shows whether it still serves, as in Kubernetes. Services exclude a deleted pod anyway.
-fn is_ready(container: &Container, run: &ContainerRun, deleted: bool) -> bool {
+fn is_ready(pod: &Pod, container: &Container, run: &ContainerRun, deleted: bool) -> bool {
     match &run.phase {
         ContainerPhase::Running(r) => {
+            let is_well = r.probes.of(ProbeKind::Readiness).well == Some(true);
             let is_serving = match &container.readiness_probe {
-                Some(_) => r.probes.of(ProbeKind::Readiness).well == Some(true),
+                Some(_) => is_well,
+                None if uses_image_check(pod, container) && !is_well => false,
                 None => r.ports == Progress::Done || tcp_ports(container).is_empty(),
             };
             r.has_started(container) && (!r.stopping || deleted || r.image != container.image) && is_serving
@@ -173,7 +176,7 @@ fn container_status(
     let ready = match role {
         Role::Init => run.has_succeeded(),
         Role::Ephemeral => false,
-        Role::Main | Role::Sidecar => is_ready(container, run, is_deleted(observed)),
+        Role::Main | Role::Sidecar => is_ready(pod, container, run, is_deleted(observed)),
     };
     let image = match &run.phase {
         ContainerPhase::Running(r) => &r.image,
@@ -211,7 +214,8 @@ fn states(
             (ContainerState { running: Some(running), ..ContainerState::default() }, last)
         }
         ContainerPhase::Exited(end) => {
-            let runs_again = restarts(pod, role, container, end) && observed.termination.is_none();
+            let runs_again =
+                restarts(pod, role, container, end) && !stays_ended(pod, role, run) && observed.termination.is_none();
             let delay = backoff::delay(run.crashes);
             let restart = Deadline::Restart(container.name.clone());
             if runs_again && observed.deadlines.at(&restart).is_some_and(|due| now < due) {
@@ -253,7 +257,8 @@ pub fn back_off_event(pod: &Pod, observed: &PodRuntimeState, name: &str) -> Opti
     let (role, container) = find_container(pod, name)?;
     let ContainerPhase::Exited(end) = &run.phase else { return None };
     let delay = backoff::delay(run.crashes);
-    let waits = observed.termination.is_none() && !delay.is_zero() && restarts(pod, role, container, end);
+    let runs_again = restarts(pod, role, container, end) && !stays_ended(pod, role, run);
+    let waits = observed.termination.is_none() && !delay.is_zero() && runs_again;
     waits.then(|| back_off_message(pod, name, delay.as_secs()).replacen("back-off", "Back-off", 1))
 }
 
@@ -275,6 +280,9 @@ fn initial_waiting_state(pod: &Pod, observed: &PodRuntimeState) -> ContainerStat
     };
     if let Some(block) = block {
         return waiting(&block.reason, &block.message);
+    }
+    if let Some(unmet) = unmet_dependency(pod) {
+        return waiting(&unmet.reason, &unmet.message);
     }
     // As in Kubernetes, the reason covers the whole startup until the main containers run.
     waiting(if pod.spec.init_containers.is_empty() { "ContainerCreating" } else { "PodInitializing" }, "")
@@ -317,12 +325,22 @@ fn closed_gates(pod: &Pod, conditions: &[Condition]) -> Option<String> {
     (!messages.is_empty()).then(|| messages.join(", "))
 }
 
+/// Returns the containers that keep their pod from being ready. A container that has completed and stays in its pod is
+/// none of them, since the rollout of that pod would never end.
+fn unready(pod: &Pod, observed: &PodRuntimeState) -> Vec<Str> {
+    let mut unready = Vec::new();
+    for (role, container) in all_containers(pod).filter(|(role, _)| *role != Role::Init) {
+        let run = observed.run(&container.name);
+        if !run.is_some_and(|run| is_ready(pod, container, run, is_deleted(observed)) || has_completed(pod, role, run))
+        {
+            unready.push(container.name.clone());
+        }
+    }
+    unready
+}
+
 fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now: Time) {
-    let unready: Vec<Str> = all_containers(pod)
-        .filter(|(role, _)| *role != Role::Init)
-        .filter(|(_, c)| !observed.run(&c.name).is_some_and(|run| is_ready(c, run, is_deleted(observed))))
-        .map(|(_, c)| c.name.clone())
-        .collect();
+    let unready = unready(pod, observed);
     let incomplete = incomplete(pod, observed);
     let phase = status.phase;
     let has_sandbox = matches!(observed.sandbox, SandboxState::Ready { .. });

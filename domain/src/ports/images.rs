@@ -1,6 +1,6 @@
 //! Port for the container images of a node.
 
-use crate::{ImageReference, Str, canonical_registry};
+use crate::{ImageReference, Probe, Str, canonical_registry};
 use std::fmt;
 use std::time::Duration;
 
@@ -114,6 +114,11 @@ pub trait ImageStore: Send + Sync {
     /// Resolves a name at its registry, and fetches what the node lacks. Dropping the future stops
     /// the pull unless another caller waits for it; the next pull continues it.
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError>;
+
+    /// Returns the `HEALTHCHECK` of an image that the node has, as a probe. The default is `None`.
+    async fn health_check(&self, _image: &Image) -> Result<Option<Probe>, ImageError> {
+        Ok(None)
+    }
 
     /// Returns all images, ordered by name.
     async fn list(&self) -> Result<Vec<Image>, ImageError>;

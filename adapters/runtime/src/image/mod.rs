@@ -18,6 +18,7 @@ mod digest;
 mod disk;
 mod download;
 mod entries;
+mod health_check;
 mod http;
 mod lock;
 pub(crate) mod manifest;

@@ -13,8 +13,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ImageReference;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
+use steersman_domain::{ImageReference, Probe};
 use tokio::sync::{Semaphore, watch};
 
 /// Layers that are fetched at the same time. Docker takes 3, which leaves fast lines idle.
@@ -150,6 +150,12 @@ impl ImageStore for LocalImages {
             }
         }
         Err(ImageError::Unavailable("the pull was interrupted".into()))
+    }
+
+    async fn health_check(&self, image: &Image) -> Result<Option<Probe>, ImageError> {
+        let disk = self.disk.clone();
+        let id = image.id.clone();
+        blocking(move || Ok(super::health_check::probe(&disk.contents(&id)?.config))).await
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

@@ -22,6 +22,7 @@ mod evictions;
 mod guarded;
 mod health_action;
 mod hooks;
+mod image_check;
 mod image_collection;
 mod inbox;
 mod lease_fence;

@@ -4,15 +4,17 @@
 use super::context::Context;
 use super::events::EventRecord;
 use super::health_action::probe_action;
+use super::image_check::{QUIET_START, early_delay, probe_of_image};
 use crate::supervision::{Panic, catch_async};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_application::pod::Observation;
+use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{HealthAction, HealthCheck, Runtime, Unhealthy};
-use steersman_domain::{Container, ProbeKind, Shared as Sub, Time, Uid};
+use steersman_domain::{Container, Probe, ProbeKind, Shared as Sub, Time, Uid};
 
 /// Maximum number of times that pauses make one probe start over. Without a limit, rounds that follow each other faster
 /// than the probe's timeout would hide a container that hangs.
@@ -32,14 +34,31 @@ pub(super) struct ProbeTask {
     pub(super) healthy: Option<bool>,
 }
 
+/// Runs a probe of a container, or else the health check of its image. Without either, the container is healthy.
+pub(super) async fn run(context: Context, task: ProbeTask) {
+    let probe = match task.container.probe(task.kind) {
+        Some(probe) => Some(Sub::clone(probe)),
+        None => Box::pin(probe_of_image(&context, &*task.runtime, &task.container)).await.map(Sub::new),
+    };
+    let Some(probe) = probe else {
+        let container = task.container.name.clone();
+        return context.inbox.push(Observation::Health {
+            container,
+            attempt: task.attempt,
+            probe: task.kind,
+            well: true,
+        });
+    };
+    repeat(&context, task, &probe).await;
+}
+
 /// Runs until further results are irrelevant: a startup probe ends with its first result, a
 /// liveness probe when the container must restart.
-pub(super) async fn run(context: Context, task: ProbeTask) {
+async fn repeat(context: &Context, task: ProbeTask, probe: &Probe) {
     let ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, mut healthy } = task;
-    let Some(probe) = container.probe(kind).cloned() else { return };
     let clock = Arc::clone(&context.shared.clock);
     let Some(monitor) = context.shared.monitors.get(runtime.handler()) else { return };
-    let action = probe_action(&container, &probe);
+    let action = probe_action(&container, probe);
     let check = |action: &HealthAction| HealthCheck {
         pod: context.pod.metadata.uid.clone(),
         container: container.name.clone(),
@@ -59,10 +78,13 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
     }
     let mut successes = 0_u32;
     let mut failures = 0_u32;
+    let mut is_early = kind == ProbeKind::Readiness && context.pod.metadata.annotations.contains_key(HEALTH_CHECK);
     loop {
-        let due = clock.monotonic() + probe.period();
+        let began = clock.monotonic();
+        let age = clock.now().since(started_at);
+        is_early &= healthy != Some(true);
         let outcome = match &action {
-            Ok(action) => run_between_pauses(&context, &**monitor, &check(action)).await,
+            Ok(action) => run_between_pauses(context, &**monitor, &check(action)).await,
             Err(reason) => Ok(Err(Unhealthy(reason.clone()))),
         };
         match outcome {
@@ -75,8 +97,10 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
             }
             Ok(Err(error)) => {
                 (successes, failures) = (0, failures.saturating_add(1));
-                let message = format!("{} probe failed: {error}", kind.name());
-                context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
+                if !is_early || age >= QUIET_START {
+                    let message = format!("{} probe failed: {error}", kind.name());
+                    context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
+                }
             }
         }
         let current = match (successes >= probe.successes(), failures >= probe.failures()) {
@@ -95,6 +119,11 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
             (ProbeKind::Startup, Some(_)) | (ProbeKind::Liveness, Some(false)) => return,
             (ProbeKind::Startup | ProbeKind::Liveness | ProbeKind::Readiness, _) => {}
         }
+        let due = if is_early && healthy != Some(true) {
+            clock.monotonic() + early_delay(age, probe.period())
+        } else {
+            began + probe.period()
+        };
         clock.sleep(due.saturating_sub(clock.monotonic())).await;
     }
 }

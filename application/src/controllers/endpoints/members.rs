@@ -81,7 +81,7 @@ impl<'a> PodEndpoint<'a> {
         if pod.is_terminal() || pod.status.pod_ip.parse::<Ipv4Addr>().is_err() {
             return None;
         }
-        let serving = pod.is_ready();
+        let serving = pod.is_ready() && !has_only_ended_containers(pod);
         let terminating = pod.metadata.is_deleting();
         Some(PodEndpoint {
             pod,
@@ -107,6 +107,12 @@ impl<'a> PodEndpoint<'a> {
     pub(super) fn node_name(&self) -> Option<Str> {
         Some(self.pod.spec.node_name.clone()).filter(|n| !n.is_empty())
     }
+}
+
+/// Returns whether all containers of a pod have ended. With `steersman.io/restart`, such a pod can count as ready.
+fn has_only_ended_containers(pod: &Pod) -> bool {
+    let containers = &pod.status.container_statuses;
+    !containers.is_empty() && containers.iter().all(|container| container.state.terminated.is_some())
 }
 
 /// Returns a port in API format. EndpointSlices name every port, possibly with an empty name; the
@@ -156,4 +162,5 @@ pub(super) fn has_same_endpoints(a: &Pod, b: &Pod) -> bool {
         && a.status.pod_ip == b.status.pod_ip
         && a.spec.node_name == b.spec.node_name
         && ready(a) == ready(b)
+        && has_only_ended_containers(a) == has_only_ended_containers(b)
 }

@@ -2,6 +2,7 @@
 
 pub mod cron_job;
 pub mod daemon_set;
+pub(crate) mod dependencies;
 pub mod deployment;
 pub mod horizontal;
 pub mod job;

@@ -5,6 +5,7 @@
 mod observe;
 mod restore;
 
+use super::compose::stays_ended;
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::{Deadline, Deadlines};
 use super::exits::{REPLACED, unknown_exit};
@@ -182,6 +183,10 @@ impl PodRuntimeState {
             let Some(run) = self.containers.get_mut(&container.name) else { continue };
             if can_start_over {
                 run.start_over(role);
+                // `docker compose up` starts the containers that have ended, too.
+                if stays_ended(pod, role, run) {
+                    run.schedule_restart();
+                }
             } else if role == Role::Main && matches!(run.phase, ContainerPhase::Waiting { .. }) {
                 let message = "the sandbox was lost, and restartPolicy Never does not allow the pod to start again";
                 run.record_exit(unknown_exit(message, None, &Str::default(), now));

@@ -1,5 +1,6 @@
 //! Tests of the state machine and of the configuration of containers, without runtime or clock.
 
+mod compose;
 mod environment;
 mod histories;
 mod machine;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
-use steersman_domain::ImageReference;
 use steersman_domain::ports::{
     Clock, Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest, RegistryCredential,
 };
+use steersman_domain::{ImageReference, Probe};
 
 const BYTES_PER_SECOND: u64 = 10_000_000;
 
@@ -19,6 +19,8 @@ pub struct PublishedImage {
     pub pull_seconds: u64,
     /// The account that a pull needs.
     pub credential: Option<RegistryCredential>,
+    /// The `HEALTHCHECK` of the image.
+    pub health_check: Option<Probe>,
 }
 
 #[derive(Default)]
@@ -93,6 +95,11 @@ impl ImageStore for SimulatedImages {
             self.clock.sleep(Duration::from_secs(1)).await;
         }
         Ok(self.add(&request.reference, total_bytes, false))
+    }
+
+    async fn health_check(&self, image: &Image) -> Result<Option<Probe>, ImageError> {
+        let Ok(reference) = image.name.parse::<ImageReference>() else { return Ok(None) };
+        Ok(self.lock().published.get(&reference).and_then(|published| published.health_check.clone()))
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

@@ -6,6 +6,7 @@ use serde_json::json;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
+use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential};
 use steersman_domain::testing::ManualClock;
 use steersman_domain::{ImageReference, Kind, Object, Pod};
@@ -119,6 +120,29 @@ async fn a_pod_stays_ready_for_a_moment_while_its_new_image_starts() {
     fixture.advance(Duration::from_millis(100)).await;
     let pod = fixture.until("p", |p| !p.is_ready()).await;
     assert_eq!(pod.status.container_statuses[0].last_state.terminated.as_ref().unwrap().reason, "Replaced");
+}
+
+#[tokio::test]
+async fn the_health_check_of_an_image_is_tried_early_for_pods_that_ask() {
+    let life = SimulatedLife { ports_open_after: Duration::from_secs(4), ..SimulatedLife::default() };
+    let fixture = AgentFixture::new(move |_| life);
+    let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
+    *fixture.runtime.images.lock().unwrap() = Some(images.clone());
+    let health_check = serde_json::from_value(json!({"exec": {"command": ["check"]}, "periodSeconds": 30})).unwrap();
+    images.publish("app:1".parse().unwrap(), PublishedImage { health_check, ..PublishedImage::default() });
+    images.publish("plain:1".parse().unwrap(), PublishedImage::default());
+    for (name, image) in [("checked", "app:1"), ("plain", "plain:1")] {
+        let mut pod = super::fixture::pod(name, &POD.replace("app:1", image));
+        pod.metadata.annotations.insert(HEALTH_CHECK, "{}".into());
+        fixture.create(Object::Pod(Arc::new(pod)));
+    }
+    fixture.create_pod("unasked", POD);
+    fixture.until("plain", |p| p.is_ready()).await;
+    fixture.until("unasked", |p| p.is_ready()).await;
+    advance(&fixture, 3).await;
+    assert!(!fixture.api.pod("checked").unwrap().is_ready());
+    advance(&fixture, 3).await;
+    fixture.until("checked", |p| p.is_ready()).await;
 }
 
 #[tokio::test]

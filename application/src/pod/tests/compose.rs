@@ -1,0 +1,78 @@
+//! The annotations for Docker's behaviour in the state machine.
+
+use super::machine::Machine;
+use crate::pod::{Observation, PodRuntimeState};
+use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, RESTART, WAITING_FOR_DEPENDENCY};
+use steersman_domain::meta::condition;
+use steersman_domain::{Condition, PodPhase, ProbeKind};
+
+fn machine(annotation: &str, value: &str) -> Machine {
+    let mut machine = Machine::new(r#"{"containers":[{"name":"a"}]}"#);
+    machine.pod.metadata.annotations.insert(annotation, value.into());
+    machine
+}
+
+fn is_ready(machine: &mut Machine) -> bool {
+    condition(&machine.status().conditions, "Ready").is_some_and(Condition::is_true)
+}
+
+fn set_dependencies(machine: &mut Machine, are_met: bool) {
+    let met = Condition::new(DEPENDENCIES_MET, are_met, WAITING_FOR_DEPENDENCY, "job/x is not complete", machine.now);
+    machine.pod.status.conditions = vec![met];
+}
+
+#[test]
+fn dependencies_delay_the_start_but_no_restart() {
+    let mut machine = machine(DEPENDS_ON, "job/x=completed");
+    assert!(machine.sandbox_ready().is_empty());
+    set_dependencies(&mut machine, false);
+    assert!(machine.steps().is_empty());
+    let waiting = machine.status().container_statuses[0].state.waiting.clone().unwrap();
+    assert_eq!((waiting.reason.as_str(), waiting.message.as_str()), (WAITING_FOR_DEPENDENCY, "job/x is not complete"));
+    set_dependencies(&mut machine, true);
+    assert_eq!(machine.steps(), ["start a 0"]);
+    machine.started("a", 0);
+    set_dependencies(&mut machine, false);
+    assert_eq!(machine.exited("a", 0, 1), ["start a 1"]);
+}
+
+#[test]
+fn a_container_past_its_limit_stays_in_a_running_pod() {
+    for (limit, code, restarts, counts_as_ready) in
+        [("no", 1, 0, false), ("no", 0, 0, true), ("on-failure", 0, 0, true), ("on-failure:1", 1, 1, false)]
+    {
+        let mut machine = machine(RESTART, limit);
+        machine.sandbox_ready();
+        for attempt in 0..restarts {
+            machine.started("a", attempt);
+            assert_eq!(machine.exited("a", attempt, code), [format!("start a {}", attempt + 1)], "{limit}");
+        }
+        machine.started("a", restarts);
+        assert!(machine.exited("a", restarts, code).is_empty(), "{limit}");
+        assert_eq!(is_ready(&mut machine), counts_as_ready, "{limit} {code}");
+        let status = machine.status();
+        assert_eq!(status.phase, PodPhase::Running);
+        assert!(status.container_statuses[0].state.terminated.is_some() && !status.container_statuses[0].ready.0);
+    }
+}
+
+#[test]
+fn an_ended_container_runs_again_when_its_pod_starts_over() {
+    let mut machine = machine(RESTART, "no");
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    machine.exited("a", 0, 1);
+    machine.pod.status = machine.status().clone();
+    machine.state = PodRuntimeState::restore(&machine.pod, None, machine.now);
+    assert_eq!(machine.sandbox_ready(), ["start a 1"]);
+}
+
+#[test]
+fn the_check_of_the_image_decides_readiness() {
+    let mut machine = machine(HEALTH_CHECK, "{}");
+    machine.sandbox_ready();
+    assert_eq!(machine.started("a", 0), ["watch a Readiness"]);
+    assert!(!is_ready(&mut machine));
+    machine.observe(Observation::Health { container: "a".into(), attempt: 0, probe: ProbeKind::Readiness, well: true });
+    assert!(is_ready(&mut machine));
+}
