@@ -6,6 +6,7 @@ use super::messages::mentions;
 use crate::finding::{Fields, Finding, argument};
 use crate::view::{Run, View};
 use std::time::Duration;
+use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, Pod, ProbeKind, Resource as _, RestartPolicy};
 
@@ -132,7 +133,8 @@ impl View<'_> {
         let status = container.status;
         let restarts = status.restart_count.0;
         // For a container that is meant to keep running, even an end with the code 0 is a failure.
-        let pod_restarts = container.pod.spec.restart_policy == RestartPolicy::Always;
+        let pod_restarts =
+            container.pod.spec.restart_policy == RestartPolicy::Always && RestartLimit::of(container.pod).is_none();
         let must_stay = !container.is_init && container.spec.restarts_on(0).unwrap_or(pod_restarts);
         if let Some(end) = &status.state.terminated {
             let is_failure = end.exit_code.0 != 0 || (must_stay && restarts > 0);

@@ -19,6 +19,7 @@ mod connections;
 mod containers;
 mod creation;
 mod deletion;
+mod dependencies;
 mod exits;
 mod extensions;
 mod images;

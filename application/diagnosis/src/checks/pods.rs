@@ -1,6 +1,7 @@
 //! Pods: the order in which their troubles are looked for, and the troubles of a pod as a whole.
 
 use super::creation::SYSCTL_REMEDY;
+use super::dependencies::waits_for_dependency;
 use crate::finding::{Finding, argument};
 use crate::view::{GRACE, LONG_GRACE, View, last_seen};
 use steersman_domain::meta::condition;
@@ -76,6 +77,9 @@ impl View<'_> {
         let configuration = self.configuration(pod);
         if !configuration.is_empty() {
             return configuration;
+        }
+        if waits_for_dependency(pod) {
+            return Vec::from_iter(self.unmet_dependency(pod));
         }
         let containers = self.containers(pod);
         if !containers.is_empty() {

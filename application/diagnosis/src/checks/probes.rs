@@ -6,6 +6,7 @@ use super::messages::{after, mentions};
 use crate::finding::{Fields, Finding};
 use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
 use std::time::Duration;
+use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::meta::condition;
 use steersman_domain::{Container, IntOrString, Probe, ProbeKind, Time};
 
@@ -30,9 +31,10 @@ impl Action {
             Action { description: format!("a connection to port {}", tcp.port), port: Some(tcp.port.clone()) }
         } else if let Some(grpc) = &probe.grpc {
             Action { description: format!("gRPC on port {}", grpc.port), port: Some(IntOrString::Int(grpc.port)) }
+        } else if let Some(exec) = &probe.exec {
+            Action { description: format!("`{}`", exec.command.join(" ")), port: None }
         } else {
-            let command = probe.exec.as_ref().map(|exec| exec.command.join(" ")).unwrap_or_default();
-            Action { description: format!("`{command}`"), port: None }
+            Action { description: "the HEALTHCHECK of its image".to_owned(), port: None }
         }
     }
 }
@@ -43,7 +45,7 @@ fn remedy_for(container: &Container, kind: ProbeKind, probe: &Probe, error: &str
         remedy_for_closed_port(container, kind, probe)
     } else if mentions(error, &[": 404", "status 404"]) {
         "The program does not serve this path: correct the probe.".to_owned()
-    } else if mentions(error, &["timeout", "timed out", "deadline"]) {
+    } else if container.probe(kind).is_some() && mentions(error, &["timeout", "timed out", "deadline"]) {
         format!("Raise timeoutSeconds of the probe, now {}, or give it more CPU.", probe.timeout().as_secs())
     } else {
         "The program reports that it is unhealthy: see its log, or correct the probe.".to_owned()
@@ -81,7 +83,13 @@ impl View<'_> {
         kind: ProbeKind,
         since: Option<Time>,
     ) -> Option<Finding> {
-        let probe = container.spec.probe(kind)?;
+        // Only the node knows the check of an image. A probe without an action stands for it.
+        let of_image = Probe::default();
+        let probe = match container.spec.probe(kind) {
+            Some(probe) => &**probe,
+            None if container.pod.metadata.annotations.contains_key(HEALTH_CHECK) => &of_image,
+            None => return None,
+        };
         let warnings = self.warnings_about(container, &format!("{} probe ", kind.name()));
         let last = warnings.first()?;
         if since.is_some_and(|since| last_seen(last) < since.truncated()) {
