@@ -21,6 +21,7 @@ pub mod files;
 pub mod follow;
 mod lists;
 pub mod local;
+pub mod local_node;
 pub mod mirror;
 pub mod out;
 mod point_in_time;
