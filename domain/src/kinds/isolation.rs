@@ -29,6 +29,12 @@ impl PullPolicy {
             _ => PullPolicy::IfNotPresent,
         }
     }
+
+    /// Returns whether an image from an archive may run under this policy. For the tag `latest`, `Always` is the
+    /// default, and so does not show that the pod insists on its registry.
+    pub fn accepts_loaded(self, image: &ImageReference) -> bool {
+        self != PullPolicy::Always || image.version() == DEFAULT_TAG
+    }
 }
 
 /// The files of an image as a read-only volume.

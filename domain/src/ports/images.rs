@@ -1,11 +1,14 @@
 //! Port for the container images of a node.
 
-use crate::{ImageReference, Probe, Str, canonical_registry};
+use super::streams::StreamReceiver;
+use crate::{ImageReference, MicroTime, Probe, Str, canonical_registry};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 /// An image under one of its names.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// The complete name.
     pub name: Str,
@@ -15,8 +18,98 @@ pub struct Image {
     pub digest: Str,
     /// Size of the layers as they were transferred.
     pub size_bytes: u64,
-    /// True if it came from an archive. No registry may have it, so it is never garbage.
+    /// True if it came from an archive. No registry may have it, so only its copies on other nodes are garbage.
     pub is_loaded: bool,
+}
+
+/// An image as its node describes it to others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HeldImage {
+    /// The name and the digests.
+    pub image: Image,
+    /// The configuration, then the layers from the lowest.
+    pub blobs: Vec<ImageBlob>,
+    /// The way on which the image came to the node.
+    pub origin: ImageOrigin,
+}
+
+impl HeldImage {
+    /// Creates a description.
+    pub fn new(image: Image, blobs: Vec<ImageBlob>, origin: ImageOrigin) -> Self {
+        HeldImage { image, blobs, origin }
+    }
+
+    /// Returns whether a pod on another node may get the image. `secrets` are the pod's pull secrets, each as
+    /// `NAMESPACE/NAME`.
+    pub fn is_for(&self, secrets: &[Str]) -> bool {
+        match &self.origin.audience {
+            ImageAudience::Unknown => self.image.is_loaded,
+            ImageAudience::All => true,
+            ImageAudience::Secret(secret) => secrets.contains(secret),
+        }
+    }
+
+    /// Returns whether this image keeps its name when the copy of another one is complete.
+    pub fn outranks(&self, copy: &HeldImage) -> bool {
+        let is_later_load = self.origin.copied_from.is_none() && self.origin.loaded_at > copy.origin.loaded_at;
+        self.image.id == copy.image.id || is_later_load
+    }
+}
+
+/// The configuration or a layer of an image, as it was transferred.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ImageBlob {
+    /// Digest of the content.
+    pub digest: Str,
+    /// Size in bytes.
+    pub size: u64,
+}
+
+impl ImageBlob {
+    /// Creates a reference to a blob.
+    pub fn new(digest: &str, size: u64) -> Self {
+        ImageBlob { digest: digest.into(), size }
+    }
+}
+
+/// The way on which an image came to a node. Images of releases up to 0.1.2 have the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ImageOrigin {
+    /// Time of the load, by the clock of the host that read the archive.
+    pub loaded_at: Option<MicroTime>,
+    /// The node whose word gave the image its name, if the image is a copy.
+    pub copied_from: Option<Str>,
+    /// The pods on other nodes that may get the image.
+    pub audience: ImageAudience,
+}
+
+impl ImageOrigin {
+    /// Returns the origin of an image from an archive.
+    pub fn loaded(at: MicroTime) -> Self {
+        ImageOrigin { loaded_at: Some(at), copied_from: None, audience: ImageAudience::All }
+    }
+
+    /// Returns the origin of an image from a registry.
+    pub fn pulled(audience: ImageAudience) -> Self {
+        ImageOrigin { loaded_at: None, copied_from: None, audience }
+    }
+}
+
+/// The pods on other nodes that may get an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ImageAudience {
+    /// None, since the account of the pull is unknown.
+    #[default]
+    Unknown,
+    /// All: the pull needed no account of a pod.
+    All,
+    /// Those with this pull secret, written `NAMESPACE/NAME`.
+    Secret(Str),
 }
 
 /// An account at a registry.
@@ -48,12 +141,25 @@ pub struct PullRequest {
     /// If true, the pull is for a pod that is not trusted with its host. It then reaches loopback and link-local
     /// addresses only at the registries that the settings of the node name, and its errors quote no other server.
     pub is_confined: bool,
+    /// The Secret from which each of the credentials came, as `NAMESPACE/NAME`.
+    pub secrets: BTreeMap<RegistryCredential, Str>,
 }
 
 impl PullRequest {
     /// Creates a request without credentials.
     pub fn new(reference: ImageReference) -> Self {
-        PullRequest { reference, credentials: Vec::new(), is_confined: false }
+        PullRequest { reference, credentials: Vec::new(), is_confined: false, secrets: BTreeMap::new() }
+    }
+
+    /// Returns the audience of an image that was pulled with an account, or with none. An account of the host serves
+    /// every pod.
+    pub fn audience(&self, account: Option<&RegistryCredential>) -> ImageAudience {
+        match account {
+            Some(account) if self.credentials.contains(account) => {
+                self.secrets.get(account).cloned().map_or(ImageAudience::Unknown, ImageAudience::Secret)
+            }
+            _ => ImageAudience::All,
+        }
     }
 }
 
@@ -105,7 +211,16 @@ pub enum ImageError {
 /// Receives the progress of a pull.
 pub type ProgressFn<'a> = dyn Fn(PullProgress) + Send + Sync + 'a;
 
+/// Another node that has an image.
+#[async_trait::async_trait]
+pub trait BlobSource: Send + Sync {
+    /// Opens a blob of the image. The content is not verified.
+    async fn open(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError>;
+}
+
 /// The images of a node. An image is either complete and verified, or absent.
+///
+/// The last four methods let nodes copy images from each other. A store implements all of them, or none.
 #[async_trait::async_trait]
 pub trait ImageStore: Send + Sync {
     /// Returns an image if the node has it. This counts as a use, which delays its collection.
@@ -128,6 +243,41 @@ pub trait ImageStore: Send + Sync {
 
     /// Removes unused images if the disk is nearly full, and returns them.
     async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError>;
+
+    /// Describes an image if the node has it. This does not count as a use.
+    async fn describe(&self, _reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
+        Ok(None)
+    }
+
+    /// Opens a blob that [`describe`](Self::describe) has named.
+    async fn read_blob(&self, _digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {
+        Err(without_copies())
+    }
+
+    /// Fetches and verifies the blobs of an image that the node lacks, so that a pull need not. It adds no name.
+    async fn fetch_blobs(
+        &self,
+        _image: &HeldImage,
+        _source: &dyn BlobSource,
+        _progress: &ProgressFn<'_>,
+    ) -> Result<(), ImageError> {
+        Err(without_copies())
+    }
+
+    /// Fetches and verifies those blobs, and adds the image with its name and origin. If the name has meanwhile got
+    /// the same content or a later load, that image stays and is returned.
+    async fn add_copy(
+        &self,
+        _image: &HeldImage,
+        _source: &dyn BlobSource,
+        _progress: &ProgressFn<'_>,
+    ) -> Result<Image, ImageError> {
+        Err(without_copies())
+    }
+}
+
+fn without_copies() -> ImageError {
+    ImageError::Unavailable("the image store of the node exchanges no images with other nodes".into())
 }
 
 /// Returns whether a key of Docker's `config.json` applies to an image, by the kubelet's rules: it
@@ -169,6 +319,26 @@ mod tests {
             ("example.com/team", "example.com/other/app", false),
         ] {
             assert_eq!(registry_key_matches(key, &image.parse().unwrap()), expected, "{key} {image}");
+        }
+    }
+
+    #[test]
+    fn the_account_of_a_pull_decides_which_pods_get_the_image() {
+        let account = |name: &str| RegistryCredential { username: name.into(), password: "secret".into() };
+        let mut request = PullRequest::new("app:1".parse().unwrap());
+        request.credentials = vec![account("pod"), account("program")];
+        request.secrets.insert(account("pod"), "shop/registry".into());
+        let secrets = [vec![], vec![Str::from("other/registry")], vec![Str::from("shop/registry")]];
+        for (user, expected) in [
+            (None, [true; 3]),
+            (Some("host"), [true; 3]),
+            (Some("pod"), [false, false, true]),
+            (Some("program"), [false; 3]),
+        ] {
+            let image = Image { name: "a".into(), id: "i".into(), digest: "d".into(), size_bytes: 0, is_loaded: false };
+            let origin = ImageOrigin::pulled(request.audience(user.map(account).as_ref()));
+            let held = HeldImage::new(image, Vec::new(), origin);
+            assert_eq!(secrets.each_ref().map(|secrets| held.is_for(secrets)), expected, "{user:?}");
         }
     }
 

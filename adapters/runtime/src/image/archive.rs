@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Component, Path, PathBuf};
-use std::time::Duration;
-use steersman_domain::ImageReference;
-use steersman_domain::ports::{Image, ImageError};
+use std::time::{Duration, SystemTime};
+use steersman_domain::ports::{Image, ImageError, ImageOrigin};
+use steersman_domain::{ImageReference, MicroTime, Time};
 
 const INDEX: &str = "index.json";
 const DOCKER_MANIFEST: &str = "manifest.json";
@@ -127,6 +127,8 @@ fn add_images(
             "an image in the archive has no name: save it by its tag, or set --name".into(),
         ));
     }
+    let now = Time::default().after(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let origin = ImageOrigin::loaded(MicroTime(now));
     let mut records = Vec::new();
     for Found { names, digest, manifest, is_chosen } in found {
         let config = disk.config(&manifest.config.digest)?;
@@ -137,7 +139,7 @@ fn add_images(
         room.retry(|| disk.unpack_all(&manifest))?;
         for name in names {
             let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
-            records.push(Record::new(&reference, &digest, manifest.clone(), true));
+            records.push(Record::new(&reference, &digest, manifest.clone(), true, origin.clone()));
         }
     }
     records.into_iter().map(|record| disk.put_record(&record).map(|()| record.image)).collect()
@@ -239,7 +241,7 @@ fn write(disk: &Disk, records: &[Record], output: impl Write) -> io::Result<()> 
     let mut blobs = BTreeMap::new();
     let mut index = Vec::new();
     let mut docker = Vec::new();
-    for Record { image, manifest } in records {
+    for Record { image, manifest, .. } in records {
         let text = manifest_json(disk, manifest)?.to_string();
         let digest = digest_of(text.as_bytes());
         let name = &image.name;

@@ -40,7 +40,8 @@ pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageErr
 /// Returns the images that may be removed, the least recently used first.
 fn unused(disk: &Disk) -> Result<Vec<Record>, ImageError> {
     let mut records = disk.records()?;
-    records.retain(|(used, record)| !record.image.is_loaded && used.elapsed().is_ok_and(|age| age > MIN_IMAGE_AGE));
+    records.retain(|(_, record)| !record.image.is_loaded || record.origin.copied_from.is_some());
+    records.retain(|(used, _)| used.elapsed().is_ok_and(|age| age > MIN_IMAGE_AGE));
     records.sort_by_key(|(used, _)| *used);
     Ok(records.into_iter().map(|(_, record)| record).filter(|record| !is_running(disk, record)).collect())
 }

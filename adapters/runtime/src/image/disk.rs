@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 use steersman_domain::ImageReference;
-use steersman_domain::ports::{Image, ImageError};
+use steersman_domain::ports::{Image, ImageError, ImageOrigin};
 use steersman_files::{Durability, Replacement};
 
 pub(super) const NAMES: &str = "names";
@@ -42,14 +42,22 @@ const FLUSHED: &str = "flushed";
 pub(super) struct Record {
     pub(super) image: Image,
     pub(super) manifest: Manifest,
+    #[serde(default)]
+    pub(super) origin: ImageOrigin,
 }
 
 impl Record {
-    pub(super) fn new(reference: &ImageReference, digest: &str, manifest: Manifest, is_loaded: bool) -> Self {
+    pub(super) fn new(
+        reference: &ImageReference,
+        digest: &str,
+        manifest: Manifest,
+        is_loaded: bool,
+        origin: ImageOrigin,
+    ) -> Self {
         let size_bytes = manifest.layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
         let name = reference.to_string().into();
         let id = manifest.config.digest.as_str().into();
-        Record { image: Image { name, id, digest: digest.into(), size_bytes, is_loaded }, manifest }
+        Record { image: Image { name, id, digest: digest.into(), size_bytes, is_loaded }, manifest, origin }
     }
 }
 

@@ -14,11 +14,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::ImageError;
+use tokio::sync::mpsc::Receiver;
 
 /// Connections for one layer. Another is made only if the last one brought more of it.
 const MAX_ATTEMPTS: u32 = 8;
 /// Chunks that wait for the disk, each of up to 400 kB.
-const MAX_QUEUED_CHUNKS: usize = 4;
+pub(super) const MAX_QUEUED_CHUNKS: usize = 4;
 /// Interval at which a pull checks whether another one still fetches the same layer.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,11 +32,39 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// The exclusive right to fetch a layer. Work on other threads outlives a dropped pull, so it shares
 /// this value.
-struct Turn {
+pub(super) struct Turn {
     disk: Arc<Disk>,
     layer: Descriptor,
-    partial: PathBuf,
+    pub(super) partial: PathBuf,
     _locks: (File, Arc<FileLock>),
+}
+
+impl Turn {
+    /// Waits until nobody else fetches the layer. `protected` is the lock of the store.
+    pub(super) async fn take(
+        disk: Arc<Disk>,
+        protected: Arc<FileLock>,
+        layer: Descriptor,
+    ) -> Result<Arc<Self>, ImageError> {
+        let partial = disk.path(PARTIAL, &layer.digest).with_extension("blob");
+        let lock = File::create(partial.with_extension("lock")).map_err(|error| disk.failed(error))?;
+        while let Err(error) = lock.try_lock() {
+            match error {
+                TryLockError::WouldBlock => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+                TryLockError::Error(error) => return Err(disk.failed(error)),
+            }
+        }
+        Ok(Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) }))
+    }
+
+    /// Writes chunks to the partial file until their sender is dropped. Returns the file with the hash of all its bytes.
+    pub(super) async fn write(
+        self: Arc<Self>,
+        is_continued: bool,
+        chunks: Receiver<Bytes>,
+    ) -> Result<Hashed<File>, ImageError> {
+        blocking(move || write(&self, is_continued, chunks).map_err(|error| self.disk.failed(error))).await
+    }
 }
 
 /// Makes a layer available. `protected` is the lock of the store; `progress` receives the number of
@@ -49,15 +78,7 @@ pub(super) async fn fetch_layer(
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<(), ImageError> {
     let blob = disk.path(BLOBS, &layer.digest);
-    let partial = disk.path(PARTIAL, &layer.digest).with_extension("blob");
-    let lock = File::create(partial.with_extension("lock")).map_err(|error| disk.failed(error))?;
-    while let Err(error) = lock.try_lock() {
-        match error {
-            TryLockError::WouldBlock => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
-            TryLockError::Error(error) => return Err(disk.failed(error)),
-        }
-    }
-    let turn = Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) });
+    let turn = Turn::take(disk, protected, layer).await?;
     let unpack = || {
         let turn = turn.clone();
         let diff_id = diff_id.clone();
@@ -97,8 +118,7 @@ async fn download(
     check_space(&disk.root, layer.size.saturating_sub(offset)).map_err(|error| disk.failed(error))?;
     let (mut body, is_continued) = repository.blob(&layer.digest, offset).await?;
     let (sender, chunks) = tokio::sync::mpsc::channel(MAX_QUEUED_CHUNKS);
-    let writer = turn.clone();
-    let writing = blocking(move || write(&writer, is_continued, chunks).map_err(|error| writer.disk.failed(error)));
+    let writing = turn.clone().write(is_continued, chunks);
     let receiving = async move {
         let mut length = if is_continued { offset } else { 0 };
         // A body that exceeds its size fails the verification.
@@ -128,7 +148,7 @@ async fn download(
     }
 }
 
-fn write(turn: &Turn, is_continued: bool, mut chunks: tokio::sync::mpsc::Receiver<Bytes>) -> io::Result<Hashed<File>> {
+fn write(turn: &Turn, is_continued: bool, mut chunks: Receiver<Bytes>) -> io::Result<Hashed<File>> {
     let file = File::options().read(true).write(true).create(true).truncate(!is_continued).open(&turn.partial)?;
     let mut file = Hashed::new(file);
     io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut file), &mut io::sink())?;

@@ -4,7 +4,8 @@
 //! `download` fetches the layers in parallel and verifies their digests. A helper process then
 //! `unpack`s the `entries` of each layer once, into a directory that all containers share through
 //! overlayfs. The name is recorded last, so an image is either complete or absent. `archive` loads and
-//! saves images without a registry, and `collection` removes unused ones.
+//! saves images without a registry, `copies` exchanges them with other nodes, and `collection` removes
+//! unused ones.
 //!
 //! Several processes may use one store: nodes, and `steer image`. `disk` describes its files and
 //! locks.
@@ -14,6 +15,7 @@ mod auth;
 mod collection;
 mod compression;
 mod confinement;
+mod copies;
 mod digest;
 mod disk;
 mod download;

@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{Image, ImageError, ProgressFn, PullProgress, PullRequest, RegistryCredential};
+use steersman_domain::ports::{
+    Image, ImageError, ImageOrigin, ProgressFn, PullProgress, PullRequest, RegistryCredential,
+};
 use steersman_network::outbound::Proxies;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -74,7 +76,8 @@ impl Pull {
         let registry = self.request.reference.registry();
         let (protected, present) = blocking(move || Ok((disk.protect()?, disk.find(&reference.to_string())?))).await?;
         let protected = Arc::new(protected);
-        let present = present.map(|record| record.image);
+        // The digest of a copy is only the word of another node, so it cannot stand in for the manifest.
+        let present = present.filter(|record| record.origin.copied_from.is_none()).map(|record| record.image);
         let trusted =
             if self.request.is_confined { TrustedServers::named_in(&self.settings) } else { TrustedServers::All };
         let mut failure: Option<ImageError> = None;
@@ -107,8 +110,9 @@ impl Pull {
         let mut first_denial = None;
         let mut first_absence = None;
         for account in accounts.iter().cloned().map(Some).chain([None]) {
+            let origin = ImageOrigin::pulled(self.request.audience(account.as_ref()));
             let repository = Repository::new(http.clone(), endpoint.clone(), self.request.reference.clone(), account);
-            match self.fetch(Arc::new(repository), protected, present).await {
+            match self.fetch(Arc::new(repository), protected, present, origin).await {
                 Err(ImageError::Denied(message)) => first_denial = first_denial.or(Some(message)),
                 // Some registries hide an image from an account that may not read it.
                 Err(ImageError::NotFound(message)) => first_absence = first_absence.or(Some(message)),
@@ -143,6 +147,7 @@ impl Pull {
         repository: Arc<Repository>,
         protected: &Arc<FileLock>,
         present: Option<&Image>,
+        origin: ImageOrigin,
     ) -> Result<Image, ImageError> {
         let reference = &self.request.reference;
         if let Some(present) = present
@@ -160,7 +165,7 @@ impl Pull {
         }
         self.fetch_layers(repository, protected, parsed.layers_of(&manifest)?).await?;
         let disk = self.disk.clone();
-        let record = Record::new(reference, &digest, manifest, false);
+        let record = Record::new(reference, &digest, manifest, false, origin);
         blocking(move || disk.put_document(&config).and_then(|_| disk.put_record(&record)).map(|()| record.image)).await
     }
 

@@ -1,5 +1,6 @@
 //! The implementation of the image port.
 
+use super::copies::{self, BlobReader, Transfer};
 use super::disk::{Contents, Disk};
 use super::download::blocking;
 use super::pull::Pull;
@@ -13,7 +14,9 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
+use steersman_domain::ports::{
+    BlobSource, HeldImage, Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest, StreamReceiver,
+};
 use steersman_domain::{ImageReference, Probe};
 use tokio::sync::{Semaphore, watch};
 
@@ -124,12 +127,16 @@ impl LocalImages {
         pulls.lock().remove(&pull.request);
         let has_downloaded = state.borrow().0.total_bytes > 0;
         if has_downloaded {
-            tokio::task::spawn_blocking(move || {
-                disk.flush().unwrap_or_else(|error| tracing::warn!(%error, "cannot write new images to the disk"));
-            });
+            flush_later(disk);
         }
         state.send_modify(|(_, outcome)| *outcome = Some(result));
     }
+}
+
+fn flush_later(disk: Arc<Disk>) {
+    tokio::task::spawn_blocking(move || {
+        disk.flush().unwrap_or_else(|error| tracing::warn!(%error, "cannot write new images to the disk"));
+    });
 }
 
 #[async_trait::async_trait]
@@ -179,5 +186,37 @@ impl ImageStore for LocalImages {
         let disk = self.disk.clone();
         let threshold = self.settings.collection_threshold;
         blocking(move || collection::collect(&disk, threshold)).await
+    }
+
+    async fn describe(&self, reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
+        let disk = self.disk.clone();
+        let name = reference.to_string();
+        blocking(move || Ok(disk.record(&name).map(copies::describe))).await
+    }
+
+    async fn read_blob(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {
+        Ok(Box::new(BlobReader::open(&self.disk, digest).await?))
+    }
+
+    async fn fetch_blobs(
+        &self,
+        image: &HeldImage,
+        source: &dyn BlobSource,
+        progress: &ProgressFn<'_>,
+    ) -> Result<(), ImageError> {
+        let transfer = Transfer::new(&self.disk, &self.settings, image, source, progress)?;
+        transfer.fetch_blobs().await.map(drop)
+    }
+
+    async fn add_copy(
+        &self,
+        image: &HeldImage,
+        source: &dyn BlobSource,
+        progress: &ProgressFn<'_>,
+    ) -> Result<Image, ImageError> {
+        let transfer = Transfer::new(&self.disk, &self.settings, image, source, progress)?;
+        let added = transfer.add().await?;
+        flush_later(self.disk.clone());
+        Ok(added)
     }
 }
