@@ -1,7 +1,7 @@
 //! Images that a node cannot pull.
 
 use super::containers::Observed;
-use super::messages::{KnownFailure, recognize};
+use super::messages::{KnownFailure, mentions, recognize};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use std::fmt;
@@ -16,6 +16,12 @@ const PULL_FAILURES: &[KnownFailure] = &[
         reason: "NoSpaceForImage",
         cause: "the disk of the node has no room for it",
         remedy: "Free disk space on the node, or enlarge its disk. `steer image list` there shows the images.",
+    },
+    KnownFailure {
+        phrases: &["cannot copy it from node"],
+        reason: "ImageCopy",
+        cause: "another node has it, but the copy from there fails",
+        remedy: "Check the node that the error names, and load or pull the image there again.",
     },
     KnownFailure {
         phrases: &["closed to this pod"],
@@ -112,6 +118,12 @@ impl View<'_> {
     pub(super) fn failed_pull(&self, container: Observed<'_>, message: &str) -> Finding {
         let image = AwaitedImage::of(container, message);
         let error = self.pull_error(container, message);
+        if mentions(error, &["the node has this image"]) {
+            let field = image.policy_field;
+            let cause = format!("cannot pull the image {image}, which its node has, but {field} is Always");
+            let remedy = format!("Set {field}: IfNotPresent to run the node's image, or make the registry serve it.");
+            return self.of_container(container, "ImagePullPolicy", &cause, &["image"]).remedy(remedy).evidence(error);
+        }
         // The name of the image is left out, since it may itself contain a phrase such as "platform".
         let Some(failure) = recognize(&error.replace(image.name.as_str(), ""), PULL_FAILURES) else {
             let cause = format!("cannot pull the image {image}: {error}");
