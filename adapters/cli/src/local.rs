@@ -86,7 +86,8 @@ fn server_or_agent(server: PathBuf, agents: &[PathBuf]) -> PathBuf {
     running.or(stopped).cloned().unwrap_or(server)
 }
 
-fn is_running(data_dir: &Path) -> bool {
+/// Returns whether a server or an agent runs in a data directory.
+pub(crate) fn is_running(data_dir: &Path) -> bool {
     File::open(data_dir.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 

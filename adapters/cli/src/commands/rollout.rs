@@ -1,12 +1,14 @@
 //! `steer rollout`: manages rollouts of deployments, with kubectl's messages.
 
 mod history;
+mod offer;
 mod status;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, STRATEGIC_PATCH, TargetFlags};
 use crate::out;
 use anyhow::bail;
 use clap::{Args, Subcommand};
+pub use offer::offer_after_load;
 use serde_json::{Value, json};
 
 /// Subcommands of `rollout`.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use steersman::LocalImages;
 use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageStore as _, PullProgress, PullRequest};
+use steersman_cli::commands::rollout::offer_after_load;
 use steersman_cli::local;
 use steersman_cli::out;
 use steersman_files::{Durability, Replacement};
@@ -108,7 +109,12 @@ pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
     match command {
         ImageCommand::Pull(Names { names, store }) => pull(&store.open()?, names).await,
         ImageCommand::List(List { output, store }) => list(&store.open()?.list().await?, output.as_deref()),
-        ImageCommand::Load(Load { archive, name, store }) => load(&store.open()?, &archive, name.as_ref()),
+        ImageCommand::Load(Load { archive, name, store }) => {
+            let data_dir = local::node_dir(store.data_dir.clone())?;
+            let loaded = load(&store.open()?, &archive, name.as_ref())?;
+            offer_after_load(&data_dir, &loaded).await;
+            Ok(())
+        }
         ImageCommand::Save(Save { output, images }) => save(&images.store.open()?, &images.names, &output),
         ImageCommand::Remove(Names { names, store }) => {
             let store = store.open()?;
@@ -161,22 +167,18 @@ fn list(images: &[Image], output: Option<&str>) -> anyhow::Result<()> {
     }
 }
 
-fn load(store: &LocalImages, archive: &Path, name: Option<&ImageReference>) -> anyhow::Result<()> {
+fn load(store: &LocalImages, archive: &Path, name: Option<&ImageReference>) -> anyhow::Result<Vec<Image>> {
     let loaded = if archive == Path::new("-") {
         ensure!(!io::stdin().is_terminal(), "name an archive, or pipe one in: docker save IMAGE | steer image load");
         store.load(io::stdin().lock(), name)
     } else {
         store.load(File::open(archive).with_context(|| format!("cannot open {}", archive.display()))?, name)
     };
-    for image in loaded? {
+    let loaded = loaded?;
+    for image in &loaded {
         out::println(format!("loaded {}", image.name))?;
-        if image.name.ends_with(":latest") {
-            out::eprintln(
-                "note: pods pull the tag latest from a registry, unless they set imagePullPolicy: IfNotPresent",
-            );
-        }
     }
-    Ok(())
+    Ok(loaded)
 }
 
 fn save(store: &LocalImages, names: &[ImageReference], output: &Path) -> anyhow::Result<()> {
