@@ -6,7 +6,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{ListPage, Precondition, RequestId, Scope, StoreError, WatchStream};
+use steersman_domain::ports::{
+    ListPage, PodStream, Precondition, RequestId, Scope, StoreError, StreamRequest, WatchStream,
+};
 use steersman_domain::quota::ExceededQuota;
 use steersman_domain::selector::{FieldSelector, Selector};
 use steersman_domain::validate::FieldError;
@@ -303,6 +305,13 @@ pub trait Client: Send + Sync + 'static {
     /// Requests a token of a service account.
     async fn request_token(&self, _request: &TokenRequest) -> Result<Token, ApiError> {
         Err(ApiError::NotSupported("this client cannot request service account tokens".into()))
+    }
+
+    /// Opens a stream by which the agent of `node` gets an image for one of its pods from other nodes. The target is an
+    /// [`ImageCommand`](crate::image_sharing::ImageCommand).
+    #[doc(hidden)]
+    async fn open_image(&self, _node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
+        Err(ApiError::NotSupported("this client cannot reach the images of other nodes".into()))
     }
 
     /// Switches to another server, if the client knows one, because the current one does not

@@ -43,6 +43,8 @@ pub mod fencing;
 pub mod gateway;
 pub mod healing;
 #[doc(hidden)]
+pub mod image_sharing;
+#[doc(hidden)]
 pub mod limits;
 mod lookup;
 #[doc(hidden)]

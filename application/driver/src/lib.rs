@@ -20,6 +20,7 @@ pub mod housekeeping;
 pub mod leadership;
 pub mod node_agent;
 pub mod provisioning;
+mod replies;
 pub mod scheduler;
 pub mod services;
 #[doc(hidden)]

@@ -4,7 +4,7 @@
 use super::observation::Block;
 use std::time::Duration;
 use steersman_domain::ports::{Image, ImageError};
-use steersman_domain::{Backoff, Container, ImageReference, ImageVolumeSource, PullPolicy};
+use steersman_domain::{Backoff, Container, ImageReference, ImageVolumeSource, PullPolicy, Str};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// Maximum effect of a registry's `Retry-After`, so that a wrong value does not block a pod for good.
@@ -38,6 +38,8 @@ pub struct PullFailures {
     /// Time of the next pull, by the monotonic clock.
     retry_at: Duration,
     message: String,
+    /// The ID of the image that another node offered at the last failure.
+    failed_copy: Option<Str>,
 }
 
 impl PullFailures {
@@ -70,6 +72,24 @@ impl PullFailures {
             ));
         }
         Block::new(PULL_FAILED, self.message.as_str(), LOOKUP_INTERVAL)
+    }
+
+    /// Records the ID of the image that another node offered at the last failure.
+    pub fn set_failed_copy(&mut self, id: Option<Str>) {
+        self.failed_copy = id;
+    }
+
+    /// Returns the state of a container that must wait before it copies an image again. Other content need not wait.
+    pub(crate) fn back_off_of_copy(&self, image: &ImageReference, id: &Str, now: Duration) -> Option<Block> {
+        if self.failed_copy.as_ref() == Some(id) { self.back_off(image, now) } else { None }
+    }
+
+    fn back_off(&self, image: &ImageReference, now: Duration) -> Option<Block> {
+        if now >= self.retry_at {
+            return None;
+        }
+        let message = format!("Back-off pulling image \"{image}\": {PULL_FAILED}: {}", self.message);
+        Some(Block::new(BACK_OFF, message, LOOKUP_INTERVAL.min(self.retry_at - now)))
     }
 }
 
@@ -105,11 +125,9 @@ pub fn image_step(
             );
             ImageStep::Wait(Block::new(NEVER_PULL, message, LOOKUP_INTERVAL))
         }
-        (PullPolicy::Always | PullPolicy::IfNotPresent, _) if now < failures.retry_at => {
-            let message = format!("Back-off pulling image \"{image}\": {PULL_FAILED}: {}", failures.message);
-            ImageStep::Wait(Block::new(BACK_OFF, message, LOOKUP_INTERVAL.min(failures.retry_at - now)))
+        (PullPolicy::Always | PullPolicy::IfNotPresent, _) => {
+            failures.back_off(image, now).map_or(ImageStep::Pull, ImageStep::Wait)
         }
-        (PullPolicy::Always | PullPolicy::IfNotPresent, _) => ImageStep::Pull,
     }
 }
 

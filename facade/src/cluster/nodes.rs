@@ -184,6 +184,7 @@ pub(super) async fn start_nodes(
     }
     let spawner = TokioSpawner::new(tokio::runtime::Handle::current());
     let ports = NodePorts {
+        is_in_server: true,
         client: core.client(),
         clock: core.clock.clone(),
         entropy: core.entropy.clone(),

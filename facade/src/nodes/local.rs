@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
 use steersman_application::eviction::EvictionSettings;
+use steersman_application::image_sharing::{TRUST_LABEL, TRUSTED};
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::container_network::container_subnet;
 use steersman_domain::csi::VolumeDrivers;
@@ -59,6 +60,8 @@ const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 #[derive(Clone)]
 pub(crate) struct NodePorts {
     pub(crate) client: Arc<dyn Client>,
+    /// True for the nodes in the process of a server, which have its rights anyway.
+    pub(crate) is_in_server: bool,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) spawner: TokioSpawner,
@@ -234,6 +237,9 @@ impl NodePorts {
         let others: Vec<_> = functions.into_iter().chain(self.simulated(&share)).collect();
         let mut agent = self.machine_config(share, data_dir);
         agent.pids_limit = self.pod_max_pids.unwrap_or(DEFAULT_MAX_PIDS).min(HIGHEST_MAX_PIDS).into();
+        if self.is_in_server && containers.is_some() {
+            agent.labels.insert(TRUST_LABEL, TRUSTED.into());
+        }
         let traffic: Arc<dyn TrafficDrain> = match &self.proxy {
             Some((pods, _)) => pods.clone(),
             None => Arc::new(NoTraffic),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
-use steersman_domain::ports::{Change, Clock, ListPage, StoreError, WatchStream};
+use steersman_domain::ports::{Change, Clock, ListPage, PodStream, StoreError, StreamRequest, WatchStream};
 use steersman_domain::{Key, Revision, Stored};
 use steersman_driver::virtual_time::SeededRng;
 use tokio::sync::watch;
@@ -109,6 +109,11 @@ impl Client for NetworkLink {
             Ok(()) => self.api.write(writes, options).await,
             Err(error) => writes.iter().map(|_| Err(error.clone())).collect(),
         }
+    }
+
+    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        self.shared.transmit().await?;
+        self.api.open_image(node, pod, request).await
     }
 }
 

@@ -11,6 +11,7 @@ mod drivers;
 mod evictions;
 mod exposition;
 mod fixture;
+mod images;
 mod metrics;
 mod nodes;
 mod objects;

@@ -23,6 +23,7 @@ mod watch;
 
 use crate::auth::pki::Identity;
 use crate::node::log_relay::{decode_log_request, decode_page_request};
+use crate::node::stream_link::LinkBuilder;
 use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -44,7 +45,7 @@ use steersman_application::client::{ApiError, Client, Selection, Write, WriteOpt
 use steersman_application::gateway::Source;
 use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::meter::MetricsSnapshot;
-use steersman_domain::ports::{ListPage, LogStream, WatchStream};
+use steersman_domain::ports::{ListPage, LogStream, PodStream, StreamRequest, WatchStream};
 use steersman_domain::{Key, Kind, MetricReport, Revision, Stored, Str};
 use steersman_driver::api::logs::LogSource;
 
@@ -292,6 +293,12 @@ impl Client for RemoteClient {
             self.exchange(Method::POST, &path, body.to_string().into(), &key).await?;
         }
         Ok(())
+    }
+
+    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        let (link, body) = LinkBuilder::new();
+        let body = self.open_stream(&format!("/apis/steersman.io/v1/nodes/{node}/images"), body).await?;
+        link.connect(body).open(pod, request).await
     }
 
     async fn leave_server(&self) {

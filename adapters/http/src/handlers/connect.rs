@@ -13,8 +13,8 @@ use http::Response;
 use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
-use steersman_application::client::Client as _;
-use steersman_domain::ports::{StdioOptions, TerminalSize};
+use steersman_application::client::{ApiError, Client as _};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamRequest, TerminalSize};
 use steersman_domain::{Key, Pod};
 use steersman_driver::api::streams::container_of;
 
@@ -104,12 +104,30 @@ impl Call<'_> {
 
     /// Opens a stream for another server, to which the node is not connected (`POST …/podstreams`).
     pub(crate) fn serve_peer_stream(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
-        self.check_streams_allowed()?;
-        let (link, response) = LinkBuilder::new();
         let api = self.api().clone();
         let node = node.to_owned();
+        self.serve_link(body, move |pod, request| async move { api.open_stream(&node, &pod, &request).await })
+    }
+
+    /// Opens the stream by which an agent gets an image from other nodes (`POST …/images`).
+    pub(crate) fn serve_image_stream(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
+        let api = self.api().clone();
+        let node = node.to_owned();
+        self.serve_link(body, move |pod, request| async move { api.open_image(&node, &pod, &request).await })
+    }
+
+    /// Serves the stream that the client requests on a link, until it ends or the server stops.
+    fn serve_link<F>(
+        &self,
+        body: Body,
+        open: impl FnOnce(Key, StreamRequest) -> F + Send + 'static,
+    ) -> Result<Response<Body>, Failure>
+    where
+        F: Future<Output = Result<PodStream, ApiError>> + Send + 'static,
+    {
+        self.check_streams_allowed()?;
+        let (link, response) = LinkBuilder::new();
         let mut stopping = self.service.stopping();
-        let open = |pod, request| async move { api.open_stream(&node, &pod, &request).await };
         let serve = link.connect(body).serve(open);
         tokio::spawn(async move {
             tokio::select! {

@@ -413,6 +413,13 @@ static ENDPOINTS: &[Endpoint] = &[
         },
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/nodes/{node}/images"],
+        methods: POST,
+        access: Access::NODE,
+        label: ["steersman.io", "v1", "nodes", "images"],
+        handler: |call, path, body| Box::pin(async move { call.serve_image_stream(path.get("node"), body) }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/nodes/{node}/podstreams"],
         methods: POST,
         access: Access::only(Users::Masters, "User {user} is not a server: use the subresources of pods"),

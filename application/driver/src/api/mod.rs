@@ -9,6 +9,7 @@ mod builder;
 pub mod explain;
 mod fields;
 mod history;
+mod images;
 pub mod logs;
 mod prediction;
 pub(crate) mod read;
@@ -47,7 +48,9 @@ use steersman_application::client::{ApiError, Client, DeleteOptions, Selection, 
 use steersman_application::controllers::nodes::node_lifecycle::NODE_GRACE;
 use steersman_application::pod_security::PodSecurity;
 use steersman_application::service_account::{Token, TokenRequest, TokenSigner};
-use steersman_domain::ports::{Clock, Entropy, Head, ListPage, Store, StoreError, WatchStream};
+use steersman_domain::ports::{
+    Clock, Entropy, Head, ListPage, PodStream, Store, StoreError, StreamRequest, WatchStream,
+};
 use steersman_domain::{
     Key, KubernetesVersion, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration,
 };
@@ -325,6 +328,10 @@ impl Client for Api {
 
     async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
         self.issue_token(request).await
+    }
+
+    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        self.serve_image(node, pod, request).await
     }
 
     async fn report(&self, reports: Vec<MetricReport>) -> Result<(), ApiError> {

@@ -24,6 +24,7 @@ mod health_action;
 mod hooks;
 mod image_check;
 mod image_collection;
+mod image_supply;
 mod inbox;
 mod lease_fence;
 mod logs;

@@ -7,6 +7,7 @@ use crate::api::streams::VolumeCommand as _;
 use crate::volume_jobs::command::StandbyCommand;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_application::image_sharing::ImageCommand;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind};
 
@@ -19,7 +20,10 @@ pub(super) async fn open(shared: &Arc<Shared>, pod: &Key, request: &StreamReques
         return super::claim_directories::transfer::open(shared, pod, request).await;
     }
     if pod.kind == Kind::Node {
-        return trials::open(shared, request).await;
+        let Some(command) = ImageCommand::of(&request.target) else { return trials::open(shared, request).await };
+        let store = shared.runtimes.values().find_map(|runtime| runtime.images());
+        let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()))?;
+        return super::image_supply::open(&*store, command).await;
     }
     let not_running = || {
         ApiError::BadRequest(match request.target.container() {

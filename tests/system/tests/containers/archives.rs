@@ -108,12 +108,9 @@ fn a_loaded_image_runs_without_a_registry() {
     wait_until_ready(&k, "early");
     wait_until_ready(&k, "never");
 
-    apply(&k, &[pod("latest", json!({}), json!({"image": "myapp"}))]);
-    has(&waiting_message(&k, "latest", "ImagePullBackOff"), "set imagePullPolicy: IfNotPresent");
-    start(
-        &k,
-        &[pod("cured", json!({}), json!({"image": "docker.io/library/myapp", "imagePullPolicy": "IfNotPresent"}))],
-    );
+    start(&k, &[pod("latest", json!({}), json!({"image": "myapp"}))]);
+    apply(&k, &[pod("always", json!({}), json!({"image": "myapp:dev", "imagePullPolicy": "Always"}))]);
+    has(&waiting_message(&k, "always", "ImagePullBackOff"), "set imagePullPolicy: IfNotPresent");
 
     image(up.data().path(), &["remove", "myapp:dev", "myapp"], b"").unwrap();
     has(&shell(&k, "early", "cat /etc/group"), "extra");

@@ -104,6 +104,10 @@ async fn the_store_conforms() {
     let present = f.name.parse().unwrap();
     let missing = format!("{}0", f.name).parse().unwrap();
     steersman_domain::testing::images::conformance(&f.store, &present, &missing).await;
+
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let stores = directories.each_ref().map(|directory| open(directory.path(), |_| {}));
+    steersman_domain::testing::images::copy_conformance(&stores[0], &stores[1], &present).await;
 }
 
 #[tokio::test]

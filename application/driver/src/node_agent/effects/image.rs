@@ -1,15 +1,15 @@
 //! Provides the images of a container: its own, and those of its volumes.
 
+use super::image_peers::{self, Peer};
 use crate::node_agent::context::{Context, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::supervision::catch_async;
 use std::time::Duration;
+use steersman_application::image_sharing::{Offer, Provision, Sources, secret_name};
 use steersman_application::pod::config::pull_credentials;
-use steersman_application::pod::{
-    Block, ImageStep, Observation, PULL_PROGRESS, image_reference, image_step, volume_image_reference,
-};
+use steersman_application::pod::{Block, Observation, PULL_PROGRESS, image_reference, volume_image_reference};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
-use steersman_domain::ports::{Image, ImageError, ImageStore, PullProgress, PullRequest};
+use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
 use steersman_domain::{Container, ImageReference, Key, Kind, PullPolicy, Secret, Str};
 use tokio::sync::watch;
 
@@ -34,11 +34,24 @@ struct Wanted<'a> {
     reference: &'a ImageReference,
     policy: PullPolicy,
     policy_field: &'static str,
+    is_restart: bool,
+}
+
+/// An image that has just come to the node.
+struct Fetched {
+    image: Image,
+    /// Follows the name in the event, as in ` from node first`. Empty if only the registry took part.
+    source: String,
 }
 
 /// Returns the images of a container and of its volumes, and pulls those whose policy says so. The volumes come
 /// first, as in the kubelet.
-pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container: &Container) -> Result<Images, Block> {
+pub(super) async fn provide(
+    context: &Context,
+    store: &dyn ImageStore,
+    container: &Container,
+    is_restart: bool,
+) -> Result<Images, Block> {
     let reference = image_reference(container)?;
     let mut volumes = Vec::new();
     for (volume, source) in context.pod.spec.image_volumes(container) {
@@ -50,6 +63,7 @@ pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container
             reference: &reference,
             policy: source.pull_policy(&reference),
             policy_field: "pullPolicy",
+            is_restart,
         };
         volumes.push((volume.clone(), find_or_pull(context, store, &wanted).await?));
     }
@@ -60,6 +74,7 @@ pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container
         reference: &reference,
         policy: container.pull_policy(&reference),
         policy_field: "imagePullPolicy",
+        is_restart,
     };
     let root = find_or_pull(context, store, &wanted).await?;
     let id = format!("{}@{}", reference.location(), root.digest).into();
@@ -70,60 +85,153 @@ pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container
 async fn find_or_pull(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Image, Block> {
     let reference = wanted.reference;
     let clock = &context.shared.clock;
-    let present = guarded(store.find(reference)).await;
-    let present = present.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
-    let is_present = present.is_some();
+    let sources = sources(context, store, wanted).await;
+    let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let mut failures = context.inbox.pull_failures(reference);
-    match image_step(reference, wanted.policy, present, &failures, clock.monotonic()) {
-        ImageStep::Wait(block) => Err(block),
-        ImageStep::Use(image) => {
-            let message = format!("Container image {:?} already present on machine", wanted.name);
+    let already_present = format!("Container image {:?} already present on machine", wanted.name);
+    let offer = match sources.next(&failures, clock.monotonic()) {
+        Provision::Wait(block) => return Err(block),
+        Provision::Use(image) => {
+            context.record_event(EventRecord::normal("Pulled", wanted.subject, already_present));
+            return Ok(image);
+        }
+        Provision::Copy(offer) => Some(offer),
+        Provision::Pull => None,
+    };
+    let fetched = tokio::select! {
+        biased;
+        () = context.inbox.terminating() => return Err(context.block(CREATING, "", RETRY_INTERVAL)),
+        fetched = fetch_with_reports(context, store, wanted, &sources, offer) => fetched,
+    };
+    let is_from_registry = offer.is_none();
+    let image = match (fetched, sources.loaded_fallback()) {
+        (Ok(image), _) => image,
+        (Err(error), Some(loaded)) if is_from_registry => {
+            let message = format!("{already_present}: it was loaded, and its pull has failed: {error}");
             context.record_event(EventRecord::normal("Pulled", wanted.subject, message));
-            Ok(image)
+            loaded.clone()
         }
-        ImageStep::Pull => {
-            let pulled = tokio::select! {
-                biased;
-                () = context.inbox.terminating() => return Err(context.block(CREATING, "", RETRY_INTERVAL)),
-                pulled = pull(context, store, wanted) => pulled,
-            };
-            let now = clock.monotonic();
-            let pulled =
-                pulled.map_err(|error| failures.record_for(wanted.policy_field, reference, &error, is_present, now));
-            context.inbox.set_pull_failures(reference, pulled.is_err().then_some(failures));
-            pulled.inspect_err(|block| {
-                context.record_event(EventRecord::warning("Failed", wanted.subject, block.message.clone()))
-            })
+        (Err(error), _) => {
+            let is_rejected = is_from_registry && sources.present.is_some();
+            let block = failures.record_for(wanted.policy_field, reference, &error, is_rejected, clock.monotonic());
+            failures.set_failed_copy(sources.best_copy().map(|offer| offer.held.image.id.clone()));
+            context.inbox.set_pull_failures(reference, Some(failures));
+            context.record_event(EventRecord::warning("Failed", wanted.subject, block.message.clone()));
+            return Err(block);
         }
-    }
+    };
+    context.inbox.set_pull_failures(reference, None);
+    Ok(image)
 }
 
-async fn pull(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Image, ImageError> {
-    let image = wanted.name;
+/// Looks for an image on the node, and on the others.
+async fn sources(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Sources, ImageError> {
+    let present = guarded(store.find(wanted.reference)).await?;
+    let held = if present.is_some() { guarded(store.describe(wanted.reference)).await? } else { None };
+    let mut sources = Sources {
+        reference: wanted.reference.clone(),
+        policy: wanted.policy,
+        is_confined: is_confined(context),
+        present,
+        origin: held.map(|held| held.origin).unwrap_or_default(),
+        offers: Vec::new(),
+    };
+    if sources.needs_offers(wanted.is_restart) {
+        sources.offers = image_peers::offers(context, &sources).await;
+    }
+    Ok(sources)
+}
+
+/// Copies an offer, or else pulls the image, with events and with the progress in the pod's status.
+async fn fetch_with_reports(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+    sources: &Sources,
+    offer: Option<&Offer>,
+) -> Result<Image, ImageError> {
+    let name = wanted.name;
     let clock = &context.shared.clock;
-    context.record_event(EventRecord::normal("Pulling", wanted.subject, format!("Pulling image {image:?}")));
-    let request = request(context, wanted.reference).await;
+    context.record_event(EventRecord::normal("Pulling", wanted.subject, format!("Pulling image {name:?}")));
     let started = clock.monotonic();
     let progress = watch::Sender::new(PullProgress::default());
-    let record = |now| _ = progress.send_replace(now);
-    let mut pulling = std::pin::pin!(guarded(store.pull(&request, &record)));
-    let pulled = loop {
+    let record = |now: PullProgress| _ = progress.send_replace(now);
+    let mut fetching = Box::pin(async {
+        match offer {
+            Some(offer) => copy(context, store, wanted.reference, offer, &record).await,
+            None => pull(context, store, sources, &record).await,
+        }
+    });
+    let Fetched { image, source } = loop {
         tokio::select! {
             biased;
-            pulled = &mut pulling => break pulled?,
+            fetched = &mut fetching => break fetched?,
             () = clock.sleep(PROGRESS_INTERVAL) => {}
         }
         let now = *progress.borrow();
         if now.total_bytes > 0 {
-            let message = format!("{PULL_PROGRESS} {image:?}: {now}").into();
+            let message = format!("{PULL_PROGRESS} {name:?}: {now}").into();
             context.inbox.push(Observation::Pulling { container: wanted.container.clone(), message });
         }
     };
     let seconds = clock.monotonic().saturating_sub(started).as_secs_f64();
-    let size = pulled.size_bytes;
-    let message = format!("Successfully pulled image {image:?} in {seconds:.3}s. Image size: {size} bytes.");
+    let size = image.size_bytes;
+    let message = format!("Successfully pulled image {name:?}{source} in {seconds:.3}s. Image size: {size} bytes.");
     context.record_event(EventRecord::normal("Pulled", wanted.subject, message));
-    Ok(pulled)
+    Ok(image)
+}
+
+/// Pulls an image, with the layers of another node if one has it. If the pull fails, that node's image may stand in.
+async fn pull(
+    context: &Context,
+    store: &dyn ImageStore,
+    sources: &Sources,
+    progress: &ProgressFn<'_>,
+) -> Result<Fetched, ImageError> {
+    let reference = &sources.reference;
+    let mut source = String::new();
+    if let Some(offer) = sources.layer_source() {
+        let held = offer.copy(reference);
+        let peer = Peer { context, image: &held.image.name, node: &offer.node };
+        let fetched = guarded(store.fetch_blobs(&held, &peer, progress)).await;
+        match fetched {
+            Ok(()) => source = format!(" with the layers of node {}", offer.node),
+            Err(error) => {
+                tracing::warn!(%error, node = %offer.node, %reference, "cannot fetch layers from another node")
+            }
+        }
+    }
+    let request = request(context, reference).await;
+    let pulled = guarded(store.pull(&request, progress)).await;
+    match (pulled, sources.best_copy()) {
+        (Ok(image), _) => Ok(Fetched { image, source }),
+        (Err(error), None) => Err(error),
+        (Err(of_registry), Some(offer)) => {
+            let copied = copy(context, store, reference, offer, progress).await;
+            copied.map_err(|error| ImageError::Unavailable(format!("{error}; {of_registry}")))
+        }
+    }
+}
+
+async fn copy(
+    context: &Context,
+    store: &dyn ImageStore,
+    reference: &ImageReference,
+    offer: &Offer,
+    progress: &ProgressFn<'_>,
+) -> Result<Fetched, ImageError> {
+    let node = &offer.node;
+    let held = offer.copy(reference);
+    let peer = Peer { context, image: &held.image.name, node };
+    let copied = guarded(store.add_copy(&held, &peer, progress)).await;
+    match copied {
+        Ok(image) => Ok(Fetched { image, source: format!(" from node {node}") }),
+        Err(error) => Err(ImageError::Unavailable(format!("cannot copy it from node {node}: {error}"))),
+    }
+}
+
+fn is_confined(context: &Context) -> bool {
+    context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK)
 }
 
 /// Runs a call of an image store, and returns its panic as an error.
@@ -138,7 +246,7 @@ async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -
 /// the image may be public.
 async fn request(context: &Context, reference: &ImageReference) -> PullRequest {
     let mut request = PullRequest::new(reference.clone());
-    request.is_confined = context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK);
+    request.is_confined = is_confined(context);
     for name in context.pod.spec.image_pull_secrets() {
         let stored = context.shared.client.get(&Key::new(Kind::Secret, &context.pod.metadata.namespace, &name)).await;
         let found = stored.map_err(|error| error.to_string()).and_then(|stored| {
@@ -146,7 +254,12 @@ async fn request(context: &Context, reference: &ImageReference) -> PullRequest {
             pull_credentials(secret, reference).map_err(|error| error.0)
         });
         match found {
-            Ok(credentials) => request.credentials.extend(credentials),
+            Ok(credentials) => {
+                for credential in credentials {
+                    request.secrets.insert(credential.clone(), secret_name(&context.pod, &name));
+                    request.credentials.push(credential);
+                }
+            }
             Err(reason) => {
                 let message = format!("cannot use the image pull secret {name:?}, so the pull may fail: {reason}");
                 context.record_event(EventRecord::warning("FailedToRetrieveImagePullSecret", "", message));

@@ -6,6 +6,7 @@ mod credentials;
 mod departure;
 mod drain;
 mod image;
+mod image_peers;
 mod pod_range;
 mod sandbox;
 mod start;

@@ -34,7 +34,7 @@ pub(in crate::node_agent) async fn start(
     let is_restart = *attempt > 0;
     let was_fenced = is_restart && context.shared.fence.fatal_silence(&context.pod).is_some();
     let images = match runtime.images() {
-        Some(store) => match image::provide(&context, &*store, container).await {
+        Some(store) => match image::provide(&context, &*store, container, is_restart).await {
             Ok(images) => Some(images),
             Err(block) => return context.inbox.push(failed(StartFailure::Blocked(block))),
         },

@@ -1,13 +1,15 @@
 //! Images without content, and a registry in memory. Pulls take time by the clock.
 
-use std::collections::BTreeMap;
+use crate::replies;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_domain::ports::{
-    Clock, Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest, RegistryCredential,
+    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageError, ImageOrigin, ImageStore, ProgressFn, PullProgress,
+    PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
 };
-use steersman_domain::{ImageReference, Probe};
+use steersman_domain::{ImageReference, MicroTime, Probe, Str};
 
 const BYTES_PER_SECOND: u64 = 10_000_000;
 
@@ -26,7 +28,9 @@ pub struct PublishedImage {
 #[derive(Default)]
 struct State {
     published: BTreeMap<ImageReference, PublishedImage>,
-    present: BTreeMap<String, Image>,
+    present: BTreeMap<String, HeldImage>,
+    /// The digests of the blobs. An image has one, whose content is its own digest.
+    blobs: BTreeSet<Str>,
     pulls: usize,
 }
 
@@ -53,9 +57,9 @@ impl SimulatedImages {
         self.lock().published.insert(reference, image);
     }
 
-    /// Adds an image to the node, as from an archive.
+    /// Adds an image to the node, as from an archive. A load at another time has another content.
     pub fn load(&self, reference: &ImageReference) {
-        self.add(reference, 0, true);
+        self.add(reference, 0, ImageOrigin::loaded(MicroTime(self.clock.now())));
     }
 
     /// Returns the number of pulls that have begun.
@@ -63,11 +67,16 @@ impl SimulatedImages {
         self.lock().pulls
     }
 
-    fn add(&self, reference: &ImageReference, size_bytes: u64, is_loaded: bool) -> Image {
+    fn add(&self, reference: &ImageReference, size_bytes: u64, origin: ImageOrigin) -> Image {
         let name = reference.to_string();
-        let digest = |kind: &str| format!("sha256:{:064x}", fnv64(&[kind, &name])).into();
+        let version = origin.loaded_at.map(|time| time.to_string()).unwrap_or_default();
+        let digest = |kind: &str| format!("sha256:{:064x}", fnv64(&[kind, &name, &version])).into();
+        let is_loaded = origin.loaded_at.is_some();
         let image = Image { name: name.as_str().into(), id: digest("id"), digest: digest(""), size_bytes, is_loaded };
-        self.lock().present.insert(name, image.clone());
+        let blobs = vec![ImageBlob::new(&image.id, size_bytes)];
+        let mut state = self.lock();
+        state.blobs.insert(image.id.clone());
+        state.present.insert(name, HeldImage::new(image.clone(), blobs, origin));
         image
     }
 
@@ -79,14 +88,14 @@ impl SimulatedImages {
 #[async_trait::async_trait]
 impl ImageStore for SimulatedImages {
     async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError> {
-        Ok(self.lock().present.get(&reference.to_string()).cloned())
+        Ok(self.lock().present.get(&reference.to_string()).map(|held| held.image.clone()))
     }
 
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError> {
         self.lock().pulls += 1;
         let published = self.lock().published.get(&request.reference).cloned();
         let published = published.ok_or_else(|| ImageError::NotFound("manifest unknown".into()))?;
-        if published.credential.is_some_and(|needed| !request.credentials.contains(&needed)) {
+        if published.credential.as_ref().is_some_and(|needed| !request.credentials.contains(needed)) {
             return Err(ImageError::Denied("authentication required".into()));
         }
         let total_bytes = published.pull_seconds * BYTES_PER_SECOND;
@@ -94,7 +103,8 @@ impl ImageStore for SimulatedImages {
             progress(PullProgress { done_bytes: second * BYTES_PER_SECOND, total_bytes });
             self.clock.sleep(Duration::from_secs(1)).await;
         }
-        Ok(self.add(&request.reference, total_bytes, false))
+        let origin = ImageOrigin::pulled(request.audience(published.credential.as_ref()));
+        Ok(self.add(&request.reference, total_bytes, origin))
     }
 
     async fn health_check(&self, image: &Image) -> Result<Option<Probe>, ImageError> {
@@ -103,7 +113,7 @@ impl ImageStore for SimulatedImages {
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {
-        Ok(self.lock().present.values().cloned().collect())
+        Ok(self.lock().present.values().map(|held| held.image.clone()).collect())
     }
 
     async fn remove(&self, reference: &ImageReference) -> Result<bool, ImageError> {
@@ -113,5 +123,50 @@ impl ImageStore for SimulatedImages {
     /// Removes nothing, since there is no disk that could fill.
     async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError> {
         Ok(Vec::new())
+    }
+
+    async fn describe(&self, reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
+        Ok(self.lock().present.get(&reference.to_string()).cloned())
+    }
+
+    async fn read_blob(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {
+        if !self.lock().blobs.contains(digest) {
+            return Err(ImageError::NotFound(format!("layer {digest} is missing")));
+        }
+        Ok(replies::once(digest.to_owned().into()))
+    }
+
+    async fn fetch_blobs(
+        &self,
+        image: &HeldImage,
+        source: &dyn BlobSource,
+        _: &ProgressFn<'_>,
+    ) -> Result<(), ImageError> {
+        for ImageBlob { digest, .. } in &image.blobs {
+            if self.lock().blobs.contains(digest) {
+                continue;
+            }
+            let mut blob = source.open(digest).await?;
+            if blob.next().await != Ok(StreamOutput::Data(digest.to_string().into())) {
+                return Err(ImageError::Invalid(format!("it sent content with another digest for {digest}")));
+            }
+            self.lock().blobs.insert(digest.clone());
+        }
+        Ok(())
+    }
+
+    async fn add_copy(
+        &self,
+        image: &HeldImage,
+        source: &dyn BlobSource,
+        progress: &ProgressFn<'_>,
+    ) -> Result<Image, ImageError> {
+        self.fetch_blobs(image, source, progress).await?;
+        let mut state = self.lock();
+        let present = state.present.entry(image.image.name.to_string()).or_insert_with(|| image.clone());
+        if !present.outranks(image) {
+            present.clone_from(image);
+        }
+        Ok(present.image.clone())
     }
 }

@@ -2,13 +2,11 @@
 
 use crate::node_agent::registry::PodView;
 use crate::node_agent::shared::Shared;
-use bytes::Bytes;
+use crate::replies;
 use steersman_application::client::ApiError;
 use steersman_application::network::trial::{MAX_TRIALS, Trial, TrialRequest};
 use steersman_domain::PodPhase;
-use steersman_domain::ports::{
-    PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamRequest, StreamSender,
-};
+use steersman_domain::ports::{PodStream, StreamRequest};
 
 pub(super) async fn open(shared: &Shared, request: &StreamRequest) -> Result<PodStream, ApiError> {
     let refused = |reason: &str| ApiError::BadRequest(reason.into());
@@ -26,8 +24,7 @@ pub(super) async fn open(shared: &Shared, request: &StreamRequest) -> Result<Pod
         }
     }
     let outcomes = shared.traffic.try_connections(trials).await;
-    let json = serde_json::json!(outcomes).to_string();
-    Ok(PodStream { input: Box::new(NoInput), output: Box::new(Outcomes(Some(json.into()))) })
+    Ok(replies::json(&outcomes))
 }
 
 /// Returns whether a program in a pod could open the connection of a trial itself. A function shares the network of
@@ -39,23 +36,6 @@ fn could_open(view: &PodView, trial: &Trial) -> bool {
         Trial::FromContainer { pod, .. } => has_own_network && view.status.pod_ip.parse() == Ok(*pod),
         Trial::FromHost(_) => view.handler == Some("process") || (is_container && !has_own_network),
         _ => false,
-    }
-}
-
-struct NoInput;
-
-#[async_trait::async_trait]
-impl StreamSender for NoInput {
-    async fn send(&mut self, _: StreamInput) {}
-}
-
-/// The outcomes as JSON, until they are read.
-struct Outcomes(Option<Bytes>);
-
-#[async_trait::async_trait]
-impl StreamReceiver for Outcomes {
-    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
-        Ok(self.0.take().map_or(StreamOutput::End(0), StreamOutput::Data))
     }
 }
 

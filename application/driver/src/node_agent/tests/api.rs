@@ -1,14 +1,17 @@
 //! An in-memory API for tests: no validation, but revisions, conflicts, watches, uids and graceful
 //! deletion of pods.
 
+use crate::node_agent::{SimulatedImages, image_supply};
+use crate::replies;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
+use steersman_application::image_sharing::{ImageCommand, Offer};
 use steersman_application::service_account::{Token, TokenRequest};
-use steersman_domain::ports::{Change, Clock as _, ListPage, StoreError, WatchStream};
+use steersman_domain::ports::{Change, Clock as _, ListPage, PodStream, StoreError, StreamRequest, WatchStream};
 use steersman_domain::testing::ManualClock;
-use steersman_domain::{Event, Key, Kind, Object, Pod, Revision, Stored, Uid};
+use steersman_domain::{Event, Key, Kind, Node, Object, Pod, Revision, Stored, Uid};
 use tokio::sync::Notify;
 
 #[derive(Default)]
@@ -29,6 +32,10 @@ pub(super) struct MemoryApi {
     pub(super) refuses_tokens: AtomicBool,
     /// The clock by which tokens are issued.
     pub(super) clock: Mutex<Arc<ManualClock>>,
+    /// Another node with its images.
+    pub(super) peer: Mutex<Option<(Node, Arc<SimulatedImages>)>>,
+    /// If true, that node offers its images but sends no blobs.
+    pub(super) loses_blobs: AtomicBool,
     requests: AtomicU32,
 }
 
@@ -203,6 +210,24 @@ impl Client for ApiHandle {
         }
         let expires = self.0.clock.lock().unwrap().now().after(request.lifetime);
         Ok(Token { text: "token".into(), expires, authority: "PEM".into() })
+    }
+
+    async fn open_image(&self, _: &str, _: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        let peer = self.0.peer.lock().unwrap().clone();
+        let (node, images) = peer.ok_or_else(|| ApiError::Unavailable("an earlier release".into()))?;
+        let secrets = Vec::new();
+        match ImageCommand::of(&request.target) {
+            Some(ImageCommand::Offers { image, .. }) => {
+                let reply = image_supply::open(&*images, ImageCommand::Describe { image, secrets }).await?;
+                let held = replies::read_json(reply, usize::MAX).await?;
+                let now = self.0.clock.lock().unwrap().now();
+                Ok(replies::json(&[Offer::new(&node, held, now)]))
+            }
+            Some(ImageCommand::Fetch { image, digest, .. }) if !self.0.loses_blobs.load(Ordering::Relaxed) => {
+                image_supply::open(&*images, ImageCommand::Send { image, secrets, digest }).await
+            }
+            _ => Err(ApiError::Unavailable("the link is lost".into())),
+        }
     }
 
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {

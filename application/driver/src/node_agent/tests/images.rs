@@ -1,15 +1,19 @@
 //! Pulls of images, in virtual time.
 
 use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
-use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
+use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife, image_supply};
 use serde_json::json;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
+use steersman_application::image_sharing::{ImageCommand, TRUST_LABEL, TRUSTED};
 use steersman_domain::compose::HEALTH_CHECK;
-use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential};
+use steersman_domain::ports::{
+    Image, ImageAudience, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential,
+};
 use steersman_domain::testing::ManualClock;
-use steersman_domain::{ImageReference, Kind, Object, Pod};
+use steersman_domain::{ImageReference, Kind, Node, Object, Pod, Str};
 
 const POD: &str = r#"{"containers":[{"name":"a","image":"app:1"}]}"#;
 
@@ -49,6 +53,91 @@ async fn the_simulated_store_conforms() {
     let missing = "app:2".parse().unwrap();
     images.publish(Clone::clone(&present), PublishedImage::default());
     steersman_domain::testing::images::conformance(&images, &present, &missing).await;
+
+    let stores = [(); 2].map(|()| SimulatedImages::new(Arc::new(ManualClock::default())));
+    for store in &stores {
+        store.publish(Clone::clone(&present), PublishedImage::default());
+    }
+    steersman_domain::testing::images::copy_conformance(&stores[0], &stores[1], &present).await;
+}
+
+/// Adds the node `first`, and returns its images.
+fn add_peer(fixture: &AgentFixture, trust: &str) -> Arc<SimulatedImages> {
+    let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
+    let mut node = Node::default();
+    node.metadata.name = "first".into();
+    node.metadata.labels.insert(TRUST_LABEL, trust.into());
+    *fixture.api.peer.lock().unwrap() = Some((node, images.clone()));
+    images
+}
+
+async fn image_id(images: &SimulatedImages, name: &ImageReference) -> Str {
+    images.find(name).await.unwrap().unwrap().id
+}
+
+#[tokio::test]
+async fn each_load_on_a_trusted_node_reaches_new_pods_without_a_registry() {
+    let (fixture, images) = fixture();
+    let first = add_peer(&fixture, TRUSTED);
+    let name: ImageReference = "app".parse().unwrap();
+    let mut ids = Vec::new();
+    for pod in ["old", "new"] {
+        advance(&fixture, 1).await;
+        first.load(&name);
+        fixture.create_pod(pod, r#"{"containers":[{"name":"a","image":"app"}]}"#);
+        fixture.until(pod, Pod::is_ready).await;
+        ids.push(image_id(&images, &name).await);
+        assert_eq!(ids.last(), Some(&image_id(&first, &name).await));
+    }
+    assert_ne!(ids[0], ids[1]);
+    assert_eq!(images.pulls(), 0);
+}
+
+#[tokio::test]
+async fn the_load_of_an_agent_counts_only_if_the_registry_lacks_the_image() {
+    let (fixture, images) = fixture();
+    let first = add_peer(&fixture, "");
+    images.publish("app:1".parse().unwrap(), PublishedImage::default());
+    for (pod, image, is_loaded) in [("published", "app:1", false), ("unpublished", "app:2", true)] {
+        let name: ImageReference = image.parse().unwrap();
+        first.load(&name);
+        fixture.create_pod(pod, &POD.replace("app:1", image));
+        fixture.until(pod, Pod::is_ready).await;
+        assert_eq!(images.find(&name).await.unwrap().unwrap().is_loaded, is_loaded, "{image}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_copy_names_its_node_and_is_repeated() {
+    let (fixture, _) = fixture();
+    add_peer(&fixture, TRUSTED).load(&"app:1".parse().unwrap());
+    fixture.api.loses_blobs.store(true, Ordering::Relaxed);
+    fixture.create_pod("p", POD);
+    fixture.until("p", |p| message(p).ends_with("cannot copy it from node first: the link is lost")).await;
+    fixture.api.loses_blobs.store(false, Ordering::Relaxed);
+    advance(&fixture, 6).await;
+    fixture.until("p", |p| waiting_reason(p, "a") == "ImagePullBackOff").await;
+    advance(&fixture, 6).await;
+    fixture.until("p", Pod::is_ready).await;
+}
+
+#[tokio::test]
+async fn a_node_sends_only_the_blobs_of_an_image_that_the_pod_may_use() {
+    let images = SimulatedImages::new(Arc::new(ManualClock::default()));
+    let credential = RegistryCredential { username: "a".into(), password: "b".into() };
+    let mut request = PullRequest::new("private:1".parse().unwrap());
+    request.credentials.push(credential.clone());
+    request.secrets.insert(credential.clone(), "shop/s".into());
+    let published = PublishedImage { credential: Some(credential), ..PublishedImage::default() };
+    images.publish(request.reference.clone(), published);
+    let digest = images.pull(&request, &|_| {}).await.unwrap().id;
+    images.load(&"public:1".parse().unwrap());
+    for (image, secret, is_sent) in
+        [("private:1", "shop/s", true), ("private:1", "other/s", false), ("public:1", "other/s", false)]
+    {
+        let command = ImageCommand::Send { image: image.into(), secrets: vec![secret.into()], digest: digest.clone() };
+        assert_eq!(image_supply::open(&images, command).await.is_ok(), is_sent, "{image} {secret}");
+    }
 }
 
 #[tokio::test]
@@ -163,6 +252,8 @@ async fn the_secrets_of_a_pod_open_the_registry() {
         r#"{"imagePullSecrets":[{"name":"gone"},{"name":"s"}],"containers":[{"name":"a","image":"app:1"}]}"#,
     );
     fixture.until("p", |p| p.is_ready()).await;
+    let held = images.describe(&"app:1".parse().unwrap()).await.unwrap().unwrap();
+    assert_eq!(held.origin.audience, ImageAudience::Secret("default/s".into()));
 }
 
 #[tokio::test]

@@ -1,0 +1,55 @@
+//! Streams that have only output: the replies of nodes and servers to a command.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use steersman_application::client::ApiError;
+use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
+
+/// Returns a stream that discards its input.
+pub(crate) fn from_output(output: Box<dyn StreamReceiver>) -> PodStream {
+    PodStream { input: Box::new(NoInput), output }
+}
+
+/// Returns a stream whose output is a value as JSON.
+pub(crate) fn json(value: &impl Serialize) -> PodStream {
+    from_output(once(serde_json::json!(value).to_string().into()))
+}
+
+/// Returns an output with one message.
+pub(crate) fn once(bytes: Bytes) -> Box<dyn StreamReceiver> {
+    Box::new(Once(Some(bytes)))
+}
+
+/// Reverses [`json`].
+pub(crate) async fn read_json<T: DeserializeOwned>(mut stream: PodStream, max_bytes: usize) -> Result<T, ApiError> {
+    let mut text = Vec::new();
+    while text.len() <= max_bytes {
+        match stream.output.next().await.map_err(unreadable)? {
+            StreamOutput::Data(bytes) => text.extend_from_slice(&bytes),
+            StreamOutput::Stderr(_) | StreamOutput::End(_) => return serde_json::from_slice(&text).map_err(unreadable),
+        }
+    }
+    Err(unreadable(format!("it has more than {max_bytes} bytes")))
+}
+
+fn unreadable(reason: impl std::fmt::Display) -> ApiError {
+    ApiError::Unavailable(format!("cannot read the reply: {reason}"))
+}
+
+struct NoInput;
+
+#[async_trait::async_trait]
+impl StreamSender for NoInput {
+    async fn send(&mut self, _: StreamInput) {}
+}
+
+/// The message, until it is read.
+struct Once(Option<Bytes>);
+
+#[async_trait::async_trait]
+impl StreamReceiver for Once {
+    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
+        Ok(self.0.take().map_or(StreamOutput::End(0), StreamOutput::Data))
+    }
+}

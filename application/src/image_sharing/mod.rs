@@ -1,0 +1,128 @@
+//! Images that nodes get from each other (ADR 0055).
+//!
+//! The node of a pod asks its server for offers. The server checks that the pod uses the image, and asks the other
+//! nodes to describe theirs. [`Sources`] then decides between the node's own image, an offer and the registry. Blobs
+//! take the same way as the offers.
+
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+pub use sources::{Provision, Sources};
+use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
+use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
+
+/// The label that says how far the images of a node count. Agents cannot set labels with this prefix.
+pub const TRUST_LABEL: &str = "node-restriction.kubernetes.io/steersman-images";
+/// The value for a node whose loads come before registries. The nodes of servers have it.
+pub const TRUSTED: &str = "trusted";
+/// The value for a node that is never asked.
+const IGNORED: &str = "ignored";
+
+/// Maximum number of nodes that are asked for one image, since each costs a stream.
+const MAX_ASKED_NODES: usize = 32;
+/// The first word of an [`ImageCommand`].
+const VERB: &str = "image";
+
+/// The target of a stream about an image. `image` is its complete name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ImageCommand {
+    /// From a node to its server. The output is a list of [`Offer`]s as JSON.
+    Offers { image: Str, only_trusted: bool },
+    /// From a node to its server. The output is a blob from `node`.
+    Fetch { image: Str, node: Str, digest: Str },
+    /// From a server to a node, for a pod with these pull secrets. The output is a [`HeldImage`] as JSON.
+    Describe { image: Str, secrets: Vec<Str> },
+    /// From a server to a node, for a pod with these pull secrets. The output is a blob of the image.
+    Send { image: Str, secrets: Vec<Str>, digest: Str },
+}
+
+impl ImageCommand {
+    /// Returns the command as the target of a stream.
+    pub fn target(&self) -> StreamTarget {
+        let command = vec![VERB.to_owned(), serde_json::json!(self).to_string()];
+        let stdio = StdioOptions { stdout: true, ..StdioOptions::default() };
+        StreamTarget::Exec { container: Str::default(), command, stdio }
+    }
+
+    /// Reverses [`ImageCommand::target`].
+    pub fn of(target: &StreamTarget) -> Option<Self> {
+        let StreamTarget::Exec { command, .. } = target else { return None };
+        match command.as_slice() {
+            [verb, arguments] if verb == VERB => serde_json::from_str(arguments).ok(),
+            _ => None,
+        }
+    }
+}
+
+/// An image that another node has under the wanted name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Offer {
+    /// The node.
+    pub node: Str,
+    /// True if a trusted node has itself loaded or pulled the image.
+    pub is_trusted: bool,
+    /// The node's description.
+    pub held: HeldImage,
+}
+
+impl Offer {
+    /// Creates the offer of a node from its description, at the time `now` of the server.
+    pub fn new(node: &Node, mut held: HeldImage, now: Time) -> Self {
+        let is_trusted = has_trust(node, TRUSTED) && held.origin.copied_from.is_none();
+        if !is_trusted {
+            // No later load would replace an image from the future.
+            held.origin.loaded_at = held.origin.loaded_at.min(Some(MicroTime(now)));
+        }
+        Offer { node: node.metadata.name.clone(), is_trusted, held }
+    }
+
+    /// Returns the image as its receiver stores it, under the name that the receiver has asked for.
+    pub fn copy(&self, name: &ImageReference) -> HeldImage {
+        let mut copy = self.held.clone();
+        copy.image.name = name.to_string().into();
+        copy.origin.copied_from = Some(self.node.clone());
+        copy
+    }
+}
+
+fn has_trust(node: &Node, value: &str) -> bool {
+    node.metadata.labels.get(TRUST_LABEL).is_some_and(|label| label == value)
+}
+
+/// Returns the nodes that are asked on behalf of the node `asker`, the trusted ones first.
+pub fn nodes_to_ask<'a>(nodes: &[&'a Node], asker: &str, only_trusted: bool) -> Vec<&'a Node> {
+    let Some(own) = nodes.iter().find(|node| node.metadata.name == asker) else { return Vec::new() };
+    let mut asked = Vec::new();
+    for &node in nodes {
+        // One name stands for another image on each architecture.
+        let is_alike = node.status.node_info.architecture == own.status.node_info.architecture;
+        let counts = if only_trusted { has_trust(node, TRUSTED) } else { !has_trust(node, IGNORED) };
+        if node.metadata.name != asker && node.is_ready() && node.offers_runtime("container") && is_alike && counts {
+            asked.push(node);
+        }
+    }
+    asked.sort_by_key(|node| !has_trust(node, TRUSTED));
+    asked.truncate(MAX_ASKED_NODES);
+    asked
+}
+
+/// Returns whether a container of a pod runs an image, or mounts it.
+pub fn uses_image(pod: &Pod, image: &ImageReference) -> bool {
+    let spec = &pod.spec;
+    let ephemeral = spec.ephemeral_containers();
+    let mut names = Vec::new();
+    for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {
+        names.push(container.image.clone());
+        names.extend(spec.image_volumes(container).into_iter().map(|(_, source)| source.reference));
+    }
+    names.iter().any(|name| name.parse::<ImageReference>().is_ok_and(|name| name == *image))
+}
+
+/// Returns a pull secret of a pod as the audience of an image names it.
+pub fn secret_name(pod: &Pod, secret: &str) -> Str {
+    format!("{}/{secret}", pod.metadata.namespace).into()
+}
