@@ -57,7 +57,7 @@ impl Turn {
         Ok(Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) }))
     }
 
-    /// Writes chunks to the partial file until their sender is dropped. Returns the file with the hash of all its bytes.
+    /// Writes chunks to the partial file until their sender is dropped. Returns the file with its hash.
     pub(super) async fn write(
         self: Arc<Self>,
         is_continued: bool,

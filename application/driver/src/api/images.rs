@@ -86,7 +86,7 @@ impl Api {
         tokio::select! {
             biased;
             () = all_replies => {}
-            () = self.clock.sleep(OFFER_TIMEOUT) => tracing::debug!(asker, "a node has not described its image in time"),
+            () = self.clock.sleep(OFFER_TIMEOUT) => tracing::debug!(asker, "not all nodes have replied in time"),
         }
         Ok(offers)
     }
