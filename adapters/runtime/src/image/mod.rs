@@ -22,6 +22,7 @@ mod download;
 mod entries;
 mod health_check;
 mod http;
+mod layer;
 mod lock;
 pub(crate) mod manifest;
 mod pull;

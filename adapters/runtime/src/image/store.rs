@@ -5,7 +5,7 @@ use super::disk::{Contents, Disk};
 use super::download::blocking;
 use super::pull::Pull;
 use super::settings::ImageSettings;
-use super::{archive, collection};
+use super::{archive, collection, layer};
 use crate::process::helper::Helper;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -65,6 +65,14 @@ impl LocalImages {
     /// the unused images. No name is added then.
     pub fn load(&self, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
         archive::load(&self.disk, self.settings.collection_threshold, archive, name)
+    }
+
+    /// Adds the image `name`, which is `base` with a plain tar archive as its top layer. It counts as loaded. Blocks.
+    ///
+    /// # Errors
+    /// When `base` is missing, and as [`load`](Self::load).
+    pub fn add_layer(&self, base: &ImageReference, tar: &[u8], name: &ImageReference) -> Result<Image, ImageError> {
+        layer::add(&self.disk, self.settings.collection_threshold, base, tar, name)
     }
 
     /// Writes images as an archive that [`load`](Self::load) and `docker load` read. Blocks.
