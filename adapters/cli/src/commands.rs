@@ -1,4 +1,5 @@
-//! The commands that work on an existing cluster, through its API or its kubeconfig.
+//! The commands that work on an existing cluster, through its API or its kubeconfig. `develop` is a part of
+//! `apply`.
 
 pub mod access;
 pub mod apply;
@@ -7,6 +8,7 @@ pub mod cluster;
 pub mod convert;
 pub mod delete;
 pub mod describe;
+pub mod develop;
 pub mod events;
 pub mod exec;
 pub mod get;

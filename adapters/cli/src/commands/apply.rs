@@ -4,8 +4,10 @@
 mod placement;
 mod project;
 mod three_way;
+mod watch;
 
-use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
+use crate::client::{self, Api, ApiRequest, ClientFlags, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
+use crate::commands::develop::{self, NodeImages};
 use crate::commands::why::print_addresses;
 use crate::follow::progress::workloads;
 use crate::follow::{FollowOptions, Source, follow};
@@ -19,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_kubernetes::k4s::{DocumentKind, kind_of};
 use steersman_kubernetes::{Gvk, schema::schema};
+pub use watch::watch;
 
 /// The annotation that holds the last applied manifest. It is kubectl's, so both tools can manage
 /// one object.
@@ -48,6 +51,16 @@ pub struct Apply {
     timeout: Option<Duration>,
     #[command(flatten)]
     compose: ComposeFlags,
+    /// Keep running: sync, restart or rebuild services by their `develop` sections, and show their logs
+    #[arg(long, conflicts_with_all = ["dry_run", "wait"], help_heading = "Compose")]
+    watch: bool,
+}
+
+impl Apply {
+    /// Returns the flags that select the cluster.
+    pub fn client(&self) -> &ClientFlags {
+        &self.target.client
+    }
 }
 
 /// Options that control how objects are applied.
@@ -93,15 +106,27 @@ impl Validate {
     }
 }
 
-/// Runs `apply` for all documents, even when one fails.
+/// Runs `apply` for all documents, even when one fails. `images` receives the results of builds.
 ///
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
-pub async fn run(apply: Apply) -> anyhow::Result<()> {
+pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     let requested = apply.target.namespace.as_deref();
     let mut sources = Sources::read(&apply.files.files, apply.files.recursive, &apply.compose, requested)?;
     let api = Arc::new(Api::new(&apply.target.client)?);
+    let watcher = if apply.how.dry_run {
+        develop::find_images(&mut sources, images).await;
+        None
+    } else {
+        develop::prepare(&mut sources, images, apply.watch).await?
+    };
     apply_sources(&api, &mut sources, requested, apply.how).await?;
+    if let Some(watcher) = watcher
+        && let Some(compose) = &mut sources.compose
+    {
+        show_addresses(&api, &compose.documents(), &compose.translation.namespace).await;
+        return watch(&api, compose, watcher, images, apply.how).await;
+    }
     if !apply.wait {
         return Ok(());
     }
@@ -117,10 +142,14 @@ pub async fn run(apply: Apply) -> anyhow::Result<()> {
             Err(_) => bail!("not all workloads are ready after {limit:?}: `steer why` shows what they wait for"),
         },
     }
-    if let Err(error) = print_addresses(&api, &documents, &namespace).await {
+    show_addresses(&api, &documents, &namespace).await;
+    Ok(())
+}
+
+async fn show_addresses(api: &Api, documents: &[files::Document], namespace: &str) {
+    if let Err(error) = print_addresses(api, documents, namespace).await {
         out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
     }
-    Ok(())
 }
 
 /// Applies the Compose project and the manifests, and removes the objects that the project no longer has. The images of

@@ -62,6 +62,15 @@ pub struct FollowOptions {
 /// When the server cannot be watched. With `until_ready`, also when a workload fails, with its
 /// reason.
 pub async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()> {
+    show(source, options, std::io::stdout().is_terminal()).await
+}
+
+/// Like [`follow`], but never redraws, for a command that prints other lines meanwhile.
+pub(crate) async fn follow_in_lines(source: Source, options: FollowOptions) -> anyhow::Result<()> {
+    show(source, options, false).await
+}
+
+async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow::Result<()> {
     let (sender, mut changes) = mpsc::channel(MAX_QUEUED_CHANGES);
     // Dropping this future also ends the tasks.
     let mut readers = JoinSet::new();
@@ -72,7 +81,6 @@ pub async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()
         };
     }
     drop(sender);
-    let terminal = std::io::stdout().is_terminal();
     let mut progress = Progress::new(options.only);
     let mut listed = 0;
     let mut reporter = Reporter::default();

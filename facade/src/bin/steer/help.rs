@@ -58,7 +58,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
 const OPTIONS: [(&str, &str); 10] = [
-    ("Compose", "profile env-file no-compose"),
+    ("Compose", "profile env-file no-compose watch"),
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction system-reserved devices metrics usage horizontal rebalance"),

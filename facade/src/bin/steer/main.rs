@@ -22,6 +22,7 @@ use cli::{Cli, Command};
 use compat::{demo, kclone, kube9};
 use maintenance::backup::repository_restore;
 use maintenance::{backup, image, state};
+use server::node_store::NodeStore;
 use server::{agent, down, restart, test_cluster, up};
 use std::ffi::OsString;
 use std::future::Future;
@@ -118,7 +119,10 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Kubeconfig(options) => kubeconfig::run(&options),
         Command::Man(options) => manual::run(&options, help::arrange(Cli::command())),
         Command::Completion { shell } => out::print(cli::completion(shell)),
-        Command::Apply(apply) => run_client(apply::run(*apply)),
+        Command::Apply(apply) => {
+            let images = NodeStore::OfCluster(apply.client().clone());
+            run_client(apply::run(*apply, &images))
+        }
         Command::Convert(args) => convert::run(&args),
         Command::Get(get) => run_client(get::run(*get)),
         Command::Describe(describe) => run_client(describe::run(*describe)),

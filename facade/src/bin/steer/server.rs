@@ -13,6 +13,7 @@ pub(crate) mod host_check;
 pub(crate) mod image_flags;
 mod log_file;
 pub(crate) mod network;
+pub(crate) mod node_store;
 pub(crate) mod notify;
 pub(crate) mod parent;
 pub(crate) mod repository_flags;

@@ -23,7 +23,7 @@ pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// Flags that are not settings: each is about one call of the command.
-const NON_SETTING_FLAGS: [&str; 5] = ["help", "detach", "forget", "profile", "env-file"];
+const NON_SETTING_FLAGS: [&str; 6] = ["help", "detach", "forget", "profile", "env-file", "watch"];
 
 const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
     steersman.toml: `steer config show` lists them with their values.";

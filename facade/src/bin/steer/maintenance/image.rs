@@ -2,6 +2,7 @@
 //! whether they run or not.
 
 use crate::server::image_flags::ImageFlags;
+use crate::server::node_store;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use std::fs::File;
@@ -88,13 +89,7 @@ pub(crate) struct Save {
 impl StoreArgs {
     fn open(self) -> anyhow::Result<LocalImages> {
         let data_dir = local::node_dir(self.data_dir)?;
-        let program = std::env::current_exe().context("cannot find the path of this program")?;
-        LocalImages::open(
-            &data_dir,
-            self.images.or_configured(&data_dir)?.settings()?,
-            vec![program.into(), "__shim".into()],
-        )
-        .with_context(|| format!("cannot open the images of {}", data_dir.display()))
+        node_store::open(&data_dir, self.images.or_configured(&data_dir)?.settings()?)
     }
 }
 

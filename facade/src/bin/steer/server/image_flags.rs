@@ -9,7 +9,7 @@ use steersman::{ImageSettings, RegistryMirror};
 use steersman_cli::{local, settings};
 
 /// The flags.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ImageFlags {
     /// Directory of container images. Default: `images` in the data directory
     #[arg(long, value_name = "DIR")]

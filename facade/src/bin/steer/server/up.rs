@@ -10,6 +10,7 @@ use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
 use crate::server::network::NetworkFlags;
+use crate::server::node_store::NodeStore;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
 use crate::server::sysctl_flags::SysctlFlags;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
+use steersman_cli::commands::develop::{self, Watcher};
 use steersman_cli::commands::{apply, why};
 use steersman_cli::follow::{self, FollowOptions, Source, progress};
 use steersman_cli::local;
@@ -40,6 +42,9 @@ pub(crate) struct Up {
     no_compose: bool,
     #[command(flatten)]
     compose: ComposeFlags,
+    /// Sync, restart or rebuild services by their `develop` sections, and show their logs
+    #[arg(long, conflicts_with = "detach")]
+    watch: bool,
     /// Number of nodes on this machine. The first runs inside `steer`, the others as
     /// `--provisioner` says
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=32))]
@@ -110,6 +115,8 @@ pub(crate) struct UpOptions {
     /// True if the current directory is not the default of `files`.
     pub(crate) no_compose: bool,
     pub(crate) compose: ComposeFlags,
+    /// True to bring changed files to the services of the Compose file.
+    pub(crate) watch: bool,
     pub(crate) serve: ServeOptions,
     /// Number of nodes in this process, and in their own processes; 0 to 32 in total.
     pub(crate) nodes: (u16, u16),
@@ -175,6 +182,7 @@ impl Up {
             files,
             no_compose: self.no_compose,
             compose: self.compose,
+            watch: self.watch,
             serve,
             nodes,
             node_restarts,
@@ -199,11 +207,18 @@ impl Up {
     }
 }
 
+impl UpOptions {
+    fn node_store(&self) -> NodeStore {
+        NodeStore::Own { data_dir: self.serve.data_dir.clone(), settings: Box::new(self.images.clone()) }
+    }
+}
+
 /// Runs a cluster until the first stop signal, then stops it gracefully. A second signal stops it
 /// immediately.
 ///
 /// # Errors
-/// When a manifest is malformed, which is reported before anything starts. When an address or the
+/// When a manifest is malformed or a build fails, which is reported before anything starts.
+/// When an address or the
 /// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
 /// workload cannot become ready. In these cases, pods from an earlier start keep running.
 pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow::Result<()> {
@@ -226,6 +241,13 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
     let flags = flags.chain(options.network.to_flags());
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
+        // Builds precede the start, so that `--detach` shows their output and fails with them.
+        let images = options.node_store();
+        let watcher = tokio::select! {
+            biased;
+            () = stop.signalled() => return Ok(()),
+            prepared = develop::prepare(&mut sources, &images, options.watch) => prepared?,
+        };
         let (in_process, provisioned) = options.nodes;
         let builder = builder
             .pod_max_pids(options.pod_max_pids)
@@ -259,7 +281,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
             biased;
             result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &mut sources, &options, began) => {
+            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -284,6 +306,7 @@ fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
 async fn apply_and_follow(
     cluster: &Cluster,
     sources: &mut Sources,
+    watcher: Option<Watcher>,
     options: &UpOptions,
     started: Time,
 ) -> anyhow::Result<()> {
@@ -295,8 +318,8 @@ async fn apply_and_follow(
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
     let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;
+    let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
     if !options.files.is_empty() {
-        let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
         let applied = ignore_closed_output(apply::apply_sources(&api, sources, None, apply_options).await);
         if let Err(error) = applied {
             if options.strict {
@@ -314,7 +337,7 @@ async fn apply_and_follow(
         only = Some(progress::workloads(&documents, &api.namespace));
     }
     let source = Source::InProcess(cluster.handle().client());
-    let following = FollowOptions { only, until_ready: false, explain_with: Some(api) };
+    let following = FollowOptions { only, until_ready: false, explain_with: Some(Arc::clone(&api)) };
     if options.wait {
         ignore_closed_output(
             follow::follow(source.clone(), FollowOptions { until_ready: true, ..following.clone() }).await,
@@ -322,7 +345,13 @@ async fn apply_and_follow(
         ignore_closed_output(out::println("all ready"))?;
         _watchdog = Some(notify_ready());
     }
-    // The cluster keeps running when the display fails.
+    // The cluster keeps running when the watch or the display fails.
+    if let Some(watcher) = watcher
+        && let Some(compose) = &mut sources.compose
+        && let Err(error) = apply::watch(&api, compose, watcher, &options.node_store(), apply_options).await
+    {
+        out::eprintln(format!("cannot watch the project any longer: {error:#}"));
+    }
     if let Err(error) = follow::follow(source, following).await {
         out::eprintln(format!("cannot show the progress any longer: {error:#}"));
     }

@@ -1,0 +1,182 @@
+//! The images of the services with `build`. Every apply builds them: the builder's cache knows best what has changed.
+
+use super::builder::Builder;
+use super::node_images::NodeImages;
+use crate::out;
+use crate::sources::{Compose, Sources};
+use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeSet;
+use std::path::Path;
+use steersman_compose::image_name;
+use steersman_compose::model::{Build, Project};
+use steersman_domain::ImageReference;
+use steersman_domain::ports::Image;
+
+/// Builds and loads the images of a project, and records their IDs in its options.
+///
+/// # Errors
+/// When a build or a load fails, or a service needs a builder and none is installed.
+pub(super) async fn build_images(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<()> {
+    for service in build_order(&compose.project) {
+        if let Some(image) = build_image(&compose.project, &service, images).await? {
+            record(compose, &image);
+        }
+    }
+    Ok(())
+}
+
+/// Records the IDs of earlier builds, for a dry run.
+pub(crate) async fn find_images(sources: &mut Sources, images: &dyn NodeImages) {
+    let Some(compose) = &mut sources.compose else { return };
+    for service in build_order(&compose.project) {
+        out::eprintln(format!("note: a dry run does not build the image of {service}"));
+        if let Ok(name) = reference(&compose.project, &service)
+            && let Ok(Some(image)) = images.find(&name).await
+        {
+            record(compose, &image);
+        }
+    }
+}
+
+fn record(compose: &mut Compose, image: &Image) {
+    for service in services_with(&compose.project, image) {
+        compose.options.image_ids.insert(service, image.id.to_string());
+    }
+}
+
+/// Returns the services that run an image. A worker often names the image that another service builds.
+pub(super) fn services_with(project: &Project, image: &Image) -> Vec<String> {
+    let mut services: Vec<String> = project.services.keys().cloned().collect();
+    services.retain(|service| reference(project, service).is_ok_and(|name| name.to_string() == image.name.as_str()));
+    services
+}
+
+/// Returns the name of a service's image.
+pub(super) fn reference(project: &Project, service: &str) -> anyhow::Result<ImageReference> {
+    let place = project.services[service].keys.of("image");
+    image_name(project, service).parse::<ImageReference>().with_context(|| place.to_string())
+}
+
+/// Returns the `build` of a service, unless the service asks for the image of its registry.
+pub(super) fn build_of<'a>(project: &'a Project, service: &str) -> Option<&'a Build> {
+    let service = project.services.get(service)?;
+    let is_pulled = service.image.is_some() && service.pull_policy.as_deref() == Some("always");
+    if is_pulled { None } else { service.build.as_ref() }
+}
+
+/// Returns the services to build, each after those whose images it may start from.
+pub(super) fn build_order(project: &Project) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let mut order = Vec::new();
+    for service in project.services.keys() {
+        visit(project, service, &mut seen, &mut order);
+    }
+    order
+}
+
+fn visit<'a>(project: &'a Project, name: &'a str, seen: &mut BTreeSet<&'a str>, order: &mut Vec<String>) {
+    let Some(service) = project.services.get(name) else { return };
+    if !seen.insert(name) {
+        return;
+    }
+    let contexts = service.build.iter().flat_map(|build| build.additional_contexts.values());
+    let bases = contexts.filter_map(|context| context.strip_prefix("service:"));
+    for earlier in bases.chain(service.depends_on.keys().map(String::as_str)) {
+        visit(project, earlier, seen, order);
+    }
+    if build_of(project, name).is_some() {
+        order.push(name.to_owned());
+    }
+}
+
+/// Builds and loads the image of a service. Returns `None` if the image is left to its registry.
+pub(super) async fn build_image(
+    project: &Project,
+    service: &str,
+    images: &dyn NodeImages,
+) -> anyhow::Result<Option<Image>> {
+    let Some(build) = build_of(project, service) else { return Ok(None) };
+    let place = project.services[service].keys.of("build");
+    let failed = || format!("{place}: cannot build the image of {service}");
+    let name = reference(project, service)?;
+    let written_name = image_name(project, service);
+    let Some(builder) = Builder::find()? else {
+        return without_builder(project, service, images).await.with_context(failed);
+    };
+    // A missing node shows before the build, which may take minutes.
+    let present = images.find(&name).await.with_context(failed)?;
+    let context = Path::new(&build.context);
+    ensure!(!context.is_absolute() || context.is_dir(), "{place}: there is no directory {}", build.context);
+    out::eprintln(format!("building {written_name} with {}", builder.name));
+    let id = builder.build(project, service, build).await.with_context(failed)?;
+    // Docker names the digest of the manifest if it keeps its images in containerd.
+    if let Some(image) = present.filter(|image| image.id.as_str() == id || image.digest.as_str() == id) {
+        out::eprintln(format!("image {written_name} unchanged"));
+        return Ok(Some(image));
+    }
+    let image = load(&builder, &written_name, &id, &name, images).await.with_context(failed)?;
+    out::eprintln(format!("image {written_name} loaded"));
+    Ok(Some(image))
+}
+
+/// Falls back on an image that the node has, or that a registry may have.
+async fn without_builder(project: &Project, service: &str, images: &dyn NodeImages) -> anyhow::Result<Option<Image>> {
+    let name = image_name(project, service);
+    let present = images.find(&reference(project, service)?).await.ok().flatten();
+    if present.is_none() && project.services[service].image.is_none() {
+        bail!(
+            "no builder is installed: install docker, podman or buildah (`sudo apt install buildah`, `sudo dnf install \
+             buildah`). Or build it on another machine, and run `steer image load --name {name} FILE`"
+        );
+    }
+    let place = project.services[service].keys.of("build");
+    let source = if present.is_some() { "that the node has" } else { "of its registry" };
+    out::eprintln(format!(
+        "Warning: {place}: {service} is not built, and runs the image {name} {source}: install docker, podman or buildah"
+    ));
+    Ok(present)
+}
+
+/// Pipes the result of a build into the store, so that it needs no space in between.
+async fn load(
+    builder: &Builder,
+    written_name: &str,
+    id: &str,
+    name: &ImageReference,
+    images: &dyn NodeImages,
+) -> anyhow::Result<Image> {
+    let spawned = builder.save_command(written_name, id).spawn();
+    let mut child = spawned.with_context(|| format!("cannot run {}", builder.name))?;
+    let archive = child.stdout.take().expect("the command has a pipe");
+    let loaded = images.load(Box::new(archive), name).await;
+    // The load verifies every digest, so its success is enough. It may close the pipe before the last padding.
+    let status = tokio::task::spawn_blocking(move || child.wait()).await??;
+    loaded.with_context(|| format!("cannot load the archive of {} ({status})", builder.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+    use std::path::PathBuf;
+    use steersman_compose::Input;
+
+    const PROJECT: &str = r#"
+services:
+  a: {build: {context: ., additional_contexts: {base: "service:z"}}, depends_on: [m]}
+  m: {image: "docker.io/library/app:latest", depends_on: [n]}
+  n: {build: ., image: app}
+  pulled: {build: ., image: other, pull_policy: always}
+  z: {build: .}
+"#;
+
+    #[test]
+    fn bases_are_built_first_and_serve_every_service_that_names_them() {
+        let files = BTreeMap::from([(PathBuf::from("/shop/compose.yaml"), Vec::from(PROJECT))]);
+        let project = steersman_compose::load(&Input::new("/shop"), &files).unwrap();
+        assert_eq!(build_order(&project), ["z", "n", "a"]);
+        let name = "docker.io/library/app:latest".into();
+        let image = Image { name, id: "i".into(), digest: "d".into(), size_bytes: 0, is_loaded: true };
+        assert_eq!(services_with(&project, &image), ["m", "n"]);
+    }
+}

@@ -1,0 +1,141 @@
+//! Patterns of paths, as in `.dockerignore`.
+
+use anyhow::anyhow;
+use regex::Regex;
+use std::path::Path;
+
+/// A list of patterns, of which the last that matches a path or one of its parents decides.
+#[derive(Debug, Default)]
+pub(super) struct Patterns(Vec<Pattern>);
+
+#[derive(Debug)]
+struct Pattern {
+    /// True if the pattern begins with `!`.
+    is_exception: bool,
+    /// The text before the first wildcard.
+    prefix: String,
+    regex: Regex,
+}
+
+impl Patterns {
+    /// Reads patterns, and skips empty lines and comments.
+    pub(super) fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Self> {
+        let mut patterns = Vec::new();
+        for line in lines {
+            let line = line.trim_start_matches('\u{feff}');
+            if line.starts_with('#') || line.trim().is_empty() {
+                continue;
+            }
+            let exception = line.trim().strip_prefix('!');
+            let glob = clean(exception.unwrap_or(line).trim());
+            let regex = Regex::new(&format!("(?s)^{}(?:/.*)?$", to_regex(&glob)));
+            patterns.push(Pattern {
+                is_exception: exception.is_some(),
+                prefix: glob.split(['*', '?', '[', '\\']).next().unwrap_or_default().to_owned(),
+                regex: regex.map_err(|_| anyhow!("the pattern {line:?} is malformed: write \\[ for a bracket"))?,
+            });
+        }
+        Ok(Patterns(patterns))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether the list selects a relative path.
+    pub(super) fn matches(&self, path: &Path) -> bool {
+        let path = path.to_string_lossy();
+        self.0.iter().rfind(|pattern| pattern.regex.is_match(&path)).is_some_and(|pattern| !pattern.is_exception)
+    }
+
+    /// Returns whether the list selects a directory with everything in it, so that the directory need not be read.
+    pub(super) fn matches_whole(&self, directory: &Path) -> bool {
+        let inside = format!("{}/", directory.display());
+        for pattern in self.0.iter().rev() {
+            if pattern.is_exception {
+                if pattern.prefix.starts_with(&inside) || inside.starts_with(&pattern.prefix) {
+                    return false;
+                }
+            } else if pattern.regex.is_match(inside.trim_end_matches('/')) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Removes `.`, `..` and the slashes at both ends.
+fn clean(glob: &str) -> String {
+    let mut parts = Vec::new();
+    for part in glob.split('/') {
+        match part {
+            "" | "." => {}
+            ".." if !parts.is_empty() => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    parts.join("/")
+}
+
+fn to_regex(glob: &str) -> String {
+    let mut regex = String::new();
+    let mut chars = glob.chars().peekable();
+    let mut is_in_class = false;
+    while let Some(char) = chars.next() {
+        match char {
+            '\\' => regex.push_str(&regex::escape(&chars.next().unwrap_or('\\').to_string())),
+            '[' if !is_in_class => {
+                is_in_class = true;
+                regex.push(char);
+            }
+            ']' if is_in_class => {
+                is_in_class = false;
+                regex.push(char);
+            }
+            '-' | '^' if is_in_class => regex.push(char),
+            '*' if !is_in_class && chars.peek() == Some(&'*') => {
+                chars.next();
+                regex.push_str(if chars.next_if_eq(&'/').is_some() { "(?:.*/)?" } else { ".*" });
+            }
+            '*' if !is_in_class => regex.push_str("[^/]*"),
+            '?' if !is_in_class => regex.push_str("[^/]"),
+            _ => regex.push_str(&regex::escape(&char.to_string())),
+        }
+    }
+    regex
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_as_in_dockerignore() {
+        for (lines, matching, other) in [
+            ("node_modules/", "node_modules/a/b.js", "src/node_modules"),
+            ("./dist", "dist", "distant"),
+            ("/*.log", "a.log", "logs/a.log"),
+            ("**/*.log", "a.log", "a.logs"),
+            ("a/**/z", "a/b/c/z", "a/bz"),
+            ("**.go", "cmd/main.go", "go"),
+            ("temp?", "temp1/x", "temp"),
+            ("*.py[c-o]", "a.pyc", "a.pyx"),
+            ("[^a]", "b", "a"),
+            (r"\[id\]/(a)+.tsx", "[id]/(a)+.tsx", "i/a.tsx"),
+            ("*.md\n!README*.md\nREADME-old.md", "README-old.md", "README.md"),
+            ("\u{feff}my files \r\n\r\n# a\r\n", "my files/a", "# a"),
+        ] {
+            let patterns = Patterns::new(lines.lines()).unwrap();
+            assert!(patterns.matches(Path::new(matching)), "{lines:?} and {matching}");
+            assert!(!patterns.matches(Path::new(other)), "{lines:?} and {other}");
+        }
+        assert!(Patterns::new(["a["]).unwrap_err().to_string().contains(r#""a[" is malformed"#));
+    }
+
+    #[test]
+    fn a_directory_is_skipped_unless_an_exception_may_be_in_it() {
+        let patterns = Patterns::new(["*", "!src/*.py", "!docs", "docs/old"]).unwrap();
+        let skipped = ["target", "src", "docs", "docs/old"].map(|dir| patterns.matches_whole(Path::new(dir)));
+        assert_eq!(skipped, [true, false, false, true]);
+    }
+}

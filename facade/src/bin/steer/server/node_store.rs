@@ -1,0 +1,68 @@
+//! The image store of a node on this machine, for `steer image` and for the builds of Compose files.
+
+use super::image_flags::ImageFlags;
+use anyhow::Context as _;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use steersman::domain::ImageReference;
+use steersman::domain::ports::{Image, ImageStore as _, PullRequest};
+use steersman::{ImageSettings, LocalImages};
+use steersman_cli::client::ClientFlags;
+use steersman_cli::commands::develop::{NodeImages, node_dir_of};
+use tokio::task::spawn_blocking;
+
+/// Opens the store of a data directory.
+///
+/// # Errors
+/// When its directory cannot be created.
+pub(crate) fn open(data_dir: &Path, settings: ImageSettings) -> anyhow::Result<LocalImages> {
+    let program = std::env::current_exe().context("cannot find the path of this program")?;
+    LocalImages::open(data_dir, settings, vec![program.into(), "__shim".into()])
+        .with_context(|| format!("cannot open the images of {}", data_dir.display()))
+}
+
+/// A store that is looked for at each use, since most commands build nothing and need no node.
+#[derive(Debug)]
+pub(crate) enum NodeStore {
+    /// That of the cluster which this process runs.
+    Own { data_dir: PathBuf, settings: Box<ImageSettings> },
+    /// That of the cluster which the flags select.
+    OfCluster(ClientFlags),
+}
+
+impl NodeStore {
+    fn open(&self) -> anyhow::Result<LocalImages> {
+        match self {
+            NodeStore::Own { data_dir, settings } => open(data_dir, ImageSettings::clone(settings)),
+            NodeStore::OfCluster(flags) => {
+                let data_dir = node_dir_of(flags)?;
+                open(&data_dir, ImageFlags::default().or_configured(&data_dir)?.settings()?)
+            }
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl NodeImages for NodeStore {
+    async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>> {
+        let store = self.open()?;
+        Ok(store.find(name).await?)
+    }
+
+    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image> {
+        let store = self.open()?;
+        let name = name.clone();
+        let mut loaded = spawn_blocking(move || store.load(archive, Some(&name))).await??;
+        loaded.pop().context("the archive has no image")
+    }
+
+    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> anyhow::Result<Image> {
+        let store = self.open()?;
+        if store.find(base).await?.is_none() {
+            store.pull(&PullRequest::new(base.clone()), &|_| {}).await?;
+        }
+        let base = base.clone();
+        let name = name.clone();
+        Ok(spawn_blocking(move || store.add_layer(&base, &layer, &name)).await??)
+    }
+}
