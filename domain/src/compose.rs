@@ -38,6 +38,10 @@ pub const RESTART: &str = "steersman.io/restart";
 /// are empty.
 pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 
+/// On a pod: `USER` or `USER:GROUP`, by names in the image or by numbers, in place of the image's user. `runAsUser` and
+/// `runAsGroup` take precedence.
+pub const USER: &str = "steersman.io/user";
+
 /// Returns the items of an annotation that is a list.
 pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
     let list = metadata.annotations.get(annotation).map_or("", Str::as_str);

@@ -281,6 +281,8 @@ pub struct StartOptions {
     pub ignores_image_groups: bool,
     /// The volumes that get the image's files at their mount path, while they are empty.
     pub filled_volumes: Vec<Str>,
+    /// `USER` or `USER:GROUP` in place of the user that the image names.
+    pub image_user: Option<Str>,
 }
 
 /// Options of a volume that [`VolumeContent`] does not contain. The default requests nothing.

@@ -48,7 +48,8 @@ pub(super) async fn prepare(
     let config = &contents.config;
     let layers = &contents.layers;
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
-    let account = accounts::account(config.user.as_deref().unwrap_or_default(), &spec.identity, &passwd, &groups);
+    let user = options.image_user.as_deref().or(config.user.as_deref());
+    let account = accounts::account(user.unwrap_or_default(), &spec.identity, &passwd, &groups);
     let mut account = account.map_err(|unknown| RuntimeError::Refused(unknown.to_string()))?;
     if options.ignores_image_groups {
         account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
