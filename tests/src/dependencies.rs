@@ -44,7 +44,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // It reads and translates Compose files without I/O; ADR 0052.
-    ("steersman-compose", &[]),
+    ("steersman-compose", &["steersman-domain"]),
     // It runs in the client and in the server; ADR 0042.
     ("steersman-diagnosis", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
     // Expressions in definitions and admission policies; ADR 0033.

@@ -28,4 +28,7 @@ mod translate;
 
 pub use input::{Files, Input};
 pub use load::{LoadError, default_files, is_compose, load};
-pub use translate::{Object, Options, Translation, image_name, object_name, pod_selector, translate};
+pub use translate::{
+    Object, Options, Problem, PublishedPort, Refusal, SERVICE_LABEL, Translation, image_name, object_name,
+    pod_selector, project_selector, translate,
+};

@@ -1,0 +1,188 @@
+//! The top-level `volumes`, `secrets` and `configs`.
+
+use super::report::Report;
+use super::{Object, names};
+use crate::Files;
+use crate::model::{FileMount, FileObject, Project, Service, Volume};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The request of every claim. Docker's volumes have no size, and local volumes do not enforce theirs.
+const CLAIM_SIZE: &str = "1Gi";
+/// The limit of the API for the data of a Secret or a ConfigMap.
+const MAX_FILE_BYTES: usize = 1 << 20;
+
+/// The storage behind a named volume.
+pub(super) enum Backing<'a> {
+    Claim(String),
+    HostPath(&'a str),
+    Nfs { server: &'a str, path: &'a str },
+    Memory,
+    Unsupported,
+}
+
+impl<'a> Backing<'a> {
+    /// Interprets the options of Docker's driver `local`, which are those of `mount`.
+    pub(super) fn of(key: &str, volume: &'a Volume) -> Self {
+        if volume.driver.as_deref().is_some_and(|driver| driver != "local") {
+            return Backing::Unsupported;
+        }
+        if volume.driver_opts.is_empty() {
+            return Backing::Claim(names::shared_name(key, &volume.name, &volume.keys));
+        }
+        let device = driver_option(volume, "device");
+        let mut options = mount_options(volume);
+        match driver_option(volume, "type") {
+            "tmpfs" => Backing::Memory,
+            "nfs" | "nfs4" => {
+                let address = options.find_map(|option| option.strip_prefix("addr="));
+                let (host, path) = device.rsplit_once(':').unwrap_or(("", device));
+                let server = address.unwrap_or(host);
+                if server.is_empty() { Backing::Unsupported } else { Backing::Nfs { server, path } }
+            }
+            _ if device.starts_with('/') && options.any(is_bind_option) => Backing::HostPath(device),
+            _ => Backing::Unsupported,
+        }
+    }
+}
+
+fn driver_option<'a>(volume: &'a Volume, name: &str) -> &'a str {
+    volume.driver_opts.get(name).map_or("", String::as_str)
+}
+
+pub(super) fn mount_options(volume: &Volume) -> impl Iterator<Item = &str> {
+    driver_option(volume, "o").split(',').map(str::trim).filter(|option| !option.is_empty())
+}
+
+fn is_bind_option(option: &str) -> bool {
+    matches!(option, "bind" | "rbind")
+}
+
+/// Returns the claims of the named volumes.
+pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
+    let mut claims = Vec::new();
+    for (key, volume) in &project.volumes {
+        let place = &volume.keys.place;
+        match Backing::of(key, volume) {
+            Backing::Claim(name) if volume.external => report.warn(
+                volume.keys.of("external"),
+                format!(
+                    "Docker's volumes are out of reach: create the claim {name} in the namespace, or remove `external`"
+                ),
+            ),
+            Backing::Claim(name) => {
+                let spec =
+                    json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}});
+                let mut claim = Object::new(place, "v1", "PersistentVolumeClaim", &name, json!({"spec": spec}));
+                claim.annotate(&volume.labels, volume.keys.of("labels"), report);
+                claims.push(claim);
+            }
+            Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => report_mount_options(volume, report),
+            Backing::Unsupported => report.refuse(
+                place,
+                format!(
+                    "the driver of the volume {key} is not supported, except for `local` with a bind mount of an \
+                     absolute path, NFS or tmpfs: remove `driver` and `driver_opts`, or mount the storage on the host \
+                     and name that directory"
+                ),
+            ),
+        }
+    }
+    claims
+}
+
+fn report_mount_options(volume: &Volume, report: &mut Report) {
+    for option in mount_options(volume) {
+        if !is_bind_option(option) && !matches!(option, "rw" | "ro") && !option.starts_with("addr=") {
+            report.warn(volume.keys.of("driver_opts"), format!("the mount option {option} has no effect: remove it"));
+        }
+    }
+}
+
+/// One of the two kinds of files that a project provides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FileKind {
+    Secret,
+    Config,
+}
+
+impl FileKind {
+    pub(super) const ALL: [FileKind; 2] = [FileKind::Secret, FileKind::Config];
+
+    pub(super) fn object_kind(self) -> &'static str {
+        match self {
+            FileKind::Secret => "Secret",
+            FileKind::Config => "ConfigMap",
+        }
+    }
+
+    pub(super) fn entries(self, project: &Project) -> &BTreeMap<String, FileObject> {
+        match self {
+            FileKind::Secret => &project.secrets,
+            FileKind::Config => &project.configs,
+        }
+    }
+
+    pub(super) fn mounts(self, service: &Service) -> &[FileMount] {
+        match self {
+            FileKind::Secret => &service.secrets,
+            FileKind::Config => &service.configs,
+        }
+    }
+
+    /// Returns the fields of an object that has one file.
+    fn fields(self, key: &str, content: &[u8]) -> Value {
+        match (self, std::str::from_utf8(content)) {
+            (FileKind::Secret, _) => json!({"data": {key: STANDARD.encode(content)}}),
+            (FileKind::Config, Ok(text)) => json!({"data": {key: text}}),
+            (FileKind::Config, Err(_)) => json!({"binaryData": {key: STANDARD.encode(content)}}),
+        }
+    }
+}
+
+/// Returns the Secrets and ConfigMaps that containers mount. The secrets of builds stay on this machine.
+pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Report) -> Vec<Object> {
+    let mut objects = Vec::new();
+    for kind in FileKind::ALL {
+        for (key, entry) in kind.entries(project) {
+            let mut mounts = project.services.values().flat_map(|service| kind.mounts(service));
+            if !mounts.any(|mount| mount.source == *key) {
+                continue;
+            }
+            let name = names::shared_name(key, &entry.name, &entry.keys);
+            if entry.external {
+                let kind = kind.object_kind();
+                let need = format!("create the {kind} {name} with the key {key} in the namespace, or name a `file`");
+                report
+                    .warn(entry.keys.of("external"), format!("Docker's secrets and configs are out of reach: {need}"));
+            } else if let Some(content) = content(entry, files, report) {
+                let mut object =
+                    Object::new(&entry.keys.place, "v1", kind.object_kind(), &name, kind.fields(key, &content));
+                object.annotate(&entry.labels, entry.keys.of("labels"), report);
+                objects.push(object);
+            }
+        }
+    }
+    objects
+}
+
+fn content(entry: &FileObject, files: &dyn Files, report: &mut Report) -> Option<Vec<u8>> {
+    let place = entry.keys.of("file");
+    let content = match &entry.file {
+        None => entry.content.clone().unwrap_or_default().into_bytes(),
+        Some(path) => match files.read(path) {
+            Ok(content) => content,
+            Err(error) => {
+                report.refuse(place, format!("cannot read {}: {error}: name a file that you may read", path.display()));
+                return None;
+            }
+        },
+    };
+    if content.len() > MAX_FILE_BYTES {
+        report.refuse(place, "a secret or config may have at most 1 MiB: list this file in `volumes` instead");
+        return None;
+    }
+    Some(content)
+}
