@@ -1,8 +1,9 @@
 //! The sources of `-f` for the commands that deploy: manifests, and the files of one Compose project.
 
 use crate::files::{self, Document};
+use crate::local::shell_quote;
 use crate::out;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io;
@@ -19,6 +20,14 @@ pub struct ComposeFlags {
     /// File with the variables of a Compose file; can be repeated. Default: `.env` beside that file
     #[arg(long = "env-file", value_name = "FILE", help_heading = "Compose")]
     pub env_files: Vec<PathBuf>,
+}
+
+impl ComposeFlags {
+    /// Refuses these flags, for a command line without a Compose file.
+    pub(crate) fn refuse(&self) -> anyhow::Result<()> {
+        ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: name one with -f");
+        Ok(())
+    }
 }
 
 /// The content of the sources of one command.
@@ -93,9 +102,10 @@ impl Sources {
         }
         if !project.files.is_empty() {
             sources.compose = Some(project.load(flags, namespace)?);
-        } else if *flags != ComposeFlags::default() {
-            bail!("--profile and --env-file apply only to Compose files: name one with -f");
-        } else if sources.manifests.is_empty() && !paths.is_empty() {
+            return Ok(sources);
+        }
+        flags.refuse()?;
+        if sources.manifests.is_empty() && !paths.is_empty() {
             return Err(files::no_objects(paths));
         }
         Ok(sources)
@@ -117,6 +127,14 @@ impl Compose {
     pub fn translate(&mut self) -> anyhow::Result<()> {
         self.translation = translate(&self.project, &self.options, &self.disk)?;
         Ok(())
+    }
+
+    /// Tells the user of a cluster that already runs how its node gets the devices of the services.
+    pub(crate) fn note_devices(&self) {
+        if !self.translation.devices.is_empty() {
+            let setting = shell_quote(&self.translation.devices.join(","));
+            out::eprintln(format!("note: the node has to offer the devices: start it with --devices {setting}"));
+        }
     }
 
     /// Returns the objects in the order in which they are to be applied.
@@ -193,5 +211,57 @@ impl ProjectSources {
             out::eprintln(format!("Warning: {warning}"));
         }
         Ok(Compose { project, options, translation, disk: self.disk })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANIFEST: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: extra}\n";
+
+    fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().expect("a folder");
+        for (name, text) in files {
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        dir
+    }
+
+    fn read(dir: &Path, names: &[&str]) -> Sources {
+        let paths: Vec<PathBuf> = names.iter().map(|name| dir.join(name)).collect();
+        Sources::read(&paths, false, &ComposeFlags::default(), None).expect("valid")
+    }
+
+    fn image(sources: &Sources) -> Option<&str> {
+        sources.compose.as_ref()?.project.services["web"].image.as_deref()
+    }
+
+    #[test]
+    fn a_directory_is_its_project_with_the_override_and_a_file_only_itself() {
+        let dir = folder(&[
+            ("docker-compose.yml", "\u{feff}name: shop\r\nservices:\r\n  web: {image: one}"),
+            ("docker-compose.override.yml", "services: {web: {image: two}}"),
+            ("my prod.yml", "services: {web: {image: three}}"),
+            ("package.json", "{\"name\": \"shop\"}"),
+            ("extra.yaml", MANIFEST),
+        ]);
+        let whole = read(dir.path(), &["."]);
+        assert_eq!((image(&whole), whole.manifests.len()), (Some("two"), 0));
+        assert_eq!(files::manifests_in(dir.path()), [dir.path().join("extra.yaml")]);
+        assert_eq!(image(&read(dir.path(), &["docker-compose.yml"])), Some("one"));
+        let mixed = read(dir.path(), &["docker-compose.yml", "extra.yaml", "my prod.yml"]);
+        assert_eq!((image(&mixed), mixed.manifests.len()), (Some("three"), 1));
+    }
+
+    #[test]
+    fn manifests_in_a_file_with_the_name_of_a_compose_file_stay_manifests() {
+        let dir = folder(&[("compose.yaml", MANIFEST)]);
+        let sources = read(dir.path(), &["."]);
+        assert!(sources.compose.is_none() && sources.manifests.len() == 1);
+
+        let flags = ComposeFlags { profiles: vec!["debug".to_owned()], ..ComposeFlags::default() };
+        let error = Sources::read(&[dir.path().to_owned()], false, &flags, None).expect_err("no effect");
+        assert!(error.to_string().contains("only to Compose files"), "{error}");
     }
 }

@@ -113,6 +113,9 @@ impl Validate {
 pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     let requested = apply.target.namespace.as_deref();
     let mut sources = Sources::read(&apply.files.files, apply.files.recursive, &apply.compose, requested)?;
+    if let Some(compose) = &sources.compose {
+        compose.note_devices();
+    }
     let api = Arc::new(Api::new(&apply.target.client)?);
     let watcher = if apply.how.dry_run {
         develop::find_images(&mut sources, images).await;

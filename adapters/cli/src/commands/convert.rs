@@ -102,3 +102,32 @@ impl Serialize for Ordered<'_> {
 fn rank(key: &str) -> usize {
     FIRST_KEYS.iter().position(|first| *first == key).unwrap_or(FIRST_KEYS.len())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manifests_are_in_a_readable_order_and_keep_their_values() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let text = r#"services:
+  web:
+    image: web:1
+    restart: "no"
+    command: [sh, -c, "echo one\n  echo 'two' # three\n"]
+    environment: {A: "yes", B: "010", C: "1e3", D: "", E: "null", F: "\e[31m", G: " x: y "}
+"#;
+        std::fs::write(dir.path().join("compose.yaml"), text).expect("written");
+        let sources = Sources::read(&[dir.path().to_owned()], false, &ComposeFlags::default(), Some("shop"));
+        let objects = sources.expect("valid").compose.expect("a project").translation.objects;
+
+        let printed = manifests(&objects).expect("printed");
+        assert!(
+            printed.starts_with("# compose.yaml:2\napiVersion: v1\nkind: Service\nmetadata:\n  name: web\n"),
+            "{printed}"
+        );
+        assert!(printed.find("image:") < printed.find("args:") && !printed.contains('\x1b'), "{printed}");
+        let read = steersman_kubernetes::yaml_documents(&printed).expect("YAML");
+        assert_eq!(read, objects.into_iter().map(|object| object.manifest).collect::<Vec<_>>());
+    }
+}

@@ -3,6 +3,8 @@
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, has_status};
 use crate::commands::get::Select;
+use crate::local::shell_quote;
+use crate::sources::{ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
@@ -16,7 +18,8 @@ pub struct Delete {
     /// TYPE NAME…, TYPE/NAME…, or TYPE with a selector or --all
     #[arg(value_name = "RESOURCE", conflicts_with = "files")]
     what: Vec<String>,
-    /// Delete the objects in a manifest file, directory, or `-` for standard input; can be repeated
+    /// Delete the objects in a manifest or Compose file, directory, or `-` for standard input; can be repeated. The
+    /// volumes of a Compose file stay
     #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
     /// Include subdirectories
@@ -31,6 +34,8 @@ pub struct Delete {
     all: bool,
     #[command(flatten)]
     how: DeleteFlags,
+    #[command(flatten)]
+    compose: ComposeFlags,
 }
 
 impl Delete {
@@ -96,14 +101,14 @@ impl DeleteFlags {
 }
 
 /// An object to delete.
-struct ToDelete {
-    resource: Resource,
-    namespace: Option<String>,
-    name: String,
+pub(super) struct ToDelete {
+    pub(super) resource: Resource,
+    pub(super) namespace: Option<String>,
+    pub(super) name: String,
 }
 
 impl ToDelete {
-    fn path(&self) -> String {
+    pub(super) fn path(&self) -> String {
         self.resource.path(self.namespace.as_deref(), Some(&self.name))
     }
 }
@@ -168,6 +173,7 @@ fn uid(response: &Value) -> Option<String> {
 }
 
 async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+    delete.compose.refuse()?;
     let targets = client::resolve(&delete.what, discovery)?;
     let scope = delete.scope.scope(&api.namespace);
     let selects = delete.selects();
@@ -200,9 +206,25 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
     Ok(to_delete)
 }
 
+/// Reads the objects of the files. As with `docker compose down`, the volumes of a project stay.
+fn documents(delete: &Delete) -> anyhow::Result<Vec<files::Document>> {
+    let namespace = delete.scope.target.namespace.as_deref();
+    let mut sources = Sources::read(&delete.files, delete.recursive, &delete.compose, namespace)?;
+    if let Some(compose) = &mut sources.compose {
+        let translation = &mut compose.translation;
+        if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
+            let selector = steersman_compose::project_selector(&compose.project);
+            let command = format!("steer delete pvc -l {selector} -n {}", shell_quote(&translation.namespace));
+            out::eprintln(format!("note: the volumes stay: `{command}` deletes their files"));
+        }
+        translation.objects.retain(|object| !matches!(object.kind(), "Namespace" | "PersistentVolumeClaim"));
+    }
+    Ok(sources.documents())
+}
+
 fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let mut to_delete = Vec::new();
-    let mut documents = files::read(&delete.files, delete.recursive)?;
+    let mut documents = documents(delete)?;
     // A definition takes its objects with it, so it goes last.
     documents.sort_by_key(files::is_definition);
     for document in documents {
@@ -223,7 +245,7 @@ fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow:
 }
 
 /// Waits until the object is gone, or another object has its name.
-async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
+pub(super) async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
     loop {
         let Some(object) = api.find(ApiRequest::get(to_delete.path())).await? else { return Ok(()) };
         if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {

@@ -6,6 +6,7 @@ mod background;
 mod backups;
 mod claims;
 mod clocks;
+mod compose;
 mod credentials;
 mod dns;
 mod durability;

@@ -320,6 +320,10 @@ async fn apply_and_follow(
     let mut only = None;
     let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
     if !options.files.is_empty() {
+        if let Some(compose) = &mut sources.compose {
+            // The node may not have reported its status yet, by which an apply would find it.
+            compose.options.node = cluster.local_nodes().next().map(str::to_owned);
+        }
         let applied = ignore_closed_output(apply::apply_sources(&api, sources, None, apply_options).await);
         if let Err(error) = applied {
             if options.strict {

@@ -1,0 +1,166 @@
+//! The commands for Compose files, on a simulated node: no image is needed to see which objects and pods change.
+
+use super::TIMEOUT;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use steersman_tests::process;
+use steersman_tests::steer::binary;
+use steersman_tests::wait::until;
+
+const SHOP: &str = "name: shop
+services:
+  web:
+    image: web:1
+    environment: {GREETING: '${GREETING:-hello}'}
+    mem_limit: 64m
+    networks: [front, back]
+    x-steersman: {host: shop.localhost, port: 8000}
+  db:
+    image: db:1
+    hostname: db
+    volumes: ['data:/data']
+    secrets: [db_password]
+    networks: [back]
+  migrate:
+    image: web:1
+    deploy: {mode: replicated-job}
+    networks: [back]
+  debug:
+    image: tools:1
+    profiles: [debug]
+    networks: [back]
+networks: {front: {}, back: {internal: true}}
+volumes: {data: {}}
+secrets: {db_password: {file: password.txt}}
+";
+
+/// A user in a folder with a Compose file. Whatever still runs in that user's home at the end is killed.
+struct User(tempfile::TempDir);
+
+impl User {
+    fn new(compose: &str) -> Self {
+        let user = User(tempfile::tempdir().expect("a folder"));
+        std::fs::create_dir(user.folder()).expect("created");
+        user.write("compose.yaml", compose);
+        user.write("password.txt", "secret");
+        user
+    }
+
+    fn home(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.home().join("my shop")
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.folder().join(name), text).expect("written");
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = Command::new(binary());
+        command.args(line.split(' ')).current_dir(self.folder()).stdin(Stdio::null());
+        command.env_clear().env("HOME", self.home()).env("PATH", std::env::var_os("PATH").expect("set"));
+        command.output().expect("steer starts")
+    }
+
+    /// Returns the standard output, and then the standard error, of a command that has to succeed.
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "steer {line}: {text}");
+        text
+    }
+
+    /// Returns the lines of an apply for the objects that it has changed.
+    #[track_caller]
+    fn changes(&self, line: &str) -> Vec<String> {
+        let is_change = |line: &&str| [" created", " configured", " deleted"].iter().any(|end| line.ends_with(end));
+        self.ok(line).lines().filter(is_change).map(str::to_owned).collect()
+    }
+
+    #[track_caller]
+    fn up(&self, flags: &str) -> String {
+        self.ok(&format!("up {flags} --listen 127.0.0.1:0 --nodes 0 --simulated-nodes 1 --default-runtime simulated"))
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        process::kill_all_using(self.home());
+    }
+}
+
+#[test]
+fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
+    let user = User::new(SHOP);
+    user.up("--detach --no-compose");
+    let created = user.changes("apply -f . --profile debug");
+    for object in ["namespace/shop", "statefulset.apps/db", "deployment.apps/debug", "ingress.networking.k8s.io/web"] {
+        assert!(created.contains(&format!("{object} created")), "{object}: {created:?}");
+    }
+    assert_eq!(user.changes("apply -f compose.yaml"), [""; 0], "an inactive service stays");
+
+    user.write("converted.txt", &String::from_utf8(user.run("convert").stdout).expect("UTF-8"));
+    assert_eq!(user.changes("apply -f converted.txt"), [""; 0], "the manifests are those of the apply");
+
+    user.write(".env", "GREETING=hi\r\n");
+    assert_eq!(user.changes("apply -f ."), ["deployment.apps/web configured"]);
+
+    user.write("compose.yaml", &SHOP.replace("web:1", "web:2"));
+    let replaced = ["job.batch/migrate deleted", "job.batch/migrate created", "deployment.apps/web configured"];
+    assert_eq!(user.changes("apply -f ."), replaced);
+
+    let pods = || user.ok("get pods -n shop");
+    until(TIMEOUT, "the database has a pod", || pods().contains("db-0"), pods);
+    user.write("compose.yaml", &SHOP.replace("web:1", "web:2").replace("  db:\n", "  store:\n"));
+    let renamed = user.changes("apply -f .");
+    assert_eq!(renamed[0], "statefulset.apps/db deleted", "before its successor gets the volume");
+    assert!(renamed.contains(&"statefulset.apps/store created".to_owned()), "{renamed:?}");
+    assert!(renamed.contains(&"service/db deleted".to_owned()) && !pods().contains("db-0"), "{renamed:?}");
+
+    user.write("compose.yaml", "name: shop\nservices:\n  web: {image: 'web:2'}\n");
+    let output = user.ok("apply -f .");
+    assert!(
+        output.contains("secret/db-password deleted") && output.contains("deployment.apps/debug deleted"),
+        "{output}"
+    );
+    assert!(output.contains("`steer delete pvc data -n shop`"), "{output}");
+    user.ok("delete -f .");
+    let left = user.ok("get deployments,statefulsets,jobs,services,networkpolicies,ingresses,pvc -n shop -o name");
+    assert_eq!(left, "persistentvolumeclaim/data\n");
+    user.ok("down");
+}
+
+#[test]
+fn up_applies_the_compose_file_of_its_folder_and_a_restart_does_not() {
+    let user = User::new("services:\n  db: {image: 'postgres:15'}\n");
+    let output = user.up("--detach --wait");
+    assert!(output.contains("deployment.apps/db created") && output.contains("steer get pods -n my"), "{output}");
+
+    user.write("compose.yaml", "services:\n  cache: {image: 'redis:7'}\n");
+    let output = user.ok("restart");
+    assert!(!output.contains("Compose") && output.contains("next: steer apply -f FILE"), "{output}");
+    user.ok("down");
+}
+
+#[test]
+fn a_file_that_cannot_run_starts_nothing_and_names_every_line() {
+    let user = User::new(
+        "services:
+  proxy:
+    image: traefik
+    volumes: ['/var/run/docker.sock:/var/run/docker.sock']
+    group_add: [docker]
+",
+    );
+    for line in ["up --listen 127.0.0.1:0", "apply -f .", "convert"] {
+        let output = user.run(line);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {stderr}");
+        assert!(stderr.contains("error: compose.yaml:4: ") && stderr.contains("error: compose.yaml:5: "), "{stderr}");
+    }
+    assert!(!user.home().join(".local/state/steersman").exists());
+}
