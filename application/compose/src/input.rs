@@ -13,8 +13,6 @@ pub struct Input {
     /// The Compose files, of which later ones override earlier ones. The directory of the first is that of the project.
     /// If empty: those of `COMPOSE_FILE`, or else the [`default_files`](crate::default_files) of `directory`.
     pub files: Vec<PathBuf>,
-    /// The name of the project. Without it: `COMPOSE_PROJECT_NAME`, the key `name`, or the name of the directory.
-    pub name: Option<String>,
     /// The active profiles, or `*` for all. If empty: those of `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
     /// The files with variables for interpolation. If empty: `.env`, if it exists.
@@ -38,6 +36,15 @@ pub trait Files {
     /// # Errors
     /// Those of [`std::fs::read`]. An optional file is skipped after `NotFound` or `IsADirectory`.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
+    /// Returns the content of a Compose file or of a file of variables. The default knows only UTF-8.
+    ///
+    /// # Errors
+    /// Those of [`read`](Self::read), and `InvalidData` for an unknown encoding.
+    fn read_text(&self, path: &Path) -> io::Result<String> {
+        String::from_utf8(self.read(path)?)
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8: save it as UTF-8"))
+    }
 }
 
 /// Files in memory, by their absolute paths.

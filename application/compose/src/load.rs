@@ -1,7 +1,83 @@
-//! The steps from files to a project. Their bodies follow; these are the signatures:
+//! The steps from the files of a project to its model.
 //!
-//! - `pub fn load(input: &Input, files: &dyn Files) -> Result<Project, LoadError>`
-//! - `pub fn default_files(directory: &Path, files: &dyn Files) -> Vec<PathBuf>`: the Compose file of this directory (not
-//!   of its parents) and its override file, or nothing.
-//! - `pub fn is_compose(content: &[u8]) -> bool`: whether a file is a Compose file and not a manifest.
-//! - `LoadError` is a `thiserror` enum whose text has file, line and remedy.
+//! 1. `discover` finds the Compose files, the variables and the name.
+//! 2. `yaml` parses each document to a tree in which every node knows its file and line.
+//! 3. `interpolate` replaces variables, and `expand` writes short forms and relative paths in full.
+//! 4. `combine` follows `include` and `extends`, and lays the documents over each other by `merge`.
+//! 5. `decode` turns the tree into structs, and refuses unknown keys.
+//! 6. `resolve` selects the services by profile and adds what they imply, and `check` tests their references.
+
+mod check;
+mod combine;
+mod decode;
+mod discover;
+mod dotenv;
+mod error;
+mod expand;
+mod fields;
+mod interpolate;
+mod merge;
+mod node;
+mod reader;
+mod resolve;
+mod scalars;
+mod short_forms;
+#[cfg(test)]
+mod tests;
+mod words;
+mod yaml;
+
+use crate::input::{Files, Input};
+use crate::model::{Project, Warning};
+pub use discover::{default_files, is_compose};
+pub use error::LoadError;
+use reader::Reader;
+use std::collections::BTreeSet;
+
+/// Reads the Compose files of a project, and resolves them as `docker compose config` does.
+///
+/// # Errors
+/// For the first file that cannot be read, and the first key or value that is not valid.
+pub fn load(input: &Input, files: &dyn Files) -> Result<Project, LoadError> {
+    let mut reader = Reader::new(files, &input.directory);
+    match load_with(input, &mut reader) {
+        Ok(project) => Ok(Project { files: reader.paths, warnings: without_repeats(reader.warnings), ..project }),
+        Err(error) => Err(blame_unset_variable(error, reader.warnings)),
+    }
+}
+
+fn load_with(input: &Input, reader: &mut Reader<'_>) -> Result<Project, LoadError> {
+    let found = discover::discover(input, reader)?;
+    let tree = combine::combine(found.documents, &found.scope, reader, &[])?;
+    let draft = decode::project(&tree)?;
+    let mut project = resolve::active_services(draft, &found.profiles, &found.scope.variables, reader)?;
+    project.name = found.name;
+    project.directory = found.scope.directory;
+    check::services(&project)?;
+    resolve::shared_entries(&mut project)?;
+    Ok(project)
+}
+
+/// Keeps one warning for each unset variable, and one of each other warning.
+fn without_repeats(mut warnings: Vec<Warning>) -> Vec<Warning> {
+    let mut seen = BTreeSet::new();
+    warnings.retain(|warning| match warning {
+        Warning::UnsetVariable { name, .. } => seen.insert(name.clone()),
+        other => seen.insert(other.to_string()),
+    });
+    warnings
+}
+
+/// Names the variable that is missing in an invalid value. `${DATA}:/data` is refused as `:/data`, which alone does not
+/// show the remedy.
+fn blame_unset_variable(error: LoadError, warnings: Vec<Warning>) -> LoadError {
+    let (LoadError::Invalid { place: at, .. } | LoadError::NoImage { place: at, .. }) = &error else { return error };
+    for warning in warnings {
+        if let Warning::UnsetVariable { place, name } = warning
+            && place == *at
+        {
+            return LoadError::RequiredVariable { place, name, reason: None };
+        }
+    }
+    error
+}

@@ -46,6 +46,8 @@ pub enum Warning {
     UnsetVariable { place: Place, name: String },
     #[error("{ignored} is not read, since there is also {used}: remove one, or name the file with -f")]
     SeveralFiles { used: String, ignored: String },
+    #[error("{place}: no shell runs this command, so it ends before {operator:?}, as in Docker: write sh -c \"...\"")]
+    ShellOperator { place: Place, operator: char },
 }
 
 /// An entry of the top-level `networks`.

@@ -65,8 +65,8 @@ pub struct Service {
     pub configs: Vec<FileMount>,
     pub devices: Vec<Device>,
 
-    /// Includes the services of `links`, `volumes_from` and `service:NAME`. Optional dependencies that are not active are
-    /// left out.
+    /// Includes the services of `links`, `volumes_from` and `service:NAME`. Optional dependencies that are not active
+    /// are left out.
     pub depends_on: BTreeMap<String, Dependency>,
     pub healthcheck: Option<Healthcheck>,
     pub restart: Option<Restart>,

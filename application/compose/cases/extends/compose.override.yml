@@ -1,0 +1,5 @@
+services:
+  late:
+    extends:
+      file: common/deeper/root.yaml
+      service: root

@@ -1,0 +1,7 @@
+include:
+  - ../cache.yaml
+
+services:
+  mail:
+    image: shop/mail
+    volumes: ["./spool:/spool"]

@@ -1,0 +1,3 @@
+services:
+  mail:
+    hostname: ${MAIL_HOST}

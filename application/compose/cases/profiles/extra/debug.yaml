@@ -1,0 +1,3 @@
+services:
+  web:
+    volumes: ["./src:/src"]

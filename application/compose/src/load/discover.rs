@@ -1,0 +1,166 @@
+//! Finds the files, the variables, the name and the profiles of a project.
+
+use super::error::LoadError;
+use super::expand::Scope;
+use super::interpolate::{self, Variables};
+use super::node::Node;
+use super::reader::{Reader, Source, directory_of, join};
+use super::yaml;
+use crate::input::{Files, Input};
+use crate::model::{Place, Warning};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The names of a Compose file, in Docker's order of preference.
+const FILE_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_NAMES: [&str; 4] =
+    ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
+
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+
+/// The start of a project.
+pub(crate) struct Found {
+    /// At least one.
+    pub(crate) documents: Vec<Node>,
+    pub(crate) scope: Scope,
+    pub(crate) name: String,
+    pub(crate) profiles: Vec<String>,
+}
+
+/// Returns the Compose file of a directory and its override file, as far as they exist. Unlike Docker, this does not
+/// look in the parents of the directory.
+#[must_use]
+pub fn default_files(directory: &Path, files: &dyn Files) -> Vec<PathBuf> {
+    candidates(directory, files).into_iter().filter_map(|group| group.into_iter().next()).collect()
+}
+
+/// Returns whether the content of a file is a Compose file, possibly a faulty one, and not a manifest.
+#[must_use]
+pub fn is_compose(content: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(content);
+    let text = text.trim_start_matches('\u{feff}');
+    if text.lines().any(|line| line.starts_with("apiVersion:") || line.starts_with("kind:")) {
+        return false;
+    }
+    if text.lines().any(|line| line.starts_with("services:") || line.starts_with("include:")) {
+        return true;
+    }
+    // The keys of JSON, and of a file that is indented as a whole, do not begin their lines.
+    let documents = yaml::documents(text, &Arc::from("")).unwrap_or_default();
+    documents.first().is_some_and(|document| document.get("services").is_some() && document.get("kind").is_none())
+}
+
+pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, LoadError> {
+    let mut paths: Vec<PathBuf> = input.files.iter().map(|file| join(&input.directory, file)).collect();
+    let directory = paths.first().map_or_else(|| input.directory.clone(), |first| directory_of(first));
+    let mut variables = variables_in(&directory, input, &input.environment, reader)?;
+    if paths.is_empty() {
+        paths = unnamed_files(input, &variables, reader);
+    }
+    let Some(first) = paths.first().cloned() else {
+        return Err(LoadError::NoFile { directory: directory.display().to_string() });
+    };
+    // `COMPOSE_FILE` may lead to another directory, whose `.env` then adds its variables.
+    let project_directory = directory_of(&first);
+    if project_directory != directory {
+        variables = variables_in(&project_directory, input, &variables, reader)?;
+    }
+
+    let sources: Vec<Source> = paths.into_iter().map(Source::required).collect();
+    let documents = reader.documents(&sources)?;
+    if documents.is_empty() {
+        return Err(LoadError::NoServices { place: Place { file: reader.show(&first), line: 1 } });
+    }
+    let name = project_name(&documents, &project_directory, &variables)?;
+    variables.insert(PROJECT_NAME.to_owned(), name.clone());
+    let profiles = match variables.get("COMPOSE_PROFILES") {
+        Some(list) if input.profiles.is_empty() => list.split(',').map(|name| name.trim().to_owned()).collect(),
+        _ => input.profiles.clone(),
+    };
+    Ok(Found { documents, scope: Scope { directory: project_directory, variables }, name, profiles })
+}
+
+/// Returns the outer variables, and those that only the command's files of variables or the directory's `.env` have.
+fn variables_in(
+    directory: &Path,
+    input: &Input,
+    outer: &Variables,
+    reader: &mut Reader<'_>,
+) -> Result<Variables, LoadError> {
+    let mut sources: Vec<Source> =
+        input.env_files.iter().map(|file| Source::required(join(&input.directory, file))).collect();
+    if sources.is_empty() {
+        sources.push(Source::dot_env(directory));
+    }
+    let mut variables = reader.variables(&sources, outer)?;
+    variables.extend(outer.clone());
+    Ok(variables)
+}
+
+/// Returns the Compose files of a command that names none.
+fn unnamed_files(input: &Input, variables: &Variables, reader: &mut Reader<'_>) -> Vec<PathBuf> {
+    if let Some(list) = non_empty(variables, "COMPOSE_FILE") {
+        let separator = non_empty(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+        return list.split(separator).map(|file| join(&input.directory, file)).collect();
+    }
+    let mut paths = Vec::new();
+    for group in candidates(&input.directory, reader.files) {
+        let Some((used, others)) = group.split_first() else { continue };
+        for ignored in others {
+            let used = reader.show(used).to_string();
+            let ignored = reader.show(ignored).to_string();
+            reader.warnings.push(Warning::SeveralFiles { used, ignored });
+        }
+        paths.push(used.clone());
+    }
+    paths
+}
+
+/// Returns the files with the names of a Compose file, and if there is one, the files with the names of an override.
+fn candidates(directory: &Path, files: &dyn Files) -> Vec<Vec<PathBuf>> {
+    // Only a readable file counts, since every name gives an error in a directory that the user may not enter.
+    let mut main = FILE_NAMES.map(|name| directory.join(name)).to_vec();
+    main.retain(|path| files.read(path).is_ok());
+    if main.is_empty() {
+        return Vec::new();
+    }
+    let mut overrides = OVERRIDE_NAMES.map(|name| directory.join(name)).to_vec();
+    overrides.retain(|path| !files.read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound));
+    vec![main, overrides]
+}
+
+/// Returns the name that `COMPOSE_PROJECT_NAME` gives, or else the last key `name`, or else the directory.
+fn project_name(documents: &[Node], directory: &Path, variables: &Variables) -> Result<String, LoadError> {
+    if let Some(name) = non_empty(variables, PROJECT_NAME) {
+        if normalized(name) != name {
+            return Err(LoadError::ProjectName { name: name.to_owned() });
+        }
+        return Ok(name.to_owned());
+    }
+    if let Some(mut node) = documents.iter().rev().find_map(|document| document.get("name")).cloned() {
+        // The warnings come when the whole document is interpolated.
+        interpolate::tree(&mut node, variables, &mut Vec::new())?;
+        let name = normalized(node.as_text().unwrap_or_default());
+        if !name.is_empty() {
+            return Ok(name);
+        }
+    }
+    let folder = directory.file_name().unwrap_or_default().to_string_lossy();
+    let name = normalized(&folder);
+    if name.is_empty() {
+        return Err(LoadError::ProjectName { name: folder.into_owned() });
+    }
+    Ok(name)
+}
+
+/// Returns a name in lower case, without the characters that the name of a project cannot have.
+fn normalized(name: &str) -> String {
+    let mut name = name.to_lowercase();
+    name.retain(|character| character.is_ascii_alphanumeric() || character == '-' || character == '_');
+    name.trim_start_matches(['-', '_']).to_owned()
+}
+
+fn non_empty<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
+    variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}

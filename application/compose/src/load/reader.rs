@@ -1,0 +1,115 @@
+//! Reads files for all steps, and collects their paths and the warnings.
+
+use super::dotenv::{EnvText, Format};
+use super::error::{LoadError, printable};
+use super::interpolate::Variables;
+use super::node::Node;
+use super::yaml;
+use crate::input::Files;
+use crate::model::{Place, Warning};
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+/// A file to read.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) path: PathBuf,
+    /// The line that names the file, unless the command does.
+    pub(crate) named_at: Option<Place>,
+    pub(crate) required: bool,
+    /// The format, if it is a file of variables.
+    pub(crate) format: Format,
+}
+
+impl Source {
+    pub(crate) fn required(path: PathBuf) -> Self {
+        Self { path, named_at: None, required: true, format: Format::Compose }
+    }
+
+    /// Returns the `.env` of a directory, which need not exist.
+    pub(crate) fn dot_env(directory: &Path) -> Self {
+        Self { required: false, ..Self::required(directory.join(".env")) }
+    }
+}
+
+pub(crate) struct Reader<'a> {
+    pub(crate) files: &'a dyn Files,
+    working_directory: &'a Path,
+    /// The files that were read.
+    pub(crate) paths: Vec<PathBuf>,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(files: &'a dyn Files, working_directory: &'a Path) -> Self {
+        Self { files, working_directory, paths: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// Returns a path as messages show it.
+    pub(crate) fn show(&self, path: &Path) -> Arc<str> {
+        let path = path.strip_prefix(self.working_directory).unwrap_or(path);
+        Arc::from(printable(&path.to_string_lossy()))
+    }
+
+    /// Returns the documents of Compose files, in their order.
+    pub(crate) fn documents(&mut self, sources: &[Source]) -> Result<Vec<Node>, LoadError> {
+        let mut documents = Vec::new();
+        for source in sources {
+            let text = self.text(source)?;
+            documents.extend(yaml::documents(&text, &self.show(&source.path))?);
+        }
+        Ok(documents)
+    }
+
+    /// Returns the variables of files, of which later ones win. References within the files look in `outer` first.
+    pub(crate) fn variables(&mut self, sources: &[Source], outer: &Variables) -> Result<Variables, LoadError> {
+        let mut found = Variables::new();
+        for source in sources {
+            let file = EnvText { text: self.text(source)?, file: self.show(&source.path), format: source.format };
+            file.add_to(&mut found, outer, &mut self.warnings)?;
+        }
+        Ok(found)
+    }
+
+    /// Returns a file without a byte order mark and with plain line feeds. A missing optional file is empty.
+    fn text(&mut self, source: &Source) -> Result<String, LoadError> {
+        let error = match self.files.read_text(&source.path) {
+            Ok(text) => {
+                if !self.paths.contains(&source.path) {
+                    self.paths.push(source.path.clone());
+                }
+                return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"));
+            }
+            Err(error) => error,
+        };
+        // Python's virtual environments are often directories with the name `.env`.
+        if !source.required && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) {
+            return Ok(String::new());
+        }
+        let file = self.show(&source.path);
+        Err(match source.named_at.clone() {
+            Some(place) => LoadError::UnreadableReference { place, file, error },
+            None => LoadError::Unreadable { file, error },
+        })
+    }
+}
+
+/// Returns a path from an absolute directory, without `.` and `..`. Like Docker, this follows no symbolic links.
+pub(crate) fn join(directory: &Path, path: impl AsRef<Path>) -> PathBuf {
+    let whole = directory.join(path);
+    let mut clean = PathBuf::new();
+    for component in whole.components() {
+        if component == Component::ParentDir {
+            clean.pop();
+        } else {
+            clean.push(component);
+        }
+    }
+    clean
+}
+
+/// Returns the directory of a file.
+pub(crate) fn directory_of(path: &Path) -> PathBuf {
+    path.parent().unwrap_or(path).to_path_buf()
+}
