@@ -61,6 +61,11 @@ impl Files for Disk {
             None => files::read_limited(std::fs::File::open(path)?),
         }
     }
+
+    fn read_text(&self, path: &Path) -> io::Result<String> {
+        let decoded = files::decode_text(self.read(path)?);
+        decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
+    }
 }
 
 /// Returns the Compose file of a directory and its override file, or nothing.
