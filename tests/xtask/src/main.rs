@@ -11,6 +11,7 @@ mod bench;
 mod binaries;
 mod clients;
 mod compare;
+mod compose_config;
 mod conda;
 mod conformance;
 mod controller_runtime;
@@ -79,6 +80,7 @@ usage: cargo xtask TASK
   compare [--kubernetes-version VERSION] [openapi] [FILE...]
                     send the same requests to steer and to a real kube-apiserver, and list by field where the responses and
                     the OpenAPI schemas differ
+  compose-config    record the output of `docker-compose config` for our Compose files, and compare our model with it
   bench [--steer FILE] [PART...]
                     measure the `dist` build beside Kubernetes, and write the tables of docs/benchmarks.md
   backups [--megabytes N] [--steer FILE]
@@ -134,6 +136,7 @@ fn main() -> ExitCode {
         ["controller-runtime", packages @ ..] => controller_runtime::controller_runtime(packages),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", options @ ..] => compare::compare(options),
+        ["compose-config"] => compose_config::compose_config(),
         ["bench", options @ ..] => bench::bench(options),
         ["backups", options @ ..] => backups::backups(options),
         ["s3"] => s3::s3(),
