@@ -98,7 +98,7 @@ impl Sources {
                 continue;
             }
             for (origin, text) in files::texts(std::slice::from_ref(path), recursive, files::ENDINGS)? {
-                if !path.is_dir() && steersman_compose::is_compose(text.as_bytes()) {
+                if !path.is_dir() && project.takes(&text) {
                     project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
                 } else {
                     sources.manifests.extend(files::parse(&origin, &text)?);
@@ -184,6 +184,12 @@ impl ProjectSources {
         true
     }
 
+    /// Returns whether a file belongs to the project. An override needs no `services`, by which the first file is known.
+    fn takes(&self, text: &str) -> bool {
+        steersman_compose::is_compose(text.as_bytes())
+            || (!self.files.is_empty() && !files::is_manifest(text.as_bytes().to_vec()))
+    }
+
     fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
         let path = std::path::absolute(path).context("cannot find the current directory")?;
         self.only_directory = None;
@@ -248,6 +254,7 @@ mod tests {
             ("docker-compose.yml", "\u{feff}name: shop\r\nservices:\r\n  web: {image: one}"),
             ("docker-compose.override.yml", "services: {web: {image: two}}"),
             ("my prod.yml", "services: {web: {image: three}}"),
+            ("volumes.yml", "volumes: {data: {name: old}}"),
             ("package.json", "{\"name\": \"shop\"}"),
             ("extra.yaml", MANIFEST),
         ]);
@@ -255,7 +262,7 @@ mod tests {
         assert_eq!((image(&whole), whole.manifests.len()), (Some("two"), 0));
         assert_eq!(files::manifests_in(dir.path()), [dir.path().join("extra.yaml")]);
         assert_eq!(image(&read(dir.path(), &["docker-compose.yml"])), Some("one"));
-        let mixed = read(dir.path(), &["docker-compose.yml", "extra.yaml", "my prod.yml"]);
+        let mixed = read(dir.path(), &["docker-compose.yml", "extra.yaml", "my prod.yml", "volumes.yml"]);
         assert_eq!((image(&mixed), mixed.manifests.len()), (Some("three"), 1));
     }
 

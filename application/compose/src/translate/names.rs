@@ -51,8 +51,8 @@ pub(super) fn pod_labels(project: &Project, service: &str) -> Value {
 
 /// Returns the name of the object for a volume, secret or config. Docker's default name begins with the project, for
 /// which the namespace stands here.
-pub(super) fn shared_name(key: &str, name: &str, keys: &Keys) -> String {
-    dns_label(if keys.written.contains_key("name") { name } else { key })
+pub(super) fn shared_name(key: &str, name: &str, is_external: bool, keys: &Keys) -> String {
+    dns_label(if is_external || keys.written.contains_key("name") { name } else { key })
 }
 
 /// Returns a text in lower case, with hyphens in place of the characters that a DNS label cannot have.

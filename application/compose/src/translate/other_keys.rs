@@ -12,7 +12,10 @@ pub(super) const DOCKER_SOCKET: &str = "there is no Docker engine, and so no soc
     profile. In place of a proxy that reads labels, give each web service `x-steersman: {host: NAME}`";
 
 /// The keys without which a service cannot work.
-const REFUSED: [(&str, &str); 3] = [
+const REFUSED: [(&str, &str); 6] = [
+    ("pre_start", "make the step a service, and wait for it with `condition: service_completed_successfully`"),
+    ("volumes.image", "remove it, and mount the whole image"),
+    ("template_driver", "write the final text, with variables of the Compose file if needed"),
     ("use_api_socket", DOCKER_SOCKET),
     ("provider models", "it needs a plugin of Docker: run that program as a service with an image"),
     ("credential_spec", "it is for Windows containers: use an image for Linux"),
@@ -22,7 +25,7 @@ const REFUSED: [(&str, &str); 3] = [
 const IGNORED: [(&str, &str); 17] = [
     ("attachable", "every pod with the label of the network is part of it: remove this key"),
     ("version", "it is obsolete: remove it"),
-    ("logging log_ attach", "the node keeps and rotates the logs: read them with `steer logs`, and remove this key"),
+    ("logging attach", "the node keeps and rotates the logs: read them with `steer logs`, and remove this key"),
     ("cpu_ cpuset", "limit the CPU with `cpus`, or reserve it with `deploy.resources.reservations.cpus`"),
     ("mem oom_", "limit the memory with `mem_limit`, or reserve it with `mem_reservation`"),
     (
@@ -43,7 +46,7 @@ const IGNORED: [(&str, &str); 17] = [
         "a rollout goes on when its new pods are ready, and `steer rollout undo` reverts it: remove this key",
     ),
     ("volumes.consistency", "it is for Docker on macOS: remove it"),
-    ("storage_opt blkio_config volume_driver", "all containers of a node share its disk: remove this key"),
+    ("storage_opt blkio_config", "all containers of a node share its disk: remove this key"),
     ("userns_mode uts cgroup isolation", "the node chooses the namespaces and cgroups: remove this key"),
     ("build.", "remove it, or build the image yourself and add it with `steer image load`"),
 ];

@@ -30,7 +30,7 @@ impl<'a> Backing<'a> {
             return Backing::Unsupported;
         }
         if volume.driver_opts.is_empty() {
-            return Backing::Claim(names::shared_name(key, &volume.name, &volume.keys));
+            return Backing::Claim(names::shared_name(key, &volume.name, volume.external, &volume.keys));
         }
         let device = driver_option(volume, "device");
         let mut options = mount_options(volume);
@@ -151,7 +151,7 @@ pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Re
             if !mounts.any(|mount| mount.source == *key) {
                 continue;
             }
-            let name = names::shared_name(key, &entry.name, &entry.keys);
+            let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
             if entry.external {
                 let kind = kind.object_kind();
                 let need = format!("create the {kind} {name} with the key {key} in the namespace, or name a `file`");

@@ -162,7 +162,7 @@ impl Pod<'_> {
 
     fn add_file(&mut self, kind: FileKind, mount: &FileMount, file_objects: &[Object]) {
         let entry = &kind.entries(self.project)[&mount.source];
-        let object_name = names::shared_name(&mount.source, &entry.name, &entry.keys);
+        let object_name = names::shared_name(&mount.source, &entry.name, entry.external, &entry.keys);
         for object in file_objects {
             if object.kind() == kind.object_kind() && object.name() == object_name {
                 self.inputs += &object.manifest.to_string();
