@@ -191,7 +191,7 @@ impl<'a> Fields<'a> {
     /// Fails for a key that is neither known nor an extension.
     pub(crate) fn finish(&self) -> Result<(), LoadError> {
         for (key, node) in self.node.as_map().into_iter().flatten() {
-            if !key.starts_with("x-") && !self.known.iter().any(|known| *known == key.as_str()) {
+            if !key.starts_with("x-") && !self.known.contains(&key.as_str()) {
                 let similar = self.similar(key);
                 return Err(LoadError::UnknownKey { place: node.place.clone(), key: key.clone(), similar });
             }
