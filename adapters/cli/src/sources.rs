@@ -80,8 +80,8 @@ pub fn compose_files(directory: &Path) -> Vec<PathBuf> {
 }
 
 impl Sources {
-    /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that project.
-    /// `namespace` replaces the project's own.
+    /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that
+    /// project. `namespace` replaces the project's own.
     ///
     /// # Errors
     /// When a source cannot be read, is malformed, or asks for something that a cluster cannot do.
@@ -184,7 +184,7 @@ impl ProjectSources {
         true
     }
 
-    /// Returns whether a file belongs to the project. An override needs no `services`, by which the first file is known.
+    /// Returns whether a file belongs to the project. Only the first file needs `services`.
     fn takes(&self, text: &str) -> bool {
         steersman_compose::is_compose(text.as_bytes())
             || (!self.files.is_empty() && !files::is_manifest(text.as_bytes().to_vec()))

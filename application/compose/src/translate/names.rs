@@ -9,7 +9,7 @@ pub(super) const PROJECT_LABEL: &str = "steersman.io/project";
 /// The label of the objects that belong to one service, with its [`object_name`].
 pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 
-/// The longest name of a StatefulSet whose pods get valid labels. It also leaves room for suffixes such as `-node-ports`.
+/// The longest name of a StatefulSet whose pods get valid labels. It leaves room for the suffix `-node-ports`.
 const MAX_NAME_BYTES: usize = 52;
 /// The digits of a checksum that keep shortened names apart.
 const SUFFIX_DIGITS: usize = 8;

@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Deployment,
-    /// For a service that must not run twice. A Deployment with `Recreate` would not do: it starts a pod beside one that
-    /// was deleted or evicted, or whose node does not respond.
+    /// For a service that must not run twice. A Deployment with `Recreate` would not do: it starts a pod beside one
+    /// that was deleted or evicted, or whose node does not respond.
     StatefulSet,
     Job,
 }

@@ -1,7 +1,7 @@
 //! The top-level `networks` as NetworkPolicies.
 //!
-//! A pod has a label for each of its networks. The policy of a network admits the pods with that label, and policies add
-//! up. So two pods reach each other if they have a network in common.
+//! A pod has a label for each of its networks. The policy of a network admits the pods with that label, and policies
+//! add up. So two pods reach each other if they have a network in common.
 
 use super::report::Report;
 use super::{Object, names};
@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 const LABEL_PREFIX: &str = "network.steersman.io/";
 
-/// Returns whether a project gets policies. One that says nothing about networks gets none, since a host without a router
-/// would not start its pods.
+/// Returns whether a project gets policies. One that says nothing about networks gets none, since a host without a
+/// router would not start its pods.
 fn has_policies(project: &Project) -> bool {
     project.networks.iter().any(|(key, network)| key != "default" || network.internal || is_shared(network))
 }
@@ -66,7 +66,8 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
             report.warn(network.keys.of("external"), format!("the names in {key} do not cross projects: {remedy}"));
         }
         if has_policies(project) {
-            let spec = json!({"podSelector": selector(network), "policyTypes": ["Ingress"], "ingress": [{"from": [peer(network)]}]});
+            let ingress = json!([{"from": [peer(network)]}]);
+            let spec = json!({"podSelector": selector(network), "policyTypes": ["Ingress"], "ingress": ingress});
             let mut object = policy(&network.keys.place, &format!("network-{}", names::dns_label(key)), spec);
             object.annotate(&network.labels, network.keys.of("labels"), report);
             policies.push(object);

@@ -323,7 +323,12 @@ configs: {site: {content: 'listen 80'}}
     let before = translated(compose, &[("password.txt", "one")], &Options::default()).expect("translated");
     assert_eq!(before.get("Secret", "db-password")["data"], json!({"db_password": "b25l"}));
     assert_eq!(before.get("ConfigMap", "site")["data"], json!({"site": "listen 80"}));
-    let mount = json!({"name": "db-password", "mountPath": "/run/secrets/db_password", "subPath": "db_password", "readOnly": true});
+    let mount = json!({
+        "name": "db-password",
+        "mountPath": "/run/secrets/db_password",
+        "subPath": "db_password",
+        "readOnly": true,
+    });
     assert_eq!(before.template("db")["spec"]["containers"][0]["volumeMounts"][0], mount);
     assert_eq!(before.template("web")["spec"]["containers"][0]["image"], "shop-web");
 

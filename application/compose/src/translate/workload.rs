@@ -73,7 +73,7 @@ pub(super) fn objects(mut pods: Vec<Pod<'_>>, options: &Options, report: &mut Re
     objects
 }
 
-/// Pins the pods that share a claim with a pinned one. Otherwise the first of them could bind the claim to another node.
+/// Pins the pods that share a claim with a pinned one. Otherwise one could bind the claim to another node.
 fn pin_sharers_of_claims(pods: &mut [Pod<'_>]) {
     loop {
         let pinned = pods.iter().filter(|pod| pod.is_pinned);

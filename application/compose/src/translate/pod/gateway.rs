@@ -98,7 +98,8 @@ impl Pod<'_> {
         if host.rsplit('.').next() != Some("localhost") {
             tls["secretName"] = json!(format!("{}-tls", self.name));
         }
-        let path = json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": backend, "port": {"name": "http"}}}});
+        let backend = json!({"service": {"name": backend, "port": {"name": "http"}}});
+        let path = json!({"path": "/", "pathType": "Prefix", "backend": backend});
         let manifest = json!({"spec": {"tls": [tls], "rules": [{"host": host, "http": {"paths": [path]}}]}});
         self.objects.push(Object::new(place, "networking.k8s.io/v1", "Ingress", &self.name, manifest));
     }

@@ -148,9 +148,8 @@ impl Pod<'_> {
         });
         let Some(lender) = lender else {
             let remedy = "give the volume a name, and list it in both services";
-            let message = format!(
-                "volumes_from {entry} is not supported, since it has no named volumes of its own, or others too: {remedy}"
-            );
+            let message =
+                format!("volumes_from {entry} needs a service that lists its volumes, all with names: {remedy}");
             return self.refuse("volumes_from", message);
         };
         for mount in &lender.volumes {
