@@ -1,8 +1,8 @@
 //! The dependency controller: tells a pod with `steersman.io/depends-on`, by a condition, whether its containers may
 //! start. The node of the pod cannot decide that, since nodes may read neither other pods nor Jobs.
 //!
-//! The condition is true while a container runs, and follows the dependencies at all other times. So it also orders the
-//! start of pods that a stopping node has ended.
+//! The condition is true while the pod is ready, and follows the dependencies at all other times. A stopping node reports
+//! its pods as not ready first, so the condition is false in time to order their next start.
 
 use super::replica_set::pod_versions;
 use crate::client::{Part, Write};
@@ -78,7 +78,7 @@ impl Reconciler for Dependencies {
             return outcome;
         };
         let time = now.time.truncated();
-        let condition = if pod.status.container_statuses.iter().any(|container| container.state.running.is_some()) {
+        let condition = if pod.is_ready() {
             self.forget(key);
             met(time)
         } else {
@@ -202,7 +202,11 @@ mod tests {
 
     fn set_container(cluster: &mut Cluster, pod: &str, state: &Value, is_ready: bool) {
         let status = serde_json::from_value(json!({"name": "c", "state": state, "ready": is_ready})).unwrap();
-        cluster.edit::<Pod>("d", pod, |pod| pod.status.container_statuses = vec![status]);
+        let ready = Condition::new("Ready", is_ready, "", "", cluster.now.time);
+        cluster.edit::<Pod>("d", pod, |pod| {
+            pod.status.container_statuses = vec![status];
+            set_condition(&mut pod.status.conditions, ready);
+        });
     }
 
     /// Returns the reason and the message of the condition of the pod `web`, which are empty if it is true.
@@ -216,13 +220,14 @@ mod tests {
     fn cluster_with(dependency: &str) -> Cluster {
         let mut cluster = Cluster::new();
         let mut web = running_pod("d", "web", "n", "");
+        web.status.conditions.clear();
         web.metadata.annotations.insert(DEPENDS_ON, dependency.into());
         cluster.put(web);
         cluster
     }
 
     #[test]
-    fn the_condition_follows_a_dependency_while_no_container_runs() {
+    fn the_condition_follows_a_dependency_while_its_pod_is_not_ready() {
         let cluster = &mut cluster_with("statefulset/db=healthy");
         let controller = &mut Dependencies::default();
         assert_eq!(verdict(cluster, controller), "WaitingForDependency: statefulset/db does not exist");
