@@ -74,13 +74,14 @@ class Host:
         self.stack.callback(stop, process)
         return process
 
-    def start_until(self, ready: str, name: str, *words: Word) -> None:
+    def start_until(self, ready: str, name: str, *words: Word) -> subprocess.Popen[bytes]:
         """Starts a program, and waits until it has printed `ready`."""
         process = self.start(name, *words)
         log = self.directory / f"{name}.log"
         wait(lambda: ready in log.read_text() or process.poll() is not None, f"{name} does not start: see {log}")
         if process.poll() is not None:
             raise RuntimeError(f"{name} has ended: see {log}")
+        return process
 
 
 def prepare(output: Path) -> None:

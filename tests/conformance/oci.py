@@ -18,6 +18,7 @@ class Entry:
     content: bytes | None = None
     link: str | None = None
     mode: int = 0o755
+    owner: int = 0
 
 
 @dataclass(frozen=True)
@@ -39,6 +40,7 @@ def layer(entries: dict[str, Entry], compressed: bool = True) -> Layer:
         for path, entry in sorted((parents | entries).items()):
             header = tarfile.TarInfo(path)
             header.mode = entry.mode
+            header.uid = header.gid = entry.owner
             if entry.link is not None:
                 header.type = tarfile.SYMTYPE
                 header.linkname = entry.link

@@ -7,6 +7,7 @@ mod autoscaling;
 mod balancers;
 mod certificates;
 mod clocks;
+mod compose;
 mod crashes;
 mod cron;
 mod custom;

@@ -11,6 +11,7 @@ mod bench;
 mod binaries;
 mod clients;
 mod compare;
+mod compose_applications;
 mod compose_config;
 mod conda;
 mod conformance;
@@ -97,6 +98,8 @@ usage: cargo xtask TASK
                     run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   applications [--only NAME]...
                     as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts
+  compose-applications [--only NAME]... [--as root|user] [--steer FILE]
+                    as root, run five applications from their Compose files, in clusters with and without root
   soak [--minutes N] [--round-seconds N] [--memory MIB]
                     as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
                     files still grow in the second half
@@ -145,6 +148,7 @@ fn main() -> ExitCode {
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
+        ["compose-applications", options @ ..] => compose_applications::compose_applications(options),
         ["soak", options @ ..] => soak::soak(options),
         ["copies", options @ ..] => copies::copies(options),
         ["gateway", options @ ..] => gateway::gateway(options),

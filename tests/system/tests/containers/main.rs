@@ -12,6 +12,7 @@ mod browser;
 mod catalog;
 mod cloud;
 mod collectors;
+mod compose;
 mod copies;
 mod csi;
 mod devices;

@@ -94,7 +94,7 @@ fn with_subordinate_ids_applications_are_served() {
 #[test]
 #[ignore = "needs root"]
 fn a_routed_network_needs_no_root() {
-    let (_up, k, _dir) =
+    let (up, k, _dir) =
         cluster(&format!(r#"{RANGES}; set -- "$@" --host-services default/one,default/sticky,default/late"#));
     has(&condition(&k, "PodNetwork"), r#""status":"True""#);
     network::check_cluster_network(&k, 1001);
@@ -107,6 +107,7 @@ fn a_routed_network_needs_no_root() {
     crate::get_until(k.service_address("late", 8084), "one");
     crate::shell_until(&k, "client", "wget -qO- early:8084", "one");
     std::net::TcpListener::bind(k.service_address("early", 8084)).expect("the host keeps its port");
+    crate::compose::check_application(&up);
 }
 
 #[test]

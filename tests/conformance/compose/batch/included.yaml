@@ -1,0 +1,4 @@
+services:
+  once:
+    extends: {file: common.yaml, service: task}
+    command: sh -c 'echo run >> once'

@@ -1,0 +1,76 @@
+//! A small application from its Compose file. `cargo xtask compose-applications` runs larger ones.
+
+use crate::image::Layer;
+use crate::{catalog, cluster, get_until, has, shell, shell_until};
+use serde_json::json;
+use std::fs::{self, Permissions};
+use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use steersman_tests::steer::{SteerUp, binary, free_port};
+
+/// `front` does not restart, and fails if it starts before `my_web` is healthy by the check of its image.
+const COMPOSE_FILE: &str = r#"
+name: small
+services:
+  my_web:
+    image: compose-web:1
+    container_name: web_1
+    networks: {default: {aliases: [web.internal]}}
+    volumes: ["pages:/www"]
+    stop_grace_period: 1s
+  front:
+    image: busybox:1
+    command: sh -c 'test -e /pages/starts && exec httpd -f -h /public'
+    restart: "no"
+    ports: ["127.0.0.1:${PORT}:80"]
+    volumes: ["pages:/pages:ro", "./public:/public"]
+    depends_on: {my_web: {condition: service_healthy}}
+    stop_grace_period: 1s
+volumes:
+  pages:
+"#;
+
+/// Publishes a server that can write to its directory only as the owner that the image gives it.
+fn publish_web() {
+    let files = Layer::new().directory("www", 0o755, 70).file("www/index.html", "from the image");
+    let start = "sleep 1; echo start >> /www/starts; exec httpd -f -p 81 -h /www";
+    let check = json!({"Test": ["CMD-SHELL", "test -e /www/starts"]});
+    let run = json!({"User": "app", "Cmd": ["sh", "-c", start], "Healthcheck": check});
+    catalog::registry().push("library/compose-web:1", &catalog::busybox().with(files).running(run));
+}
+
+/// Runs the application in a routed cluster that pulls from the catalog.
+pub(crate) fn check_application(up: &SteerUp) {
+    publish_web();
+    let k = up.kubectl().in_new_namespace("compose");
+    let port = free_port();
+    let folder = tempfile::tempdir().unwrap();
+    // The cluster may run as another user.
+    fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
+    fs::create_dir(folder.path().join("public")).unwrap();
+    fs::write(folder.path().join("public/index.html"), "from the folder").unwrap();
+    fs::write(folder.path().join("compose.yaml"), COMPOSE_FILE).unwrap();
+    let mut apply = Command::new(binary());
+    apply.args(["apply", "-f", ".", "--wait", "--timeout=120s", "--namespace", k.namespace()]).current_dir(&folder);
+    apply.env_clear().env("HOME", folder.path()).env("KUBECONFIG", up.kubeconfig()).env("PORT", port.to_string());
+    let applied = apply.output().unwrap();
+    assert!(applied.status.success(), "{applied:?}");
+
+    get_until((Ipv4Addr::LOCALHOST, port).into(), "from the folder");
+    for name in ["my_web", "web_1", "web.internal"] {
+        shell_until(&k, "service/front", &format!("wget -qO- {name}:81"), "from the image");
+    }
+    // The first line of `ping` has the form "PING my_web (ADDRESS): 56 data bytes".
+    let address = shell(&k, "service/front", "ping -c1 my_web | head -1 | tr '()' '  ' | awk '{print $3}'");
+    has(&address, "127.");
+    k.ok(&["delete", "pods", "--all", "--wait=false"]);
+    shell_until(&k, "service/front", &format!("wget -qO- {address}:81/starts"), "start\nstart");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_compose_file_runs_as_in_docker() {
+    let (up, _) = cluster();
+    check_application(&up);
+}
