@@ -11,6 +11,7 @@ mod gateway;
 mod handover;
 mod health_ports;
 mod host;
+mod host_port_reports;
 mod links;
 mod naming;
 mod path;
@@ -325,13 +326,18 @@ impl Network {
 
     async fn ports_changed(&mut self, tables: &Tables, reports: Vec<PortReport>) {
         let mut services = BTreeSet::new();
+        let mut pods = BTreeSet::new();
         for report in reports {
             if let PortState::Blocked { problem } | PortState::Remapped { problem, .. } = &report.state
                 && report.service.name.starts_with('/')
             {
                 tracing::warn!("hostPort {}: {}: {}", report.service, problem.cause, problem.remedy);
             }
+            pods.extend(host_port_reports::pod_of(&report.service));
             services.insert(report.service);
+        }
+        for pod in pods {
+            self.report_host_ports(&pod).await;
         }
         for key in services {
             self.report_ports(tables, &key).await;

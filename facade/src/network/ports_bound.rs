@@ -1,4 +1,4 @@
-//! The condition `PortsBound` of a Service, from the states of its listeners on this host.
+//! The condition `PortsBound` of a Service or a pod, from the states of its listeners on this host.
 
 use super::specs::width;
 use std::collections::BTreeSet;
@@ -8,8 +8,8 @@ use steersman_application::gateway::{BROWSER_PORT, LISTENING, SERVICE_LABEL};
 use steersman_application::limits::TooLarge;
 use steersman_application::network::services::endpoint_limit;
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, EndpointSlice, Service, Time};
-use steersman_network::proxy::{PortReport, PortState};
+use steersman_domain::{Condition, EndpointSlice, Pod, Service, Time};
+use steersman_network::proxy::{PortProblem, PortReport, PortState};
 
 const PORTS_BOUND: &str = "PortsBound";
 /// The reason for a Service beyond a limit. All hosts come to the same result, so any of them may take it back.
@@ -56,7 +56,29 @@ pub(super) fn is_reported(service: &Service) -> bool {
     condition(&service.status.conditions, PORTS_BOUND).is_some_and(|bound| !bound.is_true())
 }
 
+/// Returns a problem with its reason. A blocked port comes first, since a remapped one works.
+fn worst_problem<'a>(ports: impl Iterator<Item = &'a PortReport>) -> Option<(&'static str, &'a PortProblem)> {
+    let problems = ports.filter_map(|report| match &report.state {
+        PortState::Listening { .. } => None,
+        PortState::Remapped { problem, .. } => Some(("PortRemapped", problem)),
+        PortState::Blocked { problem } => Some(("PortBlocked", problem)),
+    });
+    problems.min_by_key(|(reason, _)| *reason == "PortRemapped")
+}
+
 impl PortsBound {
+    /// Returns the report on the host ports of a pod. Only a pod that has had a problem gets one.
+    pub(super) fn of_pod(pod: &Pod, ports: &[PortReport], now: Time) -> Option<Self> {
+        let Some((reason, problem)) = worst_problem(ports.iter()) else {
+            let was_reported = condition(&pod.status.conditions, PORTS_BOUND).is_some();
+            let condition = Condition::new(PORTS_BOUND, true, "Listening", "all ports are bound", now);
+            return (was_reported && !ports.is_empty()).then_some(PortsBound { condition, warning: None });
+        };
+        let text = format!("{}: {}", problem.cause, problem.remedy);
+        let warning = Some((reason, format!("host port {}: {text}", problem.port)));
+        Some(PortsBound { condition: Condition::new(PORTS_BOUND, false, reason, text, now), warning })
+    }
+
     /// Returns the report of an [`excess`].
     pub(super) fn too_large(message: String, now: Time) -> Self {
         let condition = Condition::new(PORTS_BOUND, false, TOO_LARGE, message.as_str(), now);
@@ -70,13 +92,7 @@ impl PortsBound {
         // The gateway works without the port for browsers.
         let is_optional = is_gateway && service.spec.ports.iter().all(|port| port.port != i32::from(BROWSER_PORT));
         let needed = ports.iter().filter(|report| !(is_optional && report.port == BROWSER_PORT));
-        let problems = needed.filter_map(|report| match &report.state {
-            PortState::Listening { .. } => None,
-            PortState::Remapped { problem, .. } => Some(("PortRemapped", problem)),
-            PortState::Blocked { problem } => Some(("PortBlocked", problem)),
-        });
-        // A blocked port comes first, since a remapped one works.
-        if let Some((reason, problem)) = problems.min_by_key(|(reason, _)| *reason == "PortRemapped") {
+        if let Some((reason, problem)) = worst_problem(needed) {
             let text = format!("{}: {}", problem.cause, problem.remedy);
             let warning = Some((reason, format!("port {}: {text}", problem.port)));
             let message = listening.map(|listening| format!("{listening}; {text}")).unwrap_or(text);

@@ -88,11 +88,24 @@ impl View<'_> {
         if let Some(finding) = self.certificate(pod).or_else(|| self.slow_start(pod)) {
             return vec![finding];
         }
+        if let Some(finding) = self.blocked_host_port(pod) {
+            return vec![finding];
+        }
         if pod.is_ready() {
             self.once_per_controller(pod, "ready", || self.blocked_connections(pod))
         } else {
             Vec::from_iter(self.readiness_gate(pod))
         }
+    }
+
+    /// Explains a `hostPort` on which the host cannot listen. A remapped port works, although under another number.
+    fn blocked_host_port(&self, pod: &Pod) -> Option<Finding> {
+        let bound = condition(&pod.status.conditions, "PortsBound").filter(|bound| bound.reason == "PortBlocked")?;
+        // The message has the form "cause: remedy".
+        let message = bound.message.as_str();
+        let (cause, remedy) = message.rsplit_once(": ").unwrap_or((message, "choose another port"));
+        let finding = self.of_pod(pod, &bound.reason, format!("a host port is not served: {cause}"), &["ports"]);
+        Some(finding.remedy(format!("To resolve it, {remedy}.")).since(bound.last_transition_time))
     }
 
     /// Returns whether a failed pod belongs to a Job whose failures no longer matter.

@@ -1,10 +1,10 @@
 //! A small application from its Compose file. `cargo xtask compose-applications` runs larger ones.
 
 use crate::image::Layer;
-use crate::{catalog, cluster, get_until, has, shell, shell_until};
+use crate::{TIMEOUT, catalog, cluster, get_until, has, shell, shell_until};
 use serde_json::json;
 use std::fs::{self, Permissions};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use steersman_tests::steer::{SteerUp, binary, free_port};
@@ -51,12 +51,17 @@ pub(crate) fn check_application(up: &SteerUp) {
     fs::create_dir(folder.path().join("public")).unwrap();
     fs::write(folder.path().join("public/index.html"), "from the folder").unwrap();
     fs::write(folder.path().join("compose.yaml"), COMPOSE_FILE).unwrap();
+    let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     let mut apply = Command::new(binary());
     apply.args(["apply", "-f", ".", "--wait", "--timeout=120s", "--namespace", k.namespace()]).current_dir(&folder);
     apply.env_clear().env("HOME", folder.path()).env("KUBECONFIG", up.kubeconfig()).env("PORT", port.to_string());
     let applied = apply.output().unwrap();
     assert!(applied.status.success(), "{applied:?}");
 
+    let ports_bound = r#"jsonpath={.items[*].status.conditions[?(@.type=="PortsBound")].reason}"#;
+    k.wait_for_output(TIMEOUT, &["get", "pods", "--output", ports_bound], &["PortBlocked"]);
+    drop(squatter);
+    k.wait_for_output(TIMEOUT, &["get", "pods", "--output", ports_bound], &["Listening"]);
     get_until((Ipv4Addr::LOCALHOST, port).into(), "from the folder");
     for name in ["my_web", "web_1", "web.internal"] {
         shell_until(&k, "service/front", &format!("wget -qO- {name}:81"), "from the image");
