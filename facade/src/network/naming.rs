@@ -120,9 +120,6 @@ impl DnsNames {
         let stable_address = stable.as_ref().and_then(|stable| self.stand_ins.assign(stable));
         let mut changes = NameChanges { stable_address, ..NameChanges::default() };
         let named = service.and_then(|service| {
-            if let Some(address) = stable_address {
-                return Some(NamedService::Virtual { address, ports: Vec::new() });
-            }
             let Ok(address) = service.spec.cluster_ip.parse() else {
                 let limit = endpoint_limit(width(service, slices));
                 return service.is_headless().then(|| self.headless(key, slices, limit, local, &mut changes));
@@ -145,6 +142,7 @@ impl DnsNames {
             (None, Some(target)) => zone.put_alias(key, &target),
             (None, None) => zone.remove(key),
         }
+        zone.set_stable_address(key, stable_address);
         if let Some(service) = service {
             zone.set_further_names(key, &compose::items(&service.metadata, compose::ALIASES));
         }

@@ -101,6 +101,17 @@ fn further_names_hold_in_the_namespace_of_their_service() {
 }
 
 #[test]
+fn pods_keep_their_names_behind_a_stable_address() {
+    let mut zone = zone();
+    let stable = Ipv4Addr::new(127, 96, 0, 1);
+    zone.set_stable_address(&ServiceKey::new("data", "db"), Some(stable));
+    for (name, address) in [("db", stable), ("db-1.db", Ipv4Addr::new(127, 72, 0, 2))] {
+        let found = zone.find(&format!("{name}.data.svc.cluster.local"), QueryType::Address);
+        assert_eq!(found, Some(vec![RecordData::Address(address)]), "{name}");
+    }
+}
+
+#[test]
 fn addresses_that_moved_keep_their_new_names() {
     let mut zone = zone();
     let old = ServiceKey::new("default", "web");

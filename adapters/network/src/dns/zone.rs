@@ -85,6 +85,8 @@ pub struct Zone {
     aliases: BTreeMap<ServiceKey, String>,
     /// The names that Services have in their namespaces beside their own. Several Services may share one.
     further_names: BTreeMap<ServiceKey, Vec<String>>,
+    /// The addresses that headless Services have in place of those of their pods.
+    stable_addresses: BTreeMap<ServiceKey, Ipv4Addr>,
     /// Full names by address.
     addresses: BTreeMap<Ipv4Addr, String>,
     pub(super) custom: CustomNames,
@@ -100,6 +102,7 @@ impl Zone {
             services: BTreeMap::new(),
             aliases: BTreeMap::new(),
             further_names: BTreeMap::new(),
+            stable_addresses: BTreeMap::new(),
             addresses: BTreeMap::new(),
             custom: CustomNames::default(),
             servers: BTreeMap::new(),
@@ -153,6 +156,15 @@ impl Zone {
         }
     }
 
+    /// Gives the names of a headless Service one address, while its pods keep their own names. Call it after
+    /// [`Zone::put`] too.
+    pub fn set_stable_address(&mut self, key: &ServiceKey, address: Option<Ipv4Addr>) {
+        match address {
+            Some(address) => self.stable_addresses.insert(key.clone(), address),
+            None => self.stable_addresses.remove(key),
+        };
+    }
+
     /// Returns the chain of targets of a name; empty unless it is an alias.
     pub(super) fn follow(&self, name: &str) -> Vec<&str> {
         let target = |name: &str| {
@@ -167,6 +179,7 @@ impl Zone {
     pub fn remove(&mut self, key: &ServiceKey) {
         self.aliases.remove(key);
         self.further_names.remove(key);
+        self.stable_addresses.remove(key);
         let Some(old) = self.services.remove(key) else { return };
         for (address, name) in self.names(key, &old) {
             // The address may belong to another Service by now, and a pod can be behind several.
@@ -288,9 +301,11 @@ impl Zone {
     fn service_records(&self, key: &ServiceKey, service: &NamedService, qtype: QueryType) -> Vec<RecordData> {
         let mut found = Vec::new();
         if matches_type(qtype, QueryType::Address) {
-            match service {
-                NamedService::Virtual { address, .. } => found.push(RecordData::Address(*address)),
-                NamedService::Headless(endpoints) => {
+            match (service, self.stable_addresses.get(key)) {
+                (NamedService::Virtual { address, .. }, _) | (NamedService::Headless(_), Some(address)) => {
+                    found.push(RecordData::Address(*address))
+                }
+                (NamedService::Headless(endpoints), None) => {
                     found.extend(endpoints.iter().map(|e| RecordData::Address(e.address)))
                 }
             }
