@@ -134,7 +134,8 @@ fn running_phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
 }
 
 /// Returns whether a container is ready: it runs, has started, and its readiness probe succeeds.
-/// Without one, its declared ports must accept connections, and the check of its image must succeed if the pod asks for it.
+/// Without one, its declared ports must accept connections, and the check of its image must succeed if the pod
+/// asks for it.
 ///
 /// A stopping container is not ready, unless it gets a new image or its pod is being deleted. Then
 /// readiness shows whether it still serves, as in Kubernetes. Services exclude a deleted pod anyway.

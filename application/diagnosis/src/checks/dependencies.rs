@@ -1,6 +1,5 @@
 //! Pods whose containers wait for other workloads.
 
-use super::pods::container_statuses;
 use crate::finding::Finding;
 use crate::view::{GRACE, View};
 use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDENCY_FAILED, WAITING_FOR_DEPENDENCY};
@@ -9,12 +8,12 @@ use steersman_domain::{Pod, Resource as _};
 
 /// Returns whether the node of a pod holds its containers back for a dependency.
 pub(super) fn waits_for_dependency(pod: &Pod) -> bool {
-    let mut waiting = container_statuses(pod).filter_map(|status| status.state.waiting.as_ref());
+    let mut waiting = pod.status.container_statuses.iter().filter_map(|status| status.state.waiting.as_ref());
     waiting.any(|state| state.reason == WAITING_FOR_DEPENDENCY || state.reason == DEPENDENCY_FAILED)
 }
 
 impl View<'_> {
-    /// Explains such a pod. The cause lies with the dependency, which has its own findings, so a mere wait is a warning.
+    /// Explains a pod that waits for a dependency. The dependency has its own findings, so a mere wait is a warning.
     pub(super) fn unmet_dependency(&self, pod: &Pod) -> Option<Finding> {
         let Some(unmet) = condition(&pod.status.conditions, DEPENDENCIES_MET) else {
             return self.unchecked_dependencies(pod);

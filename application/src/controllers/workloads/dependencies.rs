@@ -1,8 +1,8 @@
 //! The dependency controller: tells a pod with `steersman.io/depends-on`, by a condition, whether its containers may
 //! start. The node of the pod cannot decide that, since nodes may read neither other pods nor Jobs.
 //!
-//! The condition is true while the pod is ready, and follows the dependencies at all other times. A stopping node reports
-//! its pods as not ready first, so the condition is false in time to order their next start.
+//! The condition is true while the pod is ready, and follows the dependencies at all other times. A stopping node
+//! reports its pods as not ready first, so the condition is false in time to order their next start.
 
 use super::replica_set::pod_versions;
 use crate::client::{Part, Write};
