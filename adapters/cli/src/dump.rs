@@ -92,6 +92,18 @@ pub fn documents(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Doc
     parse(sources, recursive, &mut BTreeMap::new())
 }
 
+/// Refuses a misspelt kind. It would count as a custom resource, and the diagnosis would pass over its content.
+fn check_spelling(group: &str, kind: &str, json: &Value) -> anyhow::Result<()> {
+    let is_list = json["items"].is_array() && json["metadata"]["name"].is_null();
+    ensure!(!is_list, "the kind {kind} is unknown, so its items are not read: write List");
+    for known in Kind::ALL.iter().map(|known| known.info()) {
+        if known.group == group && known.kind != kind && known.kind.eq_ignore_ascii_case(kind) {
+            bail!("the kind {kind} is unknown: write {}", known.kind);
+        }
+    }
+    Ok(())
+}
+
 impl Dump {
     /// Reads files, directories or standard input.
     ///
@@ -114,6 +126,7 @@ impl Dump {
     }
 
     fn add(&mut self, group: &str, kind: &str, plural: Option<&str>, json: &Value) -> anyhow::Result<()> {
+        check_spelling(group, kind, json)?;
         let namespace = json["metadata"]["namespace"].as_str().unwrap_or_default();
         let plural = plural.or(builtin::find(group, kind).map(|it| &*it.plural));
         let plural = plural.map_or_else(|| format!("{}s", kind.to_lowercase()), str::to_owned);
@@ -190,5 +203,28 @@ impl Reader for Dump {
             .get(&format!("{} of pod {}/{}", log.container, log.pod.namespace, log.pod.name))
             .cloned()
             .unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_kind_is_refused_and_not_passed_over() {
+        let read = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), format!("apiVersion: v1\n{text}")).unwrap();
+            Dump::read(&[file.path().to_owned()])
+        };
+        for (text, remedy) in [
+            ("kind: LIST\nitems: []", "write List"),
+            ("kind: List.\nitems: []", "write List"),
+            ("kind: POD\nmetadata: {name: a}", "write Pod"),
+        ] {
+            let error = format!("{:#}", read(text).unwrap_err());
+            assert!(error.ends_with(remedy), "{error}");
+        }
+        assert!(read("kind: Pod\nmetadata: {name: a}").is_ok());
     }
 }
