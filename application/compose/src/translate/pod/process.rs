@@ -49,10 +49,11 @@ impl Pod<'_> {
     fn add_pull_policy(&mut self) {
         let service = self.service;
         let policy = match service.pull_policy.as_deref() {
+            // With a name to pull, this policy replaces the build.
+            Some("always") if service.image.is_some() => "Always",
             // The image of a build is in no registry.
             _ if service.build.is_some() => "IfNotPresent",
             None | Some("missing" | "build") => "IfNotPresent",
-            Some("always") => "Always",
             Some("never") => "Never",
             Some(other) => {
                 self.warn("pull_policy", format!("pull_policy {other} counts as missing: write `always` or `missing`"));
