@@ -163,6 +163,8 @@ def archive(name: str, image: Image) -> bytes:
         "os": "linux",
         "config": {"Env": [f"PATH={PATH}"]} | image.config,
         "rootfs": {"type": "layers", "diff_ids": [one.diff_id for one in layers]},
+        # buildah builds on an image only if each layer has an entry here.
+        "history": [{"created": "2000-01-01T00:00:00Z"} for _ in layers],
     }
     files = {f"{number}/layer.tar": Entry(one.data) for number, one in enumerate(layers)}
     manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(files)}]

@@ -18,6 +18,7 @@ mod conformance;
 mod controller_runtime;
 mod copies;
 mod crates;
+mod develop;
 mod dist;
 mod features;
 mod files;
@@ -89,6 +90,8 @@ usage: cargo xtask TASK
   s3                save backups to a bucket of SeaweedFS, and start a new machine from them
   moves [--megabytes N] [--moves N] [--steer FILE]
                     as root, measure the outage of a database whose volume moves to another node, beside restic
+  develop [--runs N] [--steer FILE]
+                    as root, build a Compose file with buildah, and measure its start and the way of a saved line to it
   fuzz [--seconds N]
                     give changed inputs to each parser that reads from the network
   layers [--seeds N] [--seed FIRST]
@@ -144,6 +147,7 @@ fn main() -> ExitCode {
         ["backups", options @ ..] => backups::backups(options),
         ["s3"] => s3::s3(),
         ["moves", options @ ..] => moves::moves(options),
+        ["develop", options @ ..] => develop::develop(options),
         ["fuzz", options @ ..] => fuzz::fuzz(options),
         ["layers", options @ ..] => layers::layers(options),
         ["conformance", options @ ..] => conformance::conformance(options),
