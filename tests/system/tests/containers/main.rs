@@ -15,6 +15,7 @@ mod collectors;
 mod compose;
 mod copies;
 mod csi;
+mod develop;
 mod devices;
 mod draining;
 mod fields;
