@@ -2,6 +2,8 @@
 //! and compares their output.
 
 use crate::browser::Browser;
+use crate::develop::Docker;
+use crate::image::Layer;
 use crate::registry::Registry;
 use crate::rootless::{RANGES, wrapper};
 use crate::{TIMEOUT, catalog, has};
@@ -43,7 +45,7 @@ impl Shell {
         let shell = Shell { home: tempfile::tempdir().unwrap(), programs: wrapper(RANGES), mirror };
         // That user may be unable to read the checkout itself.
         let examples = root().join("docs/examples");
-        let copy = format!("mkdir -p docs/examples && cp {}/*.yaml docs/examples", examples.display());
+        let copy = format!("mkdir -p docs/examples && cp -r {0}/*.yaml {0}/app docs/examples", examples.display());
         assert_eq!(shell.run(&format!("{copy} && chmod -R a+rX docs")), "");
         shell
     }
@@ -104,6 +106,19 @@ fn follow_the_readme(shell: &Shell) {
     assert!(up.wait().unwrap().success(), "{}", output());
 }
 
+/// Installs a `docker` whose result is that of the Dockerfile in the tutorial.
+fn install_docker(shell: &Shell) -> Docker {
+    let page = std::fs::read(root().join("docs/examples/app/site/index.html")).unwrap();
+    let docker = Docker::new(&catalog::nginx().with(Layer::new().file("usr/share/nginx/html/index.html", page)));
+    let dir = docker.dir().display();
+    let programs = shell.programs.path().display();
+    assert_eq!(
+        shell.run(&format!("chmod -R a+rX {dir} && chmod a+rx {programs} && ln -s {dir}/docker {programs}")),
+        ""
+    );
+    docker
+}
+
 /// Opens a page in a browser with its default settings, which shows a warning in place of one that it distrusts.
 fn open_in_a_browser(url: &str, text: &str) {
     let browser = Browser::start();
@@ -126,6 +141,7 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
         let registry = Registry::start();
         registry.push("library/nginx:1.27", &catalog::nginx());
         let shell = Shell::new(format!("http://{}", registry.host()));
+        let _docker = install_docker(&shell);
         follow_the_readme(&shell);
         let mut has_opened_the_page = false;
         for (line, expected) in steps {
