@@ -1,5 +1,5 @@
-//! `develop`: measures `steer up` and `--watch` on a Compose file that buildah builds. This module provides the programs,
-//! and `tests/conformance/develop.py` does the rest.
+//! `develop`: measures `steer up` and `--watch` on a Compose file that buildah builds. This module provides the
+//! programs, and `tests/conformance/develop.py` does the rest.
 
 use crate::binaries::build_steer;
 use crate::packages::with_libraries;

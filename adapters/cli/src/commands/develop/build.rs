@@ -132,7 +132,8 @@ async fn without_builder(project: &Project, service: &str, images: &dyn NodeImag
     let place = project.services[service].keys.of("build");
     let source = if present.is_some() { "that the node has" } else { "of its registry" };
     out::eprintln(format!(
-        "Warning: {place}: {service} is not built, and runs the image {name} {source}: install docker, podman or buildah"
+        "Warning: {place}: {service} is not built, and runs the image {name} {source}: install docker, podman or \
+         buildah"
     ));
     Ok(present)
 }

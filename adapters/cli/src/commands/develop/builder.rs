@@ -56,7 +56,7 @@ impl Builder {
         let spawned = tokio::process::Command::from(command).kill_on_drop(true).spawn();
         let mut child = spawned.with_context(|| format!("cannot run {}", self.program.display()))?;
         if let Some(pid) = child.id() {
-            // `steer up` has protected itself from the OOM killer. A build that inherits this has the pods killed first.
+            // `steer up` has protected itself from the OOM killer. A build must not inherit that.
             let _only_on_linux = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0");
         }
         let status = child.wait().await?;

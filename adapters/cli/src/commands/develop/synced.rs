@@ -1,7 +1,7 @@
 //! The files that were synced to one service.
 //!
-//! A container loses its files when it restarts, which Docker's do not. So the changes are added to the image as a layer
-//! whenever a new container needs them: for `sync+restart`, after a crash, and if a copy into the running one fails.
+//! A container loses its files when it restarts, which Docker's do not. So the changes are added to the image as a
+//! layer whenever a new container needs them: for `sync+restart`, after a crash, and if a copy fails.
 
 use super::build::reference;
 use super::changes::Changes;
@@ -52,8 +52,8 @@ impl Synced {
         self.add_layer(deployed).await
     }
 
-    /// Carries out a plan, which is empty for the periodic look at the containers. Returns whether the project has to be
-    /// applied.
+    /// Carries out a plan, which is empty for the periodic look at the containers. Returns whether the project has
+    /// to be applied.
     pub(super) async fn update(&mut self, api: &Api, plan: &Plan, deployed: &mut Deployed<'_>) -> anyhow::Result<bool> {
         self.for_image.extend(&plan.for_image);
         self.for_volumes.extend(&plan.for_volumes);

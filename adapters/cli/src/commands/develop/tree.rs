@@ -89,7 +89,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Returns the changes from an earlier tree to this one, the removals first. A new directory is no change by itself.
+    /// Returns the changes from an earlier tree to this one, the removals first. A new directory is no change.
     pub(super) fn since(&self, earlier: &Tree) -> Vec<Change> {
         let mut changes = Vec::new();
         for (path, old) in &earlier.0 {

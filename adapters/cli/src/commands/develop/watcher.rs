@@ -80,8 +80,8 @@ impl Watcher {
         let rules: Arc<[Rule]> = Rule::all(project)?.into();
         ensure!(
             !rules.is_empty(),
-            "--watch finds no rules: give a service `develop: {{watch: [{{path: ., action: rebuild}}]}}`, or the action \
-             `sync` with a `target`"
+            "--watch finds no rules: give a service `develop: {{watch: [{{path: ., action: rebuild}}]}}`, or the \
+             action `sync` with a `target`"
         );
         for rule in rules.iter() {
             if let Some(mount) = hiding_mount(project, rule) {

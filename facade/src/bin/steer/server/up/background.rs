@@ -63,6 +63,9 @@ pub(super) fn suggest_apply(error: anyhow::Error, options: &UpOptions) -> anyhow
     for file in &options.compose.env_files {
         command += &format!(" --env-file {}", local::shell_quote(&file.display().to_string()));
     }
+    if options.watch {
+        command += " --watch";
+    }
     let command = local::on_cluster(&options.serve.data_dir.join("kubeconfig"), &command);
     anyhow!("{error}. To apply the manifests to the cluster that runs there: {command}")
 }
