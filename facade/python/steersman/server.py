@@ -3,6 +3,7 @@
 As a program, this module runs between the two and stops the cluster when its standard input closes.
 """
 
+import importlib.metadata
 import os
 import queue
 import shutil
@@ -18,11 +19,24 @@ STOP_TIMEOUT = 45
 
 
 def program() -> str:
-    """Returns the path of ``steer``: ``$STEER``, or the one on the ``PATH``."""
-    found = os.environ.get("STEER") or shutil.which("steer")
+    """Returns the path of ``steer``: ``$STEER``, the program of the wheel, or the one on the ``PATH``."""
+    found = os.environ.get("STEER") or _program_of_wheel() or shutil.which("steer")
     if not found:
         raise FileNotFoundError("steer is not on the PATH: install it, or set $STEER to its path")
     return found
+
+
+def _program_of_wheel() -> Optional[str]:
+    """Returns the program that was installed with this package. It is on the ``PATH`` only in an active environment."""
+    try:
+        files = importlib.metadata.files("steersman") or []
+    except importlib.metadata.PackageNotFoundError:
+        return None
+    for file in files:
+        if file.name == "steer":
+            path = os.path.normpath(str(file.locate()))
+            return path if os.path.isfile(path) else None
+    return None
 
 
 class Server:

@@ -8,8 +8,11 @@ use std::process::{Command, Stdio};
 /// The only dependency of the Python package.
 const PACKAGE: &str = "PyYAML==6.0.3";
 
-/// The linter and the type checker.
-const CHECKERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+/// The test runner for which the package has a fixture.
+const PYTEST: &str = "pytest==9.2.0";
+
+/// The linter, the type checker, and the types that it needs.
+const CHECKERS: [&str; 3] = ["ruff==0.17.8", "mypy==2.5.0", PYTEST];
 
 /// Checks the format, the lints and the types of the scripts in `tests/conformance`, and of the package. Runs the
 /// unit tests of those scripts.
@@ -38,7 +41,7 @@ pub(crate) fn check_scripts() -> Result<()> {
 /// # Errors
 /// When python3 with pip is missing, or the package is not available.
 pub(crate) fn modules() -> Result<PathBuf> {
-    packages("python", &[PACKAGE])
+    packages("python", &[PACKAGE, PYTEST])
 }
 
 /// Returns a directory below `target/tools` with these packages; their programs are in `bin`.

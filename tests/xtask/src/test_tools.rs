@@ -34,7 +34,7 @@ pub(crate) enum TestTool {
     Pebble,
     Postgres,
     Prometheus,
-    /// The dependencies of our Python package.
+    /// The dependencies of our Python package, and pytest.
     Python,
     Restic,
 }
@@ -59,7 +59,7 @@ impl TestTool {
             Self::Pebble => ("STEERSMAN_PEBBLE", package("pebble")?),
             Self::Postgres => ("STEERSMAN_POSTGRES", postgres().with_context(|| unavailable("postgresql"))?.into()),
             Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
-            Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML needs pip")?.into()),
+            Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML and pytest need pip")?.into()),
             Self::Restic => ("STEERSMAN_RESTIC", restic()?),
         };
         Ok(vec![(variable, value)])

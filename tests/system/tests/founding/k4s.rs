@@ -265,6 +265,11 @@ fn package_in_python() {
 }
 
 #[test]
+fn test_clusters_in_python() {
+    python("tests.test_testing");
+}
+
+#[test]
 fn blocks_of_the_guide_in_python() {
     python("tests.test_guide");
 }
