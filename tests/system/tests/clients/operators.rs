@@ -1,4 +1,4 @@
-//! The example operators in Python and Node, each with its own test, and the guides that show them.
+//! The example operators in Python and Node, each with its own test, the guides that show them, and the npm package.
 
 use crate::{has, ok, run, tool};
 use std::path::{Path, PathBuf};
@@ -46,6 +46,13 @@ fn the_node_operator_passes_its_test() {
     let mut node = with_steer("node", &copy.path().join("node"));
     node.args(["--test", "--test-reporter=tap"]);
     has(&ok(node), "# pass 1");
+}
+
+#[test]
+fn the_helper_of_the_npm_package_passes_its_tests() {
+    let mut node = with_steer("node", &root().join("facade/node"));
+    node.args(["--test", "--test-reporter=tap"]).env("STEER", steersman_tests::steer::binary());
+    has(&ok(node), "# pass 4");
 }
 
 /// Each block of code in a guide follows a link to its file.
