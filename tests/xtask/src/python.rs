@@ -14,16 +14,17 @@ const PYTEST: &str = "pytest==9.2.0";
 /// The linter, the type checker, and the types that it needs.
 const CHECKERS: [&str; 3] = ["ruff==0.17.8", "mypy==2.5.0", PYTEST];
 
-/// Checks the format, the lints and the types of the scripts in `tests/conformance`, and of the package. Runs the
-/// unit tests of those scripts.
+/// The directories with the scripts of tasks, and their unit tests.
+const SCRIPTS: [&str; 2] = ["tests/conformance", "tests/xtask/pack"];
+
+/// Checks the format, the lints and the types of the scripts and of the package. Runs the unit tests of the scripts.
 ///
 /// # Errors
 /// When a checker is not available or has a finding.
 pub(crate) fn check_scripts() -> Result<()> {
     let checkers = packages("python-checkers", &[&["--no-compile"][..], &CHECKERS].concat())?;
-    for (dir, sources) in
-        [("tests/conformance", &["."][..]), ("facade/python", &["steersman", "k4s.py", "kclone.py", "workers.py"])]
-    {
+    let package = ("facade/python", &["steersman", "k4s.py", "kclone.py", "workers.py"][..]);
+    for (dir, sources) in SCRIPTS.into_iter().map(|dir| (dir, &["."][..])).chain([package]) {
         let dir = root()?.join(dir);
         for task in [&["format", "--diff"][..], &["check"]] {
             run(Command::new(checkers.join("bin/ruff")).args(task).args(["--quiet", "--no-cache"]).current_dir(&dir))?;
@@ -32,8 +33,10 @@ pub(crate) fn check_scripts() -> Result<()> {
         mypy.args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null"]).args(sources);
         run(mypy.env("PYTHONPATH", &checkers).current_dir(&dir))?;
     }
-    let mut tests = Command::new("python3");
-    run(tests.args(["-B", "-m", "unittest", "--quiet"]).current_dir(root()?.join("tests/conformance")))
+    for dir in SCRIPTS {
+        run(Command::new("python3").args(["-B", "-m", "unittest", "--quiet"]).current_dir(root()?.join(dir)))?;
+    }
+    Ok(())
 }
 
 /// Returns a directory for `PYTHONPATH` with the dependencies of the Python tests.
