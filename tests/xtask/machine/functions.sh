@@ -41,8 +41,8 @@ build_busybox() {
     cp /bin/busybox image/bin
     for applet in dd httpd sh sleep sync timeout wget; do ln -s busybox image/bin/$applet; done
     tar --create --directory=image --file=layer.tar bin
-    jq --null-input --arg id "$(digest layer.tar)" \
-        '{architecture: "amd64", os: "linux", config: {Env: ["PATH=/bin"]}, rootfs: {type: "layers", diff_ids: [$id]}}' \
+    jq --null-input --arg id "$(digest layer.tar)" --arg arch "$(dpkg --print-architecture)" \
+        '{architecture: $arch, os: "linux", config: {Env: ["PATH=/bin"]}, rootfs: {type: "layers", diff_ids: [$id]}}' \
         > config.json
 }
 

@@ -1,5 +1,5 @@
-//! `dist`: packages of `steer` for one architecture, under `target/packages`: a Debian package, a tar
-//! archive for all other systems, and their SHA-256 sums.
+//! `dist`: packages of `steer` for one architecture, under `target/packages`: a Debian package, a tar archive for all
+//! other systems with an install script, a wheel, npm packages, an OCI image, and their SHA-256 sums.
 
 mod archives;
 mod build;
@@ -7,50 +7,17 @@ mod check;
 mod contents;
 mod elf;
 mod licences;
+mod pack;
 
+use crate::arch::Arch;
 use crate::packages::{apt_options, unpack_whole};
-use crate::run::{capture, target_dir};
-use anyhow::{Context, Result, bail};
+use crate::run::{capture, is_root, target_dir};
+use anyhow::{Context, Result, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Version of the packages, that of the workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// A CPU architecture.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Arch {
-    X86_64,
-    Aarch64,
-}
-
-impl Arch {
-    const ALL: [Arch; 2] = [Arch::X86_64, Arch::Aarch64];
-
-    /// Returns the name that Rust and the kernel use.
-    fn name(self) -> &'static str {
-        match self {
-            Arch::X86_64 => "x86_64",
-            Arch::Aarch64 => "aarch64",
-        }
-    }
-
-    /// Returns the name that Debian uses.
-    fn debian(self) -> &'static str {
-        match self {
-            Arch::X86_64 => "amd64",
-            Arch::Aarch64 => "arm64",
-        }
-    }
-
-    fn target(self) -> String {
-        format!("{}-unknown-linux-gnu", self.name())
-    }
-
-    fn is_native(self) -> bool {
-        self.name() == std::env::consts::ARCH
-    }
-}
 
 /// The build options.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,22 +25,37 @@ pub(crate) struct Plan {
     pub(crate) arch: Arch,
     /// A profile of cargo.
     pub(crate) profile: String,
+    /// A program to pack instead of building one.
+    pub(crate) steer: Option<PathBuf>,
     /// True to link against this machine's glibc instead of the oldest that is supported.
     pub(crate) local: bool,
     pub(crate) check: bool,
+    /// True to check without an emulated machine.
+    pub(crate) is_short: bool,
 }
 
 impl Plan {
     fn parse(args: &[&str]) -> Result<Self> {
         let native = Arch::ALL.into_iter().find(|arch| arch.is_native());
-        let mut plan =
-            Plan { arch: native.unwrap_or(Arch::X86_64), profile: "dist".to_owned(), local: false, check: false };
+        let mut plan = Plan {
+            arch: native.unwrap_or(Arch::X86_64),
+            profile: "dist".to_owned(),
+            steer: None,
+            local: false,
+            check: false,
+            is_short: false,
+        };
+        if args.contains(&"--steer") && args.contains(&"--profile") {
+            bail!("--steer builds nothing: leave out --steer or --profile");
+        }
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             match *arg {
                 "--check" => plan.check = true,
                 "--local" => plan.local = true,
                 "--profile" => (*args.next().context("--profile needs a name")?).clone_into(&mut plan.profile),
+                "--short" => plan.is_short = true,
+                "--steer" => plan.steer = Some(std::path::absolute(args.next().context("--steer needs a file")?)?),
                 "--target" => {
                     let name = args.next().context("--target needs a name")?;
                     let known = Arch::ALL.into_iter().find(|arch| *name == arch.name() || *name == arch.target());
@@ -85,6 +67,9 @@ impl Plan {
         if plan.local && !plan.arch.is_native() {
             bail!("--local builds for this machine: leave out --local or --target");
         }
+        if plan.is_short && !(plan.check && plan.arch.is_native()) {
+            bail!("--short shortens --check, and only for the architecture of this machine");
+        }
         Ok(plan)
     }
 }
@@ -95,11 +80,16 @@ impl Plan {
 /// When a tool is not available, the build fails, or the binary needs a newer system than promised.
 pub(crate) fn dist(args: &[&str]) -> Result<()> {
     let plan = Plan::parse(args)?;
-    let binary = build::binary(&plan)?;
+    // Before the build, which takes long.
+    ensure!(!plan.check || is_root()?, "--check needs root");
+    let binary = match &plan.steer {
+        Some(file) => file.clone(),
+        None => build::binary(&plan)?,
+    };
     let needs = elf::requirements(&binary)?;
     if !plan.local && needs.glibc > build::GLIBC {
         let (major, minor) = needs.glibc;
-        bail!("{} needs glibc {major}.{minor}, which is newer than promised", binary.display());
+        bail!("{} needs glibc {major}.{minor}, which is newer than promised: --local accepts it", binary.display());
     }
     let dir = target_dir()?.join("packages");
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -107,12 +97,19 @@ pub(crate) fn dist(args: &[&str]) -> Result<()> {
     println!("-- {}", capture(program.command()?.args(["version", "--client"]))?.trim());
     let contents = contents::Contents::collect(&program, &dir)?;
     let deb = archives::deb(&contents, &needs, VERSION, &dir)?;
-    let tar = archives::tar(&contents, VERSION, &dir)?;
-    for file in [&deb, &tar] {
+    let mut files = vec![deb.clone(), archives::tar(&contents, VERSION, &dir)?];
+    files.extend(pack::pack(&contents, &needs, VERSION, &dir)?);
+    for file in &files {
         write_checksum(file)?;
         println!("{}", file.display());
     }
-    if plan.check { check::check(&contents, &needs, &deb, &dir) } else { Ok(()) }
+    if plan.check && plan.arch.is_native() {
+        check::on_this_host(&dir)?;
+    }
+    if plan.check && !plan.is_short {
+        check::in_machine(&contents, &needs, &deb, &dir)?;
+    }
+    Ok(())
 }
 
 /// Writes the SHA-256 sum of a file beside it, as `sha256sum --check` reads it.
@@ -164,7 +161,9 @@ mod tests {
             (Arch::Aarch64, "release", false, false)
         );
         assert_eq!(Plan::parse(&["--local", "--check"]).expect("good").profile, "dist");
-        for bad in [&["--target", "sparc"][..], &["--profile"], &["--fast"]] {
+        assert_eq!(Plan::parse(&["--steer", "/bin/steer"]).expect("good").steer, Some("/bin/steer".into()));
+        let built_twice = ["--steer", "a", "--profile", "dev"];
+        for bad in [&["--target", "sparc"][..], &["--profile"], &["--fast"], &["--short"], &built_twice] {
             Plan::parse(bad).expect_err("malformed");
         }
     }

@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout)]
 
 mod applications;
+mod arch;
 mod backups;
 mod bench;
 mod binaries;
@@ -66,8 +67,8 @@ const USAGE: &str = "\
 usage: cargo xtask TASK
 
   verify [--all] [--install-packages]
-                    format, lints, the programs of the guides, documentation, licences, crate archives, field tables:
-                    reads only. --all adds every combination of features, macOS, and a build of each archive
+                    format, lints, the programs of the guides, documentation, licences, crate archives, workflows,
+                    field tables: reads only. --all adds every combination of features, macOS, and a build of each archive
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages]
                     run the first tier of tests, which needs only Rust and a C compiler. The second tier needs Debian 12,
@@ -123,10 +124,10 @@ usage: cargo xtask TASK
   site              build the documents as a web site in target/site/book, and check its links
   pictures          as root, take the screenshots in docs/pictures from a running cluster
   schema [--check]  generate the field tables of the served kinds, or only say whether they are up to date
-  dist [--target x86_64|aarch64] [--profile NAME] [--local] [--check]
-                    build a Debian package and a tar archive for glibc 2.28 and newer, or with --local for this machine's;
-                    --check installs, updates and removes the package in an emulated machine with systemd, and tests
-                    a private registry, a full disk, a lack of memory and a power cut there";
+  dist [--target x86_64|aarch64] [--profile NAME | --steer FILE] [--local] [--check [--short]]
+                    build a Debian package, a tar archive with an install script, a wheel, npm packages and an OCI image, for
+                    glibc 2.28 and newer, or with --local for this machine's. --check, as root, installs and uses them. It tests
+                    the Debian package in an emulated machine with systemd, which --short leaves out";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

@@ -155,12 +155,17 @@ fn download_all(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// Downloads packages and all their dependencies, installed or not, into `dir`, which is emptied first.
 pub(crate) fn download_with_dependencies(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
+    download_with_options(packages, &apt_options(packages[0])?, dir)
+}
+
+/// Like [`download_with_dependencies`], with these options of apt.
+pub(crate) fn download_with_options(packages: &[&str], options: &[OsString], dir: &Path) -> Result<Vec<PathBuf>> {
     run(Command::new("rm").arg("-rf").arg(dir))?;
     std::fs::create_dir_all(dir.join("partial")).with_context(|| format!("cannot make {}", dir.display()))?;
     let nothing_installed = dir.join("status");
     std::fs::write(&nothing_installed, "").context("cannot write an empty list of packages")?;
     let mut get = Command::new("apt-get");
-    get.args(apt_options(packages[0])?).arg("-o").arg(format!("Dir::Cache::archives={}", dir.display()));
+    get.args(options).arg("-o").arg(format!("Dir::Cache::archives={}", dir.display()));
     get.arg("-o").arg(format!("Dir::State::status={}", nothing_installed.display()));
     get.args(["--quiet", "--yes", "--no-install-recommends", "--download-only", "install"]).args(packages);
     run(get.stdin(Stdio::null()).stdout(Stdio::null()))?;
@@ -194,6 +199,15 @@ pub(crate) fn options_for_suite(suite: &str, state: &Path) -> Result<Vec<OsStrin
     std::fs::write(&sources, format!("deb {mirror} {suite} main\n")).context("cannot write the sources of apt")?;
     options
         .extend([format!("-oDir::Etc::sourcelist={}", sources.display()).into(), "-oDir::Etc::sourceparts=-".into()]);
+    run(Command::new("apt-get").args(&options).args(["--quiet", "update"]).stdin(Stdio::null()))?;
+    Ok(options)
+}
+
+/// Returns the options of an apt for another architecture, such as `arm64`, after fetching its lists.
+pub(crate) fn options_for_architecture(architecture: &str) -> Result<Vec<OsString>> {
+    let mut options = private_state(&tools_dir()?.join(format!("apt-{architecture}")))?;
+    options.push(format!("-oAPT::Architecture={architecture}").into());
+    options.push(format!("-oAPT::Architectures={architecture}").into());
     run(Command::new("apt-get").args(&options).args(["--quiet", "update"]).stdin(Stdio::null()))?;
     Ok(options)
 }

@@ -1,6 +1,7 @@
 //! `vm`: runs `steer` and the tests of the process runtime on the kernels that Debian ships, with cgroups v2, in an
 //! emulated [`machine`]. The host's own kernel is usually newer than those of users.
 
+use crate::arch::Arch;
 use crate::binaries::{self, Profile};
 use crate::machine::{self, Boot, Kernel, Machine};
 use anyhow::{Context, Result, bail};
@@ -46,14 +47,14 @@ pub(crate) fn vm(args: &[&str]) -> Result<()> {
     let steer = options.steer.map_or_else(|| binaries::build_steer(&[]), Ok)?;
     let mut files = vec![(steer, "usr/bin/steer".to_owned())];
     if options.is_short {
-        return run(Kernel::current()?, &files, "short");
+        return run(Kernel::current(Arch::X86_64)?, &files, "short");
     }
     run(Kernel::of_debian_11()?, &files, "old-kernel")?;
     let tests = options.runtime_tests.map_or_else(build_runtime_tests, Ok)?;
     let helpers = tests.parent().and_then(Path::parent).context("the tests are not in cargo's directory `deps`")?;
     files.extend(HELPERS.map(|name| (helpers.join(name), format!("usr/bin/{name}"))));
     files.push((tests, "usr/bin/runtime-tests".to_owned()));
-    run(Kernel::current()?, &files, "kernel")
+    run(Kernel::current(Arch::X86_64)?, &files, "kernel")
 }
 
 fn run(kernel: Kernel, files: &[(PathBuf, String)], script: &str) -> Result<()> {

@@ -18,7 +18,7 @@ orchestrator in one binary that speaks the Kubernetes API
  Start it at boot with: systemctl enable --now steersman";
 
 /// Returns the time of the last commit, for the files in archives.
-fn epoch() -> Result<String> {
+pub(super) fn epoch() -> Result<String> {
     let time = capture(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(root()?));
     Ok(time?.trim().to_owned())
 }

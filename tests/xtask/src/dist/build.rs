@@ -29,9 +29,8 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
         run(cargo(&["build", "--quiet", "--profile", &plan.profile])?.args(STEER))?;
         target_dir()?.join(dir).join("steer")
     } else {
-        crate::targets::add_target(&target)?;
         let tools = python::packages("zig", &ZIG)?;
-        let cargo = cargo(&[])?;
+        let cargo = crate::targets::cargo_for(&target)?;
         let mut build = Command::new(tools.join("bin/cargo-zigbuild"));
         for (name, value) in cargo.get_envs() {
             match value {

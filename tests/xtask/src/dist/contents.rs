@@ -1,6 +1,7 @@
 //! The files of the packages.
 
-use super::{Arch, Program, licences};
+use super::{Program, licences};
+use crate::arch::Arch;
 use crate::files::{recreate_dir, write};
 use crate::run::{capture, root, run};
 use anyhow::{Context, Result};

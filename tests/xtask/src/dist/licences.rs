@@ -1,6 +1,6 @@
 //! The licences of all crates within `steer`, which must be distributed with the binary.
 
-use super::Arch;
+use crate::arch::Arch;
 use crate::run::{capture, cargo};
 use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,7 @@
 mod kernel;
 mod system;
 
+use crate::arch::Arch;
 use crate::files::{recreate_dir, write};
 use crate::kubectl::on_path;
 use crate::run::{is_root, root as workspace, run as run_command};
@@ -43,32 +44,58 @@ pub(crate) struct Boot<'a> {
 /// # Errors
 /// When the machine cannot be built, or a check fails.
 pub(crate) fn run(machine: &Machine<'_>, boots: &[Boot<'_>]) -> Result<()> {
-    let qemu = qemu()?;
+    let qemu = qemu(machine.kernel.arch)?;
     let disk = machine.build_disk()?;
     let booted = boots.iter().try_for_each(|boot| machine.boot(&qemu, &disk, boot));
     std::fs::remove_file(&disk).context("cannot remove the disk of the machine")?;
     booted
 }
 
+/// The emulated hardware of an architecture.
+struct Hardware {
+    /// Debian's package with the emulator.
+    package: &'static str,
+    /// The arguments of QEMU that select the board and the processor.
+    board: &'static [&'static str],
+    /// The kernel's name of the serial port.
+    console: &'static str,
+}
+
+impl Hardware {
+    fn of(arch: Arch) -> Self {
+        match arch {
+            Arch::X86_64 => Hardware { package: "qemu-system-x86", board: &["-cpu", "max,la57=off"], console: "ttyS0" },
+            // The processor of a Raspberry Pi 4 lacks the instructions that came after ARMv8.0.
+            Arch::Aarch64 => Hardware {
+                package: "qemu-system-arm",
+                board: &["-machine", "virt", "-cpu", "cortex-a72"],
+                console: "ttyAMA0",
+            },
+        }
+    }
+}
+
 /// Returns QEMU, which root gets installed if it is missing.
-fn qemu() -> Result<PathBuf> {
-    let find = || on_path("qemu-system-x86_64", std::env::var_os("PATH").as_deref());
+fn qemu(arch: Arch) -> Result<PathBuf> {
+    let program = format!("qemu-system-{}", arch.name());
+    let package = Hardware::of(arch).package;
+    let find = || on_path(&program, std::env::var_os("PATH").as_deref());
     if let Some(found) = find() {
         return Ok(found);
     }
     if is_root()? {
-        println!("-- installing Debian's qemu-system-x86");
-        let args = ["install", "--yes", "--quiet", "--no-install-recommends", "qemu-system-x86"];
+        println!("-- installing Debian's {package}");
+        let args = ["install", "--yes", "--quiet", "--no-install-recommends", package];
         run_command(Command::new("apt-get").arg("update").arg("--quiet").stdout(Stdio::null()))?;
         run_command(Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null()))?;
     }
-    find().context("there is no qemu-system-x86_64: install the package qemu-system-x86")
+    find().with_context(|| format!("there is no {program}: install the package {package}"))
 }
 
 impl Machine<'_> {
     fn build_disk(&self) -> Result<PathBuf> {
-        let dir = tools_dir()?.join("debian");
-        let archive = system::base_system(&dir)?;
+        let dir = tools_dir()?.join(format!("debian-{}", self.kernel.arch.debian()));
+        let archive = system::base_system(self.kernel.arch, &dir)?;
         let root = dir.join("root");
         recreate_dir(&root)?;
         run_command(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&root))?;
@@ -88,18 +115,19 @@ impl Machine<'_> {
 
     fn boot(&self, qemu: &Path, disk: &Path, boot: &Boot<'_>) -> Result<()> {
         let Boot { script, last_line } = boot;
+        let Hardware { board, console, .. } = Hardware::of(self.kernel.arch);
         println!("-- booting a machine for {script}.sh");
         let mut command = Command::new("timeout");
         command.args(["--kill-after=10", TIMEOUT]).arg(qemu);
         // Software emulation, so that it also works inside a virtual machine.
-        command.args(["-accel", "tcg,thread=multi", "-cpu", "max,la57=off", "-m", MEMORY]);
+        command.args(["-accel", "tcg,thread=multi", "-m", MEMORY]).args(board);
         command.arg("-smp").arg(self.cores.to_string());
         command.args(["-nographic", "-no-reboot", "-nic", "none", "-kernel"]).arg(self.kernel.image()?);
         // The kernel has drivers for NVMe and ext4 built in, so it needs no initial RAM disk.
         command.arg("-drive").arg(format!("file={},format=raw,if=none,id=disk,cache=unsafe", disk.display()));
         // On a busy host, the kernel's test of its timer can fail. Mitigations only slow the emulator down.
         command.args(["-device", "nvme,drive=disk,serial=disk", "-append"]).arg(format!(
-            "root=/dev/nvme0n1 rootwait rw init=/lib/systemd/systemd console=ttyS0 quiet panic=-1 no_timer_check \
+            "root=/dev/nvme0n1 rootwait rw init=/lib/systemd/systemd console={console} quiet panic=-1 no_timer_check \
              mitigations=off systemd.show_status=0 systemd.unified_cgroup_hierarchy=1 systemd.unit=check@{script}.service"
         ));
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start timeout")?;

@@ -1,7 +1,8 @@
 //! The files of a small Debian.
 
+use crate::arch::Arch;
 use crate::files::{recreate_dir, write};
-use crate::packages::download_with_dependencies;
+use crate::packages::download_with_options;
 use crate::run::{capture, run};
 use anyhow::{Context, Result};
 use std::os::unix::fs::symlink;
@@ -38,7 +39,7 @@ const PACKAGES: [&str; 25] = [
 ];
 
 /// Returns an archive with a small Debian, made once.
-pub(super) fn base_system(dir: &Path) -> Result<PathBuf> {
+pub(super) fn base_system(arch: Arch, dir: &Path) -> Result<PathBuf> {
     let archive = dir.join("system.tar");
     let mark = dir.join("packages");
     if std::fs::read_to_string(&mark).is_ok_and(|packed| packed == PACKAGES.join("\n")) {
@@ -53,7 +54,7 @@ pub(super) fn base_system(dir: &Path) -> Result<PathBuf> {
         symlink(format!("usr/{subdir}"), root.join(subdir)).with_context(|| format!("cannot link {subdir}"))?;
     }
     let mut status = String::new();
-    for package in download_with_dependencies(&PACKAGES, &cache)? {
+    for package in download_with_options(&PACKAGES, &arch.apt_options(PACKAGES[0])?, &cache)? {
         let unpack = "dpkg-deb --fsys-tarfile \"$1\" | tar -x --keep-directory-symlink -C \"$2\"";
         run(Command::new("sh").args(["-ec", unpack, "sh"]).arg(&package).arg(&root))?;
         let control = capture(Command::new("dpkg-deb").arg("--field").arg(&package))?;
