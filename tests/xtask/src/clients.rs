@@ -36,6 +36,12 @@ const KUSTOMIZE: Tool = Tool {
     packages: &["kustomize=5.8.1"],
     otherwise: || go::program("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.8.1"),
 };
+pub(crate) const ACTIONLINT: Tool = Tool {
+    program: "actionlint",
+    version: (&["-version"], "1.7."),
+    packages: &["actionlint=1.7.12"],
+    otherwise: || go::program("actionlint", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"),
+};
 const OPENSSL: Tool = Tool {
     program: "openssl",
     version: (&["version"], "OpenSSL 3."),

@@ -1,7 +1,7 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::run::{Steps, cargo, run};
-use crate::{features, guides, prerequisites, python, schema, tools};
+use crate::{clients, features, guides, prerequisites, python, schema, tools};
 use anyhow::{Result, bail};
 
 /// Checks formatting, lints, the library's features, the programs of the guides, the documentation and its site, the
@@ -72,8 +72,16 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     });
     steps.step("crate archives", || crate::crates::check(is_thorough));
     steps.step("Python scripts", python::check_scripts);
+    steps.step("workflows", check_workflows);
     steps.step("field tables", || schema::run(true));
     steps.finish()
+}
+
+/// Lints the workflows in `.github`.
+fn check_workflows() -> Result<()> {
+    let mut lint = std::process::Command::new(clients::ACTIONLINT.dir()?.join("actionlint"));
+    // Otherwise the result would depend on which of these programs are installed.
+    run(lint.args(["-shellcheck=", "-pyflakes="]).current_dir(crate::run::root()?))
 }
 
 /// Applies automatic corrections: the field tables, lint suggestions, and finally the formatting.
