@@ -7,7 +7,8 @@ is_open() { curl --fail --silent --insecure --max-time 30 https://shop.localhost
 step "the package on $(uname --machine)"
 prepare_modules
 dpkg --install /first.deb
-systemctl start steersman
+# On a busy host, the start can take longer than the unit allows.
+becomes systemctl start steersman
 
 step the shop
 becomes steer apply --filename=/shop.yaml --wait
