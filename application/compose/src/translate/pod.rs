@@ -37,7 +37,7 @@ pub(super) struct Pod<'a> {
     /// The pod's `spec`. The container is added last.
     pub(super) spec: Value,
     container: Value,
-    /// The Services, the policy and the Ingress.
+    /// The claims of anonymous volumes, the Services, the policy and the Ingress.
     pub(super) objects: Vec<Object>,
     /// The content of the secrets and configs. Programs read those when they start.
     pub(super) inputs: String,

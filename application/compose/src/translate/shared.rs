@@ -3,7 +3,7 @@
 use super::report::Report;
 use super::{Object, names};
 use crate::Files;
-use crate::model::{FileMount, FileObject, Project, Service, Volume};
+use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -60,6 +60,11 @@ fn is_bind_option(option: &str) -> bool {
     matches!(option, "bind" | "rbind")
 }
 
+pub(super) fn claim(place: &Place, name: &str) -> Object {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}});
+    Object::new(place, "v1", "PersistentVolumeClaim", name, json!({"spec": spec}))
+}
+
 /// Returns the claims of the named volumes.
 pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
     let mut claims = Vec::new();
@@ -73,11 +78,9 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
                 ),
             ),
             Backing::Claim(name) => {
-                let spec =
-                    json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}});
-                let mut claim = Object::new(place, "v1", "PersistentVolumeClaim", &name, json!({"spec": spec}));
-                claim.annotate(&volume.labels, volume.keys.of("labels"), report);
-                claims.push(claim);
+                let mut object = claim(place, &name);
+                object.annotate(&volume.labels, volume.keys.of("labels"), report);
+                claims.push(object);
             }
             Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => report_mount_options(volume, report),
             Backing::Unsupported => report.refuse(

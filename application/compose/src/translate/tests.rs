@@ -306,6 +306,28 @@ volumes:
 }
 
 #[test]
+fn an_anonymous_volume_outlives_its_pod_unless_its_image_is_built() {
+    let shop = objects(
+        "services:
+  db: {image: db, volumes: [/var/lib/db]}
+  app: {build: ., volumes: [/app/modules]}
+  assets: {build: ., volumes: [/public]}
+  proxy: {image: proxy, volumes_from: ['assets:ro']}
+",
+    );
+    let mut claims = shop.names();
+    claims.retain(|name| name.starts_with("PersistentVolumeClaim/"));
+    assert_eq!(claims, ["PersistentVolumeClaim/assets-public", "PersistentVolumeClaim/db-var-lib-db"]);
+    assert_eq!(shop.workload("db")["kind"], "StatefulSet");
+    assert_eq!(shop.annotation("db", "fill-volumes"), "db");
+    assert_eq!(shop.template("app")["spec"]["volumes"], json!([{"name": "modules", "emptyDir": {}}]));
+    let shared = json!([{"name": "public", "persistentVolumeClaim": {"claimName": "assets-public"}}]);
+    for name in ["assets", "proxy"] {
+        assert_eq!(shop.template(name)["spec"]["volumes"], shared, "{name}");
+    }
+}
+
+#[test]
 fn a_device_is_a_resource_that_the_node_has_to_offer() {
     let shop = objects(&web("devices: ['/dev/ttyUSB0:/dev/stick']"));
     assert_eq!(shop.devices, ["devices.steersman.io/dev-ttyusb0-dev-stick:100=/dev/ttyUSB0@/dev/stick"]);
@@ -397,7 +419,8 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("ulimits: {nofile: 1024}", "ulimits has no effect"),
         ("stop_signal: SIGINT", "STOPSIGNAL"),
         ("dns: 192.0.2.1", "forwarders"),
-        ("volumes: [/data]", "name the volume"),
+        ("volumes: [/data]\n    build: .", "name the volume"),
+        ("volumes: [/data]\n    scale: 2", "name the volume"),
         ("labels: {traefik.enable: 'true'}", "x-steersman"),
         ("x-steerman: {host: a.localhost}", "write x-steersman"),
     ] {

@@ -1,7 +1,7 @@
 //! The volumes, secrets and configs in a container.
 
 use super::{Pod, push};
-use crate::model::{FileMount, Mount, MountKind, Place, Volume};
+use crate::model::{FileMount, Mount, MountKind, Place, Project, Volume};
 use crate::translate::shared::{self, Backing, FileKind};
 use crate::translate::{Object, names, other_keys};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ impl Pod<'_> {
     pub(super) fn add_mounts(&mut self, file_objects: &[Object]) {
         let service = self.service;
         for mount in &service.volumes {
-            self.add_volume_entry(mount, mount.read_only);
+            self.add_volume_entry(self.key, mount, mount.read_only);
         }
         for entry in &service.tmpfs {
             self.add_tmpfs_entry(entry);
@@ -33,21 +33,15 @@ impl Pod<'_> {
         }
     }
 
-    fn add_volume_entry(&mut self, mount: &Mount, read_only: bool) {
+    /// Adds an entry of the `volumes` of the service `owner`, which is another service for `volumes_from`.
+    fn add_volume_entry(&mut self, owner: &str, mount: &Mount, read_only: bool) {
         let project = self.project;
         let place = &mount.keys.place;
         let target = mount.target.as_str();
         match (mount.kind, mount.source.as_deref()) {
             (MountKind::Bind, Some(path)) => self.add_bind_mount(mount, path, read_only),
             (MountKind::Volume, Some(key)) => self.add_named_volume(mount, key, &project.volumes[key], read_only),
-            (MountKind::Volume, None) => {
-                let message =
-                    format!("the files in {target} are lost when the pod is replaced: to keep them, name the volume");
-                self.report.warn(place, message);
-                let name = self.add_volume(last_part(target), json!({"emptyDir": {}}));
-                self.fill_from_image(&name, mount);
-                self.mount(&name, target, read_only, json!({}));
-            }
+            (MountKind::Volume, None) => self.add_anonymous_volume(owner, mount, read_only),
             (MountKind::Tmpfs, _) => {
                 if mount.tmpfs.mode.is_some() {
                     self.report.warn(mount.tmpfs.keys.of("mode"), "mode has no effect: all users may write: remove it");
@@ -85,13 +79,40 @@ impl Pod<'_> {
         self.mount(&name, &mount.target, read_only, options);
     }
 
+    fn add_anonymous_volume(&mut self, owner: &str, mount: &Mount, read_only: bool) {
+        let place = &mount.keys.place;
+        let target = mount.target.as_str();
+        // Replicas must not share a directory. In a built image, such a volume usually has the libraries of the last
+        // build, and an earlier copy would hide them.
+        let ends_with_pod = self.has_several_replicas() || self.service.build.is_some();
+        let source = if ends_with_pod && !is_lender(self.project, owner) {
+            let message =
+                format!("each new pod has only the image's files in {target}: to keep yours, name the volume");
+            self.report.warn(place, message);
+            json!({"emptyDir": {}})
+        } else {
+            let claim = names::dns_label(&format!("{owner}{target}"));
+            if owner == self.key {
+                self.objects.push(shared::claim(place, &claim));
+            }
+            self.is_exclusive = true;
+            self.use_claim(claim)
+        };
+        let name = self.add_volume(last_part(target), source);
+        self.fill_from_image(&name, mount);
+        self.mount(&name, target, read_only, json!({}));
+    }
+
+    /// Records a claim of the pod, and returns the source of its volume.
+    fn use_claim(&mut self, claim: String) -> Value {
+        let source = json!({"persistentVolumeClaim": {"claimName": claim}});
+        self.claims.insert(claim);
+        source
+    }
+
     fn add_named_volume(&mut self, mount: &Mount, key: &str, volume: &Volume, read_only: bool) {
         let source = match Backing::of(key, volume) {
-            Backing::Claim(claim) => {
-                let source = json!({"persistentVolumeClaim": {"claimName": claim}});
-                self.claims.insert(claim);
-                source
-            }
+            Backing::Claim(claim) => self.use_claim(claim),
             Backing::HostPath(path) => {
                 self.use_host_path(volume.keys.of("driver_opts"));
                 json!({"hostPath": {"path": path}})
@@ -142,19 +163,15 @@ impl Pod<'_> {
     fn add_volumes_from(&mut self, entry: &str) {
         let project = self.project;
         let (key, mode) = entry.split_once(':').unwrap_or((entry, "rw"));
-        let lender = project.services.get(key).filter(|lender| {
-            let is_named = |mount: &Mount| mount.kind != MountKind::Volume || mount.source.is_some();
-            !lender.volumes.is_empty() && lender.volumes.iter().all(is_named) && lender.volumes_from.is_empty()
-        });
-        let Some(lender) = lender else {
+        let lender = project.services.get(key);
+        let Some(lender) = lender.filter(|lender| !lender.volumes.is_empty() && lender.volumes_from.is_empty()) else {
             let remedy = "give the volume a name, and list it in both services";
-            let message =
-                format!("volumes_from {entry} needs a service that lists its volumes, all with names: {remedy}");
+            let message = format!("volumes_from {entry} needs a service that lists all its volumes: {remedy}");
             return self.refuse("volumes_from", message);
         };
         for mount in &lender.volumes {
             if mount.kind != MountKind::Tmpfs && !self.has_mount(&mount.target) {
-                self.add_volume_entry(mount, mount.read_only || mode == "ro");
+                self.add_volume_entry(key, mount, mount.read_only || mode == "ro");
             }
         }
     }
@@ -246,6 +263,12 @@ impl Pod<'_> {
 
 fn last_part(path: &str) -> &str {
     path.rsplit('/').find(|part| !part.is_empty()).unwrap_or("root")
+}
+
+/// Returns whether the `volumes_from` of any service names this one.
+fn is_lender(project: &Project, key: &str) -> bool {
+    let mut entries = project.services.values().flat_map(|service| &service.volumes_from);
+    entries.any(|entry| entry.split(':').next() == Some(key))
 }
 
 fn mounts_volume(mounts: &[Mount], key: &str) -> bool {
