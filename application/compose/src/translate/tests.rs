@@ -127,6 +127,11 @@ fn keys_become_fields_of_the_container() {
         ),
         ("pre_stop: [{command: [drain]}]", "/lifecycle", json!({"preStop": {"exec": {"command": ["drain"]}}})),
         (
+            "healthcheck: {test: [CMD-SHELL, check, -q]}",
+            "/readinessProbe/exec/command",
+            json!(["/bin/sh", "-c", "check", "-q"]),
+        ),
+        (
             "healthcheck: {test: 'test -e /ok', interval: 1500ms}",
             "/readinessProbe",
             json!({

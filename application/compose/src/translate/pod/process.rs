@@ -113,7 +113,10 @@ impl Pod<'_> {
         let command = match check.test.split_first() {
             _ if check.disable => return,
             Some((kind, _)) if kind == "NONE" => return,
-            Some((kind, script)) if kind == "CMD-SHELL" => Some(json!(["/bin/sh", "-c", script.join(" ")])),
+            // As in Docker, only the first word is the script, and the others are its parameters.
+            Some((kind, words)) if kind == "CMD-SHELL" => {
+                Some(["/bin/sh", "-c"].into_iter().chain(words.iter().map(String::as_str)).collect::<Value>())
+            }
             Some((_, words)) => Some(json!(words)),
             None => None,
         };
