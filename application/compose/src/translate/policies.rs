@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 const LABEL_PREFIX: &str = "network.steersman.io/";
 
-/// Returns whether a project gets policies. One that says nothing about networks gets none, since a host without a
-/// router would not start its pods.
+/// Returns whether a project gets policies. One with a single plain network separates nothing and gets none, since a
+/// host without a router would not start its pods.
 fn has_policies(project: &Project) -> bool {
-    project.networks.iter().any(|(key, network)| key != "default" || network.internal || is_shared(network))
+    project.networks.len() > 1 || project.networks.values().any(|network| network.internal || is_shared(network))
 }
 
 /// Returns whether other projects can join a network by its name.

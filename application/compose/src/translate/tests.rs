@@ -400,6 +400,14 @@ networks: {front: {}, back: {internal: true}}
 }
 
 #[test]
+fn a_single_network_gets_a_policy_only_if_it_is_named_or_internal() {
+    for (network, expected) in [("{driver: bridge}", false), ("{name: shared}", true), ("{internal: true}", true)] {
+        let shop = objects(&format!("{}networks: {{app: {network}}}\n", web("networks: [app]")));
+        assert_eq!(shop.names().contains(&"NetworkPolicy/network-app".to_owned()), expected, "{network}");
+    }
+}
+
+#[test]
 fn the_extension_gives_a_host_name_with_https() {
     let shop = objects(&web("expose: ['8000']\n    x-steersman: {host: Shop.localhost}"));
     assert_eq!(shop.get("Service", "web-http")["spec"]["ports"], json!([{"name": "http", "port": 8000}]));
