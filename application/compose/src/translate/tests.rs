@@ -430,6 +430,7 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("deploy: {mode: global}", "DaemonSet"),
         ("networks: {default: {ipv4_address: 192.0.2.1}}", "the cluster chooses the addresses"),
         ("ulimits: {nofile: 1024}", "ulimits has no effect"),
+        ("group_add: [video]", "the group video is not added"),
         ("stop_signal: SIGINT", "STOPSIGNAL"),
         ("dns: 192.0.2.1", "forwarders"),
         ("volumes: [/data]\n    build: .", "name the volume"),
@@ -448,7 +449,6 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
     for (keys, words) in [
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),
         ("network_mode: 'container:vpn'", "one pod"),
-        ("group_add: [video]", "the ID of the group video"),
         ("entrypoint: []", "needs a `command`"),
         ("ports: ['127.0.0.1::80']", "ADDRESS:PORT:PORT"),
         ("platform: windows/amd64", "for Linux"),

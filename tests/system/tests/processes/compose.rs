@@ -153,7 +153,7 @@ fn a_file_that_cannot_run_starts_nothing_and_names_every_line() {
   proxy:
     image: traefik
     volumes: ['/var/run/docker.sock:/var/run/docker.sock']
-    group_add: [docker]
+    platform: windows/amd64
 ",
     );
     for line in ["up --listen 127.0.0.1:0", "apply -f .", "convert"] {

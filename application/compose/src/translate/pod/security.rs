@@ -11,7 +11,7 @@ impl Pod<'_> {
         for group in &service.group_add {
             match numeric_id(group) {
                 Some(id) => push(&mut self.spec["securityContext"]["supplementalGroups"], json!(id)),
-                None => self.refuse("group_add", format!("group_add needs numbers: write the ID of the group {group}")),
+                None => self.warn("group_add", format!("the group {group} is not added: write its number")),
             }
         }
         if service.read_only {
