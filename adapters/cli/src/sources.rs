@@ -79,6 +79,11 @@ pub fn compose_files(directory: &Path) -> Vec<PathBuf> {
     if is_manifest { Vec::new() } else { found }
 }
 
+/// Returns whether a file is the Compose file of its directory, whatever mistakes it has.
+fn is_default_file(path: &Path) -> bool {
+    compose_files(&path.with_file_name(".")).first().is_some_and(|file| file.file_name() == path.file_name())
+}
+
 impl Sources {
     /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that
     /// project. `namespace` replaces the project's own.
@@ -98,7 +103,7 @@ impl Sources {
                 continue;
             }
             for (origin, text) in files::texts(std::slice::from_ref(path), recursive, files::ENDINGS)? {
-                if !path.is_dir() && project.takes(&text) {
+                if !path.is_dir() && (project.takes(&text) || is_default_file(path)) {
                     project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
                 } else {
                     sources.manifests.extend(files::parse(&origin, &text)?);
@@ -264,6 +269,14 @@ mod tests {
         assert_eq!(image(&read(dir.path(), &["docker-compose.yml"])), Some("one"));
         let mixed = read(dir.path(), &["docker-compose.yml", "extra.yaml", "my prod.yml", "volumes.yml"]);
         assert_eq!((image(&mixed), mixed.manifests.len()), (Some("three"), 1));
+    }
+
+    #[test]
+    fn a_compose_file_of_the_first_format_gets_its_remedy() {
+        let dir = folder(&[("docker-compose.yml", "web:\n  image: nginx\n")]);
+        let paths = [dir.path().join("docker-compose.yml")];
+        let error = Sources::read(&paths, false, &ComposeFlags::default(), None).expect_err("no services");
+        assert!(error.to_string().contains("below the key `services`"), "{error}");
     }
 
     #[test]
