@@ -18,7 +18,9 @@ mod project;
 mod service;
 
 pub use build::{Build, Develop, Watch, WatchAction};
-pub use deploy::{Deploy, Limits, Resources, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder};
+pub use deploy::{
+    Deploy, DeviceRequest, Limits, Resources, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder,
+};
 pub use hook::Hook;
 pub use keys::{Extension, Key, Keys, Place};
 pub use mounts::{BindOptions, Device, FileMount, Mount, MountKind, TmpfsOptions, VolumeOptions};

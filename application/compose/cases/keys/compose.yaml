@@ -220,6 +220,10 @@ services:
         reservations:
           cpus: 0.25
           memory: 64M
+          devices:
+            - {capabilities: [gpu]}
+            - {driver: nvidia, count: 2, capabilities: [gpu, compute]}
+            - {driver: cdi, device_ids: [example.com/stick=all], capabilities: [gpu]}
       restart_policy:
         condition: on-failure
         max_attempts: 4
@@ -239,6 +243,7 @@ services:
 
   cache:
     image: redis:7
+    gpus: all
     scale: 2
     restart: on-failure
     healthcheck:

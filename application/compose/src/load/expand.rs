@@ -11,8 +11,16 @@ use crate::model::Warning;
 use std::path::{Path, PathBuf};
 
 /// The keys of a service that take a string in place of a list.
-const STRING_OR_LIST: &[&str] =
-    &["dns", "dns_search", "env_file", "label_file", "tmpfs", "develop.watch.*.ignore", "develop.watch.*.include"];
+const STRING_OR_LIST: &[&str] = &[
+    "dns",
+    "dns_search",
+    "env_file",
+    "gpus",
+    "label_file",
+    "tmpfs",
+    "develop.watch.*.ignore",
+    "develop.watch.*.include",
+];
 
 /// The keys of a service that take a string in place of a mapping, each with the key that the string is the value of.
 const STRING_OR_MAPPING: &[(&str, &str)] = &[
@@ -21,6 +29,7 @@ const STRING_OR_MAPPING: &[(&str, &str)] = &[
     ("configs.*", "source"),
     ("env_file.*", "path"),
     ("extends", "service"),
+    ("gpus.*", "count"),
     ("secrets.*", "source"),
 ];
 

@@ -65,14 +65,18 @@ fn keys_without_a_field_and_extensions_are_listed() {
 logging: {driver: local}
 networks: {default: {ipv4_address: 192.0.2.1}}
 volumes: ['./a:/a:cached']
-deploy: {resources: {reservations: {devices: []}}}
+deploy: {resources: {reservations: {generic_resources: []}}}
 x-steersman: {host: '${HOST:-shop.example.org}', port: 80}";
     let project = load_web(keys).unwrap();
 
     let web = &project.services["web"];
     let listed: Vec<String> = web.other_keys.iter().map(|key| format!("{} {}", key.place.line, key.name)).collect();
-    let expected =
-        ["4 logging", "5 networks.ipv4_address", "6 volumes.consistency", "7 deploy.resources.reservations.devices"];
+    let expected = [
+        "4 logging",
+        "5 networks.ipv4_address",
+        "6 volumes.consistency",
+        "7 deploy.resources.reservations.generic_resources",
+    ];
     assert_eq!(listed, expected);
     assert_eq!(web.extensions["x-steersman"].value, json!({"host": "shop.example.org", "port": 80}));
     assert!(project.other_keys.is_empty(), "{:?}", project.other_keys);

@@ -36,6 +36,20 @@ pub struct Limits {
     /// In bytes.
     pub memory: Option<u64>,
     pub pids: Option<i64>,
+    pub devices: Vec<DeviceRequest>,
+    #[serde(skip)]
+    pub keys: Keys,
+}
+
+/// An entry of `reservations.devices`, or of a service's `gpus`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct DeviceRequest {
+    pub driver: Option<String>,
+    pub capabilities: Vec<String>,
+    /// -1 means all, which is the default without `device_ids`.
+    pub count: Option<i64>,
+    pub device_ids: Vec<String>,
     #[serde(skip)]
     pub keys: Keys,
 }

@@ -1,7 +1,7 @@
 //! A service, with its ports, dependencies and health check.
 
 use super::build::{Build, Develop};
-use super::deploy::Deploy;
+use super::deploy::{Deploy, DeviceRequest};
 use super::hook::Hook;
 use super::keys::{Extension, Key, Keys};
 use super::mounts::{Device, FileMount, Mount};
@@ -64,6 +64,7 @@ pub struct Service {
     pub secrets: Vec<FileMount>,
     pub configs: Vec<FileMount>,
     pub devices: Vec<Device>,
+    pub gpus: Vec<DeviceRequest>,
 
     /// Includes the services of `links`, `volumes_from` and `service:NAME`. Optional dependencies that are not active
     /// are left out.

@@ -22,17 +22,13 @@ const REFUSED: [(&str, &str); 6] = [
 ];
 
 /// The remedies by the beginnings of keys. The first match counts.
-const IGNORED: [(&str, &str); 17] = [
+const IGNORED: [(&str, &str); 16] = [
     ("attachable", "every pod with the label of the network is part of it: remove this key"),
     ("version", "it is obsolete: remove it"),
     ("logging attach", "the node keeps and rotates the logs: read them with `steer logs`, and remove this key"),
     ("cpu_ cpuset", "limit the CPU with `cpus`, or reserve it with `deploy.resources.reservations.cpus`"),
     ("mem oom_", "limit the memory with `mem_limit`, or reserve it with `mem_reservation`"),
-    (
-        "gpus deploy.resources.reservations.devices",
-        "name the GPU by its CDI name, as in `devices: [nvidia.com/gpu=all]`",
-    ),
-    ("runtime", "there is one runtime for containers: remove this key. For a GPU, use `devices: [nvidia.com/gpu=all]`"),
+    ("runtime", "there is one runtime for containers: remove this key. For a GPU, write `gpus: all`"),
     ("device_cgroup_rules", "list the files in `devices`"),
     (
         "networks.ipv networks.link_local networks.mac_address mac_address ipam",

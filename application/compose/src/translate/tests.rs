@@ -341,6 +341,22 @@ fn a_device_is_a_resource_that_the_node_has_to_offer() {
 }
 
 #[test]
+fn a_gpu_is_a_device_that_services_can_share() {
+    for keys in [
+        "gpus: all",
+        "devices: [nvidia.com/gpu=all]",
+        "deploy: {resources: {reservations: {devices: [{driver: nvidia, count: 1, capabilities: [gpu]}]}}}",
+        "deploy: {resources: {reservations: {devices: [{driver: cdi, device_ids: [nvidia.com/gpu=all]}]}}}",
+    ] {
+        let shop = objects(&web(keys));
+        assert_eq!(shop.devices, ["nvidia.com/gpu:100=cdi"], "{keys}");
+        let resources = &shop.template("web")["spec"]["containers"][0]["resources"];
+        assert_eq!(resources, &json!({"limits": {"nvidia.com/gpu": "1"}}), "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
+
+#[test]
 fn a_new_secret_or_image_replaces_only_the_pods_that_use_it() {
     let compose = "services:
   db: {image: db, secrets: [db_password]}
@@ -431,6 +447,7 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("networks: {default: {ipv4_address: 192.0.2.1}}", "the cluster chooses the addresses"),
         ("ulimits: {nofile: 1024}", "ulimits has no effect"),
         ("group_add: [video]", "the group video is not added"),
+        ("gpus: [{count: 2}]", "the service gets one GPU"),
         ("stop_signal: SIGINT", "STOPSIGNAL"),
         ("dns: 192.0.2.1", "forwarders"),
         ("volumes: [/data]\n    build: .", "name the volume"),

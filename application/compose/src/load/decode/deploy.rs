@@ -4,7 +4,9 @@ use crate::load::error::LoadError;
 use crate::load::fields::Fields;
 use crate::load::node::Node;
 use crate::load::scalars::{self, parsed};
-use crate::model::{Deploy, Limits, Resources, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder};
+use crate::model::{
+    Deploy, DeviceRequest, Limits, Resources, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder,
+};
 
 pub(super) fn deploy(fields: &mut Fields<'_>) -> Result<Deploy, LoadError> {
     fields.allow(&["endpoint_mode", "placement", "rollback_config"]);
@@ -32,8 +34,26 @@ fn limits(fields: &mut Fields<'_>) -> Result<Limits, LoadError> {
 }
 
 fn reservations(fields: &mut Fields<'_>) -> Result<Limits, LoadError> {
-    fields.allow(&["devices", "generic_resources"]);
-    cpus_and_memory(fields)
+    fields.allow(&["generic_resources"]);
+    Ok(Limits { devices: fields.list("devices", device_request)?, ..cpus_and_memory(fields)? })
+}
+
+pub(super) fn device_request(fields: &mut Fields<'_>) -> Result<DeviceRequest, LoadError> {
+    fields.allow(&["options"]);
+    fields.exclusive("count", "device_ids")?;
+    let device_ids = fields.texts("device_ids")?;
+    let default_count = if device_ids.is_empty() { Some(-1) } else { None };
+    Ok(DeviceRequest {
+        driver: fields.text("driver")?,
+        capabilities: fields.texts("capabilities")?,
+        count: fields.get("count", device_count)?.or(default_count),
+        device_ids,
+        keys: fields.keys(),
+    })
+}
+
+fn device_count(node: &Node) -> Result<i64, LoadError> {
+    parsed(node, "a whole number, or all", |text| if text == "all" { Some(-1) } else { text.parse::<i64>().ok() })
 }
 
 fn cpus_and_memory(fields: &mut Fields<'_>) -> Result<Limits, LoadError> {
@@ -41,6 +61,7 @@ fn cpus_and_memory(fields: &mut Fields<'_>) -> Result<Limits, LoadError> {
         cpus: fields.non_zero("cpus", scalars::cpus)?,
         memory: fields.non_zero("memory", scalars::bytes)?,
         pids: None,
+        devices: Vec::new(),
         keys: fields.keys(),
     })
 }

@@ -1,13 +1,13 @@
 //! The limits and reservations of a container, and its devices.
 
 use super::Pod;
-use crate::model::Device;
+use crate::model::{Device, DeviceRequest, Place};
 use crate::translate::names::{byte_quantity, dns_label};
 use serde_json::json;
 
 /// The prefix of the extended resources that stand for device files.
 const DEVICE_PREFIX: &str = "devices.steersman.io/";
-/// The number of containers that may have one device file. Docker has no limit.
+/// The number of containers that may have one device. Docker has no limit.
 const DEVICE_SHARES: u32 = 100;
 
 impl Pod<'_> {
@@ -41,6 +41,9 @@ impl Pod<'_> {
         for device in &service.devices {
             self.add_device(device);
         }
+        for request in service.gpus.iter().chain(&reservations.devices) {
+            self.add_gpu(request);
+        }
     }
 
     fn add_amounts(&mut self, resource: &str, limit: Option<String>, reservation: Option<String>) {
@@ -56,32 +59,60 @@ impl Pod<'_> {
         }
     }
 
-    /// Requests a device as an extended resource, and records the setting by which a node offers that resource.
     fn add_device(&mut self, device: &Device) {
         let Device { source, target, permissions, keys } = device;
-        let resource;
-        if source.starts_with('/') {
-            let files = if source == target { source.clone() } else { format!("{source}@{target}") };
-            resource = format!("{DEVICE_PREFIX}{}", dns_label(&files.replace("@/", "@")));
-            self.devices.push(format!("{resource}:{DEVICE_SHARES}={files}"));
-            if !permissions.contains('r') || !permissions.contains('w') {
-                let message = "the permissions of a device have no effect: restrict its file on the host";
-                self.report.warn(&keys.place, message);
-            }
-        } else if let Some((kind, name)) = source.split_once('=') {
-            resource = kind.to_owned();
-            self.devices.push(format!("{resource}=cdi"));
-            if name != "all" {
-                let message = format!("the node chooses one device of the kind {kind}: write {kind}=all");
-                self.report.warn(&keys.place, message);
-            }
-        } else {
-            let message = format!("{source} is no device: write a path, or a CDI name such as nvidia.com/gpu=all");
-            return self.report.refuse(&keys.place, message);
+        if !source.starts_with('/') {
+            return self.add_cdi_device(source, &keys.place);
         }
+        if !permissions.contains('r') || !permissions.contains('w') {
+            let message = "the permissions of a device have no effect: restrict its file on the host";
+            self.report.warn(&keys.place, message);
+        }
+        let files = if source == target { source.clone() } else { format!("{source}@{target}") };
+        let resource = format!("{DEVICE_PREFIX}{}", dns_label(&files.replace("@/", "@")));
+        self.request_device(&resource, &files, &keys.place);
+    }
+
+    /// Adds a device by a name such as `nvidia.com/gpu=all`.
+    fn add_cdi_device(&mut self, name: &str, place: &Place) {
+        let Some((kind, choice)) = name.split_once('=') else {
+            let message = format!("{name} is no device: write a path, or a CDI name such as nvidia.com/gpu=all");
+            return self.report.refuse(place, message);
+        };
+        if choice != "all" {
+            self.report.warn(place, format!("the node chooses one device of the kind {kind}: write {kind}=all"));
+        }
+        self.request_device(kind, "cdi", place);
+    }
+
+    fn add_gpu(&mut self, request: &DeviceRequest) {
+        let place = &request.keys.place;
+        match request.driver.as_deref().unwrap_or("nvidia") {
+            _ if request.count == Some(0) => {}
+            "cdi" => {
+                for name in &request.device_ids {
+                    self.add_cdi_device(name, place);
+                }
+            }
+            vendor @ ("nvidia" | "amd") => {
+                if request.count > Some(1) || !request.device_ids.is_empty() {
+                    self.report.warn(place, "the service gets one GPU, which the node chooses: write `count: 1`");
+                }
+                self.request_device(&format!("{vendor}.com/gpu"), "cdi", place);
+            }
+            driver => {
+                let message = format!("the driver {driver} has no effect: list the files or the CDI name in `devices`");
+                self.report.warn(place, message);
+            }
+        }
+    }
+
+    /// Requests a device as an extended resource, and records the setting by which a node offers that resource.
+    fn request_device(&mut self, resource: &str, source: &str, place: &Place) {
+        self.devices.push(format!("{resource}:{DEVICE_SHARES}={source}"));
         self.container["resources"]["limits"][resource] = json!("1");
         self.is_exclusive = true;
-        self.use_host_path(&keys.place);
+        self.use_host_path(place);
     }
 }
 
