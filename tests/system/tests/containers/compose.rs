@@ -16,6 +16,7 @@ services:
   my_web:
     image: compose-web:1
     container_name: web_1
+    user: app:extra
     networks: {default: {aliases: [web.internal]}}
     volumes: ["pages:/www"]
     stop_grace_period: 1s
@@ -63,6 +64,7 @@ pub(crate) fn check_application(up: &SteerUp) {
     drop(squatter);
     k.wait_for_output(TIMEOUT, &["get", "pods", "--output", ports_bound], &["Listening"]);
     get_until((Ipv4Addr::LOCALHOST, port).into(), "from the folder");
+    assert_eq!(shell(&k, "service/my-web", "echo $(id -u) $(id -g)"), "70 71");
     for name in ["my_web", "web_1", "web.internal"] {
         shell_until(&k, "service/front", &format!("wget -qO- {name}:81"), "from the image");
     }
