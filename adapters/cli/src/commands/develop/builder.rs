@@ -75,7 +75,8 @@ impl Builder {
         match self.name {
             "buildah" => command.args(["push", "--quiet", id, "docker-archive:/dev/stdout"]),
             "podman" => command.args(["save", "--quiet", id]),
-            _ => command.args(["save", name]),
+            // Docker cannot always resolve its own ID if it keeps its images in containerd.
+            _ => command.arg("save").arg(with_tag(name)),
         };
         command.stdout(Stdio::piped());
         command
@@ -93,6 +94,8 @@ impl Builder {
         // The default format of podman and buildah drops HEALTHCHECK, and Docker's attestations would give every build
         // a new ID. Variables also reach a podman that is installed under the name docker.
         command.arg("build").env("BUILDAH_FORMAT", "docker").env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
+        // Any builder but the engine's own keeps the result to itself, and `docker save` would write an older image.
+        command.env_remove("BUILDX_BUILDER");
         command.arg(format!("--tag={}", image_name(project, service)));
         let platform = project.services[service].platform.as_deref().or_else(|| platform_for_host(&build.platforms));
         command.args(platform.map(|platform| format!("--platform={platform}")));
@@ -103,14 +106,23 @@ impl Builder {
         }
         if self.name == "docker" {
             command.args(build.cache_from.iter().map(|cache| format!("--cache-from={cache}")));
-            command.args(build.cache_to.iter().map(|cache| format!("--cache-to={cache}")));
-        } else if !build.cache_from.is_empty() || !build.cache_to.is_empty() {
-            let place = &build.keys.place;
-            out::eprintln(format!("note: {place}: cache_from and cache_to are used only with docker"));
+        } else if !build.cache_from.is_empty() {
+            out::eprintln(format!("note: {}: cache_from is used only with docker", build.keys.of("cache_from")));
+        }
+        // The builder of Docker's engine refuses most exports of a cache, and with them the build.
+        if !build.cache_to.is_empty() {
+            let place = build.keys.of("cache_to");
+            out::eprintln(format!("note: {place}: cache_to has no effect: `docker compose build` exports a cache"));
         }
         add_secrets(&mut command, project, build)?;
         Ok(command)
     }
+}
+
+/// Adds the default tag to a name without one, for which `docker save` would write every tag of the repository.
+fn with_tag(name: &str) -> String {
+    let has_tag = name.rsplit_once(':').is_some_and(|(_, tag)| !tag.contains('/'));
+    if has_tag { name.to_owned() } else { format!("{name}:latest") }
 }
 
 fn is_program(file: &Path) -> bool {
@@ -236,6 +248,15 @@ secrets:
             assert_eq!(command.get_args().collect::<Vec<_>>(), expected.map(OsStr::new));
             let secret = (OsStr::new("STEER_BUILD_SECRET_1"), Some(OsStr::new("hidden")));
             assert!(command.get_envs().any(|variable| variable == secret));
+        }
+    }
+
+    #[test]
+    fn docker_saves_only_the_tag_that_was_built() {
+        let docker = Builder { name: "docker", program: "docker".into() };
+        for (name, saved) in [("app", "app:latest"), ("app:1", "app:1"), ("host:5000/app", "host:5000/app:latest")] {
+            let command = docker.save_command(name, "sha256:1");
+            assert_eq!(command.get_args().collect::<Vec<_>>(), ["save", saved].map(OsStr::new));
         }
     }
 
