@@ -13,6 +13,11 @@ use steersman_compose::model::{Build, Project};
 const CHOICE: &str = "STEER_BUILDER";
 /// The builders, in the order of preference.
 const NAMES: [&str; 3] = ["docker", "podman", "buildah"];
+/// The default name of the file with the steps of a build, and those that are tried in its place. Docker takes the
+/// second one too, and podman the third.
+const DOCKERFILES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
+/// The remedy for the most common failure of podman and buildah, which have no default registry on Debian.
+const SHORT_NAMES: &str = "If a short name does not resolve, write the registry in FROM, as in docker.io/library/nginx";
 
 /// An installed builder.
 #[derive(Debug)]
@@ -61,10 +66,11 @@ impl Builder {
         }
         let status = child.wait().await?;
         let name = self.name;
-        ensure!(
-            status.success(),
-            "{name} has failed ({status}): see its output above. {CHOICE} chooses another builder"
-        );
+        if !status.success() {
+            let remedy =
+                if name == "docker" { format!("{CHOICE} chooses another builder") } else { SHORT_NAMES.into() };
+            bail!("{name} has failed ({status}): see its output above. {remedy}");
+        }
         let id = std::fs::read_to_string(&id_file).with_context(|| format!("{name} has not named its result"))?;
         Ok(id.trim().to_owned())
     }
@@ -135,15 +141,25 @@ fn platform_for_host(platforms: &[String]) -> Option<&str> {
     platforms.iter().find(|platform| platform.starts_with(host)).or(platforms.first()).map(String::as_str)
 }
 
+/// Returns the Dockerfile of a build, unless that is inline. The path is relative only if the context is a URL.
+pub(super) fn dockerfile(build: &Build) -> Option<PathBuf> {
+    let written = build.dockerfile.as_deref()?;
+    let context = Path::new(&build.context);
+    if !context.is_absolute() {
+        return Some(written.into());
+    }
+    let file = context.join(written);
+    if !file.ends_with(DOCKERFILES[0]) {
+        return Some(file);
+    }
+    let found = DOCKERFILES.into_iter().map(|name| file.with_file_name(name)).find(|other| other.exists());
+    Some(found.unwrap_or(file))
+}
+
 /// Returns the flags that all builders have. Each is one word, so that no value is taken for a flag.
 fn common_flags(project: &Project, build: &Build) -> Vec<String> {
     let mut flags = Vec::new();
-    if let Some(file) = &build.dockerfile {
-        // Builders look for the file in the current directory, unless the context is a URL.
-        let context = Path::new(&build.context);
-        let file = if context.is_absolute() { context.join(file) } else { file.into() };
-        flags.push(format!("--file={}", file.display()));
-    }
+    flags.extend(dockerfile(build).map(|file| format!("--file={}", file.display())));
     flags.extend(build.tags.iter().map(|tag| format!("--tag={tag}")));
     flags.extend(build.target.iter().map(|stage| format!("--target={stage}")));
     flags.extend(build.args.iter().map(|(name, value)| format!("--build-arg={name}={value}")));
@@ -248,6 +264,19 @@ secrets:
             assert_eq!(command.get_args().collect::<Vec<_>>(), expected.map(OsStr::new));
             let secret = (OsStr::new("STEER_BUILD_SECRET_1"), Some(OsStr::new("hidden")));
             assert!(command.get_envs().any(|variable| variable == secret));
+        }
+    }
+
+    #[test]
+    fn other_names_stand_in_for_a_missing_dockerfile() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut build = Build::default();
+        build.context = dir.path().display().to_string();
+        build.dockerfile = Some("Dockerfile".to_owned());
+        assert_eq!(dockerfile(&build), Some(dir.path().join("Dockerfile")));
+        for name in ["Containerfile", "dockerfile", "Dockerfile"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+            assert_eq!(dockerfile(&build), Some(dir.path().join(name)));
         }
     }
 
