@@ -1,6 +1,6 @@
 //! The images of the services with `build`. Every apply builds them: the builder's cache knows best what has changed.
 
-use super::builder::Builder;
+use super::builder::{Builder, dockerfile};
 use super::node_images::NodeImages;
 use crate::out;
 use crate::sources::{Compose, Sources};
@@ -31,11 +31,17 @@ pub(crate) async fn find_images(sources: &mut Sources, images: &dyn NodeImages) 
     for service in build_order(&compose.project) {
         out::eprintln(format!("note: a dry run does not build the image of {service}"));
         if let Ok(name) = reference(&compose.project, &service)
-            && let Ok(Some(image)) = images.find(&name).await
+            && let Some(image) = earlier_result(&name, images).await
         {
             record(compose, &image);
         }
     }
+}
+
+/// Returns the image that was loaded under a name. A pulled image does not count: its ID would appear in the pod
+/// template only at the second apply, and replace the pods without a change.
+async fn earlier_result(name: &ImageReference, images: &dyn NodeImages) -> Option<Image> {
+    images.find(name).await.ok().flatten().filter(|image| image.is_loaded)
 }
 
 fn record(compose: &mut Compose, image: &Image) {
@@ -101,12 +107,15 @@ pub(super) async fn build_image(
     let name = reference(project, service)?;
     let written_name = image_name(project, service);
     let Some(builder) = Builder::find()? else {
-        return without_builder(project, service, images).await.with_context(failed);
+        let earlier = earlier_result(&name, images).await;
+        return without_builder(project, service, earlier).with_context(failed);
     };
+    if let Some(file) = dockerfile(build).filter(|file| file.is_absolute() && !file.exists()) {
+        let earlier = earlier_result(&name, images).await;
+        return without_sources(project, service, &file, earlier).with_context(failed);
+    }
     // A missing node shows before the build, which may take minutes.
     let present = images.find(&name).await.with_context(failed)?;
-    let context = Path::new(&build.context);
-    ensure!(!context.is_absolute() || context.is_dir(), "{place}: there is no directory {}", build.context);
     out::eprintln(format!("building {written_name} with {}", builder.name));
     let id = builder.build(project, service, build).await.with_context(failed)?;
     // Docker names the digest of the manifest if it keeps its images in containerd.
@@ -120,22 +129,39 @@ pub(super) async fn build_image(
 }
 
 /// Falls back on an image that the node has, or that a registry may have.
-async fn without_builder(project: &Project, service: &str, images: &dyn NodeImages) -> anyhow::Result<Option<Image>> {
-    let name = image_name(project, service);
-    let present = images.find(&reference(project, service)?).await.ok().flatten();
-    if present.is_none() && project.services[service].image.is_none() {
+fn without_builder(project: &Project, service: &str, earlier: Option<Image>) -> anyhow::Result<Option<Image>> {
+    if earlier.is_none() && project.services[service].image.is_none() {
+        let name = image_name(project, service);
         bail!(
             "no builder is installed: install docker, podman or buildah (`sudo apt install buildah`, `sudo dnf install \
              buildah`). Or build it on another machine, and run `steer image load --name {name} FILE`"
         );
     }
+    warn_of_fallback(project, service, earlier.as_ref(), "install docker, podman or buildah");
+    Ok(earlier)
+}
+
+/// Falls back on the `image` of a service. A Compose file is often copied to a server without the sources, where
+/// Docker pulls that image.
+fn without_sources(
+    project: &Project,
+    service: &str,
+    dockerfile: &Path,
+    earlier: Option<Image>,
+) -> anyhow::Result<Option<Image>> {
+    let cause = format!("there is no {}", dockerfile.display());
+    let written = &project.services[service];
+    let may_pull = written.image.is_some() && written.pull_policy.as_deref() != Some("build");
+    ensure!(may_pull, "{cause}: correct `context` or `dockerfile`");
+    warn_of_fallback(project, service, earlier.as_ref(), &cause);
+    Ok(earlier)
+}
+
+fn warn_of_fallback(project: &Project, service: &str, earlier: Option<&Image>, detail: &str) {
     let place = project.services[service].keys.of("build");
-    let source = if present.is_some() { "that the node has" } else { "of its registry" };
-    out::eprintln(format!(
-        "Warning: {place}: {service} is not built, and runs the image {name} {source}: install docker, podman or \
-         buildah"
-    ));
-    Ok(present)
+    let name = image_name(project, service);
+    let source = if earlier.is_some() { "that the node has" } else { "of its registry" };
+    out::eprintln(format!("Warning: {place}: {service} is not built, and runs the image {name} {source}: {detail}"));
 }
 
 /// Pipes the result of a build into the store, so that it needs no space in between.
@@ -171,13 +197,25 @@ services:
   z: {build: .}
 "#;
 
+    fn project() -> Project {
+        let files = BTreeMap::from([(PathBuf::from("/shop/compose.yaml"), Vec::from(PROJECT))]);
+        steersman_compose::load(&Input::new("/shop"), &files).unwrap()
+    }
+
     #[test]
     fn bases_are_built_first_and_serve_every_service_that_names_them() {
-        let files = BTreeMap::from([(PathBuf::from("/shop/compose.yaml"), Vec::from(PROJECT))]);
-        let project = steersman_compose::load(&Input::new("/shop"), &files).unwrap();
+        let project = project();
         assert_eq!(build_order(&project), ["z", "n", "a"]);
         let name = "docker.io/library/app:latest".into();
         let image = Image { name, id: "i".into(), digest: "d".into(), size_bytes: 0, is_loaded: true };
         assert_eq!(services_with(&project, &image), ["m", "n"]);
+    }
+
+    #[test]
+    fn a_service_without_its_sources_needs_an_image_to_pull() {
+        let file = Path::new("/shop/Dockerfile");
+        assert_eq!(without_sources(&project(), "n", file, None).unwrap(), None);
+        let error = without_sources(&project(), "z", file, None).unwrap_err();
+        assert!(error.to_string().starts_with("there is no /shop/Dockerfile: "), "{error}");
     }
 }
