@@ -24,17 +24,21 @@ pub(super) struct Plan {
 impl Plan {
     /// Adds the action of a rule for some changes.
     pub(super) fn add(&mut self, project: &Project, rule: &Rule, changes: &[Change]) {
-        self.add_files(project, rule, changes);
-        self.rebuilds |= rule.watch.action == WatchAction::Rebuild;
-        self.restarts |= matches!(rule.watch.action, WatchAction::Restart | WatchAction::SyncRestart);
-        if rule.watch.action == WatchAction::SyncExec {
-            self.commands.extend(rule.watch.exec.as_ref().map(command_of));
+        let has_copies = self.add_files(project, rule, changes);
+        match rule.watch.action {
+            WatchAction::Rebuild => self.rebuilds = true,
+            WatchAction::Restart => self.restarts = true,
+            // A service that writes to its own bind mount would otherwise restart itself again and again.
+            WatchAction::SyncRestart => self.restarts |= has_copies,
+            WatchAction::SyncExec => self.commands.extend(rule.watch.exec.as_ref().map(command_of)),
+            _ => {}
         }
     }
 
-    /// Adds only the files that a rule copies.
-    pub(super) fn add_files(&mut self, project: &Project, rule: &Rule, changes: &[Change]) {
+    /// Adds only the files that a rule copies. Returns whether any of their targets is outside of the bind mounts.
+    pub(super) fn add_files(&mut self, project: &Project, rule: &Rule, changes: &[Change]) -> bool {
         let mounts = mounts_of(project, &rule.service);
+        let mut has_copies = false;
         for change in changes {
             let (Change::Removed(path) | Change::Written(path)) = change;
             self.paths.insert(path.clone());
@@ -48,6 +52,7 @@ impl Plan {
                 Some(_) => &mut self.for_volumes,
                 None => &mut self.for_image,
             };
+            has_copies = true;
             match change {
                 // A link that a rule names itself stands for its file.
                 Change::Written(_) if *path == rule.watch.path => {
@@ -59,6 +64,7 @@ impl Plan {
                 Change::Removed(_) => files.remove(target),
             }
         }
+        has_copies
     }
 
     /// Names the changed paths for a message.
@@ -104,14 +110,25 @@ services:
 volumes: {data: {}}
 "#;
 
-    #[test]
-    fn a_removal_reaches_neither_the_host_nor_the_whole_of_a_volume() {
+    fn plan_for(changes: &[Change]) -> Plan {
         let files = BTreeMap::from([(PathBuf::from("/shop/compose.yaml"), Vec::from(PROJECT))]);
         let project = load(&Input::new("/shop"), &files).unwrap();
         let rule = Rule::all(&project).unwrap().remove(0);
-        let removed = ["modules/a", "old", "static", "static/a", "var", "var/a", "var/data", "var/data/a"];
         let mut plan = Plan::default();
-        plan.add(&project, &rule, &removed.map(|name| Change::Removed(Path::new("/shop").join(name))));
+        plan.add(&project, &rule, changes);
+        plan
+    }
+
+    #[test]
+    fn a_file_in_a_bind_mount_causes_neither_a_copy_nor_a_restart() {
+        let plan = plan_for(&[Change::Written("/shop/static/access.log".into())]);
+        assert!(plan.for_image.is_empty() && plan.for_volumes.is_empty() && !plan.restarts);
+    }
+
+    #[test]
+    fn a_removal_reaches_neither_the_host_nor_the_whole_of_a_volume() {
+        let removed = ["modules/a", "old", "static", "static/a", "var", "var/a", "var/data", "var/data/a"];
+        let plan = plan_for(&removed.map(|name| Change::Removed(Path::new("/shop").join(name))));
 
         assert_eq!(plan.for_image.removals(), ["/app/modules/a", "/app/old", "/app/var/a"].map(Path::new));
         assert_eq!(plan.for_volumes.removals(), [Path::new("/app/var/data/a")]);

@@ -86,7 +86,11 @@ impl Watcher {
         for rule in rules.iter() {
             if let Some(mount) = hiding_mount(project, rule) {
                 let place = &rule.watch.keys.place;
-                out::eprintln(format!("note: {place}: no files are copied into the bind mount {}", mount.target));
+                let target = &mount.target;
+                out::eprintln(format!(
+                    "note: {place}: no files are copied into the bind mount {target}. To restart the service for them, \
+                     use the action `restart`"
+                ));
             }
         }
         Ok(Watcher {
