@@ -217,10 +217,9 @@ impl UpOptions {
 /// immediately.
 ///
 /// # Errors
-/// When a manifest is malformed or a build fails, which is reported before anything starts.
-/// When an address or the
-/// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
-/// workload cannot become ready. In these cases, pods from an earlier start keep running.
+/// When a manifest is malformed or a build fails, which is reported before anything starts. When an address or the
+/// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a workload cannot become
+/// ready. In these cases, pods from an earlier start keep running.
 pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow::Result<()> {
     let folder = folder::add_default(&mut options, start.as_ref());
     if options.detach && !background::detach_if_background() {
