@@ -42,6 +42,9 @@ pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 /// `runAsGroup` take precedence.
 pub const USER: &str = "steersman.io/user";
 
+/// On a pod: the ID of the image that was built for it. The name of that image is the same after every build.
+pub const IMAGE_ID: &str = "steersman.io/image-id";
+
 /// Returns the items of an annotation that is a list.
 pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
     let list = metadata.annotations.get(annotation).map_or("", Str::as_str);

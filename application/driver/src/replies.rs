@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Returns a stream that discards its input.
 pub(crate) fn from_output(output: Box<dyn StreamReceiver>) -> PodStream {
@@ -19,6 +20,11 @@ pub(crate) fn json(value: &impl Serialize) -> PodStream {
 /// Returns an output with one message.
 pub(crate) fn once(bytes: Bytes) -> Box<dyn StreamReceiver> {
     Box::new(Once(Some(bytes)))
+}
+
+/// Returns a stream that keeps a permit until its output is dropped.
+pub(crate) fn holding(stream: PodStream, permit: OwnedSemaphorePermit) -> PodStream {
+    PodStream { input: stream.input, output: Box::new(Holding { output: stream.output, _permit: permit }) }
 }
 
 /// Reverses [`json`].
@@ -42,6 +48,18 @@ struct NoInput;
 #[async_trait::async_trait]
 impl StreamSender for NoInput {
     async fn send(&mut self, _: StreamInput) {}
+}
+
+struct Holding {
+    output: Box<dyn StreamReceiver>,
+    _permit: OwnedSemaphorePermit,
+}
+
+#[async_trait::async_trait]
+impl StreamReceiver for Holding {
+    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
+        self.output.next().await
+    }
 }
 
 /// The message, until it is read.

@@ -5,34 +5,43 @@
 //! take the same way as the offers.
 
 mod sources;
+mod suppliers;
 #[cfg(test)]
 mod tests;
 
 use serde::{Deserialize, Serialize};
-pub use sources::{Provision, Sources};
+pub use sources::{Provision, Sources, Start};
 use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
 use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
+pub use suppliers::Suppliers;
 
 /// The label that says how far the images of a node count. Agents cannot set labels with this prefix.
 pub const TRUST_LABEL: &str = "node-restriction.kubernetes.io/steersman-images";
 /// The value for a node whose loads come before registries. The nodes of servers have it.
 pub const TRUSTED: &str = "trusted";
-/// The value for a node that is never asked.
-const IGNORED: &str = "ignored";
 
-/// Maximum number of nodes that are asked for one image, since each costs a stream.
-const MAX_ASKED_NODES: usize = 32;
 /// The first word of an [`ImageCommand`].
 const VERB: &str = "image";
+
+/// The nodes whose offers can have an effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Search {
+    /// The trusted nodes, whose loads replace an image.
+    Trusted,
+    /// Those, and the node from which the present image was copied.
+    TrustedAnd(Str),
+    /// Any node, since the image is missing.
+    All,
+}
 
 /// The target of a stream about an image. `image` is its complete name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ImageCommand {
     /// From a node to its server. The output is a list of [`Offer`]s as JSON.
-    Offers { image: Str, only_trusted: bool },
-    /// From a node to its server. The output is a blob from `node`.
-    Fetch { image: Str, node: Str, digest: Str },
+    Offers { image: Str, search: Search },
+    /// From a node to its server. The output is a blob from `node`. An optional blob only spares a download.
+    Fetch { image: Str, node: Str, digest: Str, is_optional: bool },
     /// From a server to a node, for a pod with these pull secrets. The output is a [`HeldImage`] as JSON.
     Describe { image: Str, secrets: Vec<Str> },
     /// From a server to a node, for a pod with these pull secrets. The output is a blob of the image.
@@ -72,7 +81,7 @@ pub struct Offer {
 impl Offer {
     /// Creates the offer of a node from its description, at the time `now` of the server.
     pub fn new(node: &Node, mut held: HeldImage, now: Time) -> Self {
-        let is_trusted = has_trust(node, TRUSTED) && held.origin.copied_from.is_none();
+        let is_trusted = is_trusted(node) && held.origin.copied_from.is_none();
         if !is_trusted {
             // No later load would replace an image from the future.
             held.origin.loaded_at = held.origin.loaded_at.min(Some(MicroTime(now)));
@@ -89,25 +98,13 @@ impl Offer {
     }
 }
 
-fn has_trust(node: &Node, value: &str) -> bool {
-    node.metadata.labels.get(TRUST_LABEL).is_some_and(|label| label == value)
+fn trust(node: &Node) -> &str {
+    node.metadata.labels.get(TRUST_LABEL).map_or("", Str::as_str)
 }
 
-/// Returns the nodes that are asked on behalf of the node `asker`, the trusted ones first.
-pub fn nodes_to_ask<'a>(nodes: &[&'a Node], asker: &str, only_trusted: bool) -> Vec<&'a Node> {
-    let Some(own) = nodes.iter().find(|node| node.metadata.name == asker) else { return Vec::new() };
-    let mut asked = Vec::new();
-    for &node in nodes {
-        // One name stands for another image on each architecture.
-        let is_alike = node.status.node_info.architecture == own.status.node_info.architecture;
-        let counts = if only_trusted { has_trust(node, TRUSTED) } else { !has_trust(node, IGNORED) };
-        if node.metadata.name != asker && node.is_ready() && node.offers_runtime("container") && is_alike && counts {
-            asked.push(node);
-        }
-    }
-    asked.sort_by_key(|node| !has_trust(node, TRUSTED));
-    asked.truncate(MAX_ASKED_NODES);
-    asked
+/// Returns whether the loads of a node come before registries.
+pub fn is_trusted(node: &Node) -> bool {
+    trust(node) == TRUSTED
 }
 
 /// Returns whether a container of a pod runs an image, or mounts it.

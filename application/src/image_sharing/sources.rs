@@ -3,11 +3,40 @@
 //! Digests prove content, but not that a name stands for it. So only the load of a trusted node comes before the
 //! registry. Other nodes name an image only for a node that has none and gets none from the registry.
 
-use super::Offer;
+use super::{Offer, Search};
 use crate::pod::{Block, ImageStep, PullFailures, image_step};
 use std::time::Duration;
+use steersman_domain::compose::IMAGE_ID;
 use steersman_domain::ports::{Image, ImageOrigin};
-use steersman_domain::{ImageReference, PullPolicy};
+use steersman_domain::{ImageReference, Pod, PullPolicy};
+
+/// The annotation that `rollout restart` gives a pod template.
+const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
+
+/// The occasion on which a container needs its image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// The container has run before.
+    Restart,
+    /// The first start in its pod.
+    First,
+    /// The same, in a pod of `rollout restart` or of a build. Its user expects the latest load.
+    Rollout,
+}
+
+impl Start {
+    /// Returns the occasion for a container of a pod.
+    pub fn of(pod: &Pod, is_restart: bool) -> Self {
+        let annotations = &pod.metadata.annotations;
+        if is_restart {
+            Start::Restart
+        } else if annotations.contains_key(RESTARTED_AT) || annotations.contains_key(IMAGE_ID) {
+            Start::Rollout
+        } else {
+            Start::First
+        }
+    }
+}
 
 /// The next action for an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,19 +69,23 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Returns whether the node asks for offers. A restart does so only to avoid a pull, since it must not wait for a
-    /// server.
-    pub fn needs_offers(&self, is_restart: bool) -> bool {
+    /// Returns the nodes to ask for offers, if any. The usual start, with an image that the node has pulled or loaded
+    /// itself, costs no request and waits for no other machine. A restart asks only to avoid a pull.
+    pub fn search(&self, start: Start, failures: &PullFailures, now: Duration) -> Option<Search> {
         if self.present.is_none() {
-            return true;
+            let step = image_step(&self.reference, self.policy, None, failures, now);
+            return (step == ImageStep::Pull || failures.is_search_due()).then_some(Search::All);
         }
-        let would_pull_over_copy = self.policy == PullPolicy::Always && self.is_copy();
-        self.accepts_loaded() && (!is_restart || would_pull_over_copy)
-    }
-
-    /// Returns whether only the offers of trusted nodes can have an effect.
-    pub fn needs_only_trusted(&self) -> bool {
-        self.present.is_some() && !self.is_copy()
+        let would_pull = self.policy == PullPolicy::Always && !self.is_own_load();
+        let looks_for_load = match start {
+            Start::Restart => self.is_copy() && would_pull,
+            Start::First => self.is_copy() || would_pull,
+            Start::Rollout => true,
+        };
+        if !looks_for_load || !self.accepts_loaded() {
+            return None;
+        }
+        Some(self.origin.copied_from.clone().map_or(Search::Trusted, Search::TrustedAnd))
     }
 
     /// Returns the next action. `now` is the monotonic time.
@@ -107,9 +140,8 @@ impl Sources {
 
     /// Returns whether the node's image is a load that needs no word of the registry.
     fn has_decisive_load(&self) -> bool {
-        let is_own = self.origin.loaded_at.is_some() && !self.is_copy();
         let mut trusted = self.offers.iter().filter(|offer| offer.is_trusted && offer.held.origin.loaded_at.is_some());
-        self.accepts_loaded() && (is_own || trusted.any(|offer| self.is_present(offer)))
+        self.accepts_loaded() && (self.is_own_load() || trusted.any(|offer| self.is_present(offer)))
     }
 
     fn may_stand_in(&self, offer: &Offer) -> bool {
@@ -126,6 +158,10 @@ impl Sources {
 
     fn accepts_loaded(&self) -> bool {
         self.policy.accepts_loaded(&self.reference)
+    }
+
+    fn is_own_load(&self) -> bool {
+        self.origin.loaded_at.is_some() && !self.is_copy()
     }
 
     fn is_copy(&self) -> bool {

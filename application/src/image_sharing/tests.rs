@@ -1,8 +1,11 @@
 //! The choice of nodes and of sources.
 
+use super::suppliers::{IGNORED, MAX_ASKED_NODES};
 use super::*;
 use crate::pod::PullFailures;
 use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::PullPolicy;
 use steersman_domain::ports::{Image, ImageAudience, ImageError, ImageOrigin};
@@ -129,10 +132,41 @@ fn a_new_load_ends_the_back_off_and_a_failed_copy_does_not() {
 }
 
 #[test]
-fn a_restart_asks_the_server_only_to_avoid_a_pull() {
-    let asks = |policy, present| sources("app", policy, present, &[]).needs_offers(true);
-    assert!(asks(PullPolicy::IfNotPresent, "") && asks(PullPolicy::Always, "loaded 1 from server"));
-    assert!(!asks(PullPolicy::IfNotPresent, "loaded 1 from server") && !asks(PullPolicy::Always, "pulled"));
+fn the_usual_start_asks_no_other_node() {
+    use PullPolicy::{Always, IfNotPresent};
+    let with_source = Search::TrustedAnd("agent".into());
+    // The last column has the occasions that search: `Restart`, `First` and `Rollout`.
+    for (name, policy, present, search, occasions) in [
+        ("app:1", IfNotPresent, "", &Search::All, [true, true, true]),
+        ("app:1", IfNotPresent, "pulled", &Search::Trusted, [false, false, true]),
+        ("app:1", IfNotPresent, "loaded 1", &Search::Trusted, [false, false, true]),
+        ("app:1", IfNotPresent, "loaded 1 from agent", &with_source, [false, true, true]),
+        ("app:1", Always, "pulled", &Search::Trusted, [false, false, false]),
+        ("app", Always, "pulled", &Search::Trusted, [false, true, true]),
+        ("app", Always, "loaded 1", &Search::Trusted, [false, false, true]),
+        ("app", Always, "loaded 1 from agent", &with_source, [true, true, true]),
+    ] {
+        let sources = sources(name, policy, present, &[]);
+        let starts = [Start::Restart, Start::First, Start::Rollout];
+        let found = starts.map(|start| sources.search(start, &PullFailures::default(), Duration::ZERO));
+        assert_eq!(found, occasions.map(|asks| asks.then(|| search.clone())), "{name} {policy:?} {present:?}");
+    }
+}
+
+#[test]
+fn a_pod_that_has_waited_for_long_searches_rarely_but_before_each_pull() {
+    let sources = sources("app:1", PullPolicy::IfNotPresent, "", &[]);
+    let mut failures = PullFailures::default();
+    failures.record(&sources.reference, &ImageError::NotFound("unknown".into()), false, Duration::ZERO);
+    let mut searches = Vec::new();
+    for lookup in 0..26 {
+        if sources.search(Start::First, &failures, Duration::ZERO).is_some() {
+            searches.push(lookup);
+        }
+        failures.record_lookup();
+    }
+    assert_eq!(searches[10..], [10, 11, 12, 18, 24]);
+    assert_eq!(sources.search(Start::First, &failures, Duration::from_secs(10)), Some(Search::All));
 }
 
 #[test]
@@ -152,10 +186,31 @@ fn ready_nodes_of_the_same_architecture_are_asked() {
         node("ignored", IGNORED, "amd64", "True"),
         node("lost", TRUSTED, "amd64", "Unknown"),
         node("server", TRUSTED, "amd64", "True"),
-    ];
-    for (only_trusted, expected) in [(false, "server agent"), (true, "server")] {
-        let asked = nodes_to_ask(&nodes.each_ref(), "asker", only_trusted);
+        node("source", "", "amd64", "True"),
+    ]
+    .map(Arc::new);
+    let suppliers = Suppliers::new(&nodes);
+    for (search, expected) in [
+        (Search::All, "server agent source"),
+        (Search::Trusted, "server"),
+        (Search::TrustedAnd("source".into()), "server source"),
+        (Search::TrustedAnd("ignored".into()), "server"),
+    ] {
+        let asked = suppliers.to_ask(&nodes[0], &search, 0);
         let names: Vec<&str> = asked.iter().map(|node| node.metadata.name.as_str()).collect();
-        assert_eq!(names.join(" "), expected);
+        assert_eq!(names.join(" "), expected, "{search:?}");
     }
+}
+
+#[test]
+fn repeated_searches_reach_all_nodes_of_a_large_cluster() {
+    let nodes: Vec<_> = (0..100).map(|number| Arc::new(node(&format!("n{number}"), "", "amd64", "True"))).collect();
+    let suppliers = Suppliers::new(&nodes);
+    let mut reached = BTreeSet::new();
+    for seed in [0, 125, 250, 375] {
+        let asked = suppliers.to_ask(&nodes[0], &Search::All, seed);
+        assert_eq!(asked.len(), MAX_ASKED_NODES);
+        reached.extend(asked.into_iter().map(|node| node.metadata.name.clone()));
+    }
+    assert_eq!(reached.len(), 99);
 }

@@ -11,6 +11,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_se
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(6 * 3600);
 /// Interval at which a waiting container looks for an image that was loaded in the meantime.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of those lookups that all search other nodes too: a minute of them.
+const EAGER_LOOKUPS: u32 = 12;
+/// After that, one lookup in this many does. A wrong image name can keep thousands of pods waiting for days.
+const LOOKUPS_PER_SEARCH: u32 = 6;
 
 /// The start of the waiting message of a container whose image is being pulled.
 pub const PULL_PROGRESS: &str = "pulling image";
@@ -40,6 +44,8 @@ pub struct PullFailures {
     message: String,
     /// The ID of the image that another node offered at the last failure.
     failed_copy: Option<Str>,
+    /// The number of lookups after which the container had to wait on.
+    lookups: u32,
 }
 
 impl PullFailures {
@@ -77,6 +83,16 @@ impl PullFailures {
     /// Records the ID of the image that another node offered at the last failure.
     pub fn set_failed_copy(&mut self, id: Option<Str>) {
         self.failed_copy = id;
+    }
+
+    /// Records a lookup after which the container waits on.
+    pub fn record_lookup(&mut self) {
+        self.lookups = self.lookups.wrapping_add(1);
+    }
+
+    /// Returns whether the next lookup of a waiting container searches other nodes too.
+    pub(crate) fn is_search_due(&self) -> bool {
+        self.lookups < EAGER_LOOKUPS || self.lookups.is_multiple_of(LOOKUPS_PER_SEARCH)
     }
 
     /// Returns the state of a container that must wait before it copies an image again. Other content need not wait.

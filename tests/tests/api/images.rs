@@ -4,7 +4,7 @@ use crate::fixture::{key, pod};
 use crate::remote::TestServer;
 use serde_json::json;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_application::image_sharing::ImageCommand;
+use steersman_application::image_sharing::{ImageCommand, Search};
 use steersman_domain::Kind;
 use steersman_domain::ports::{StreamOutput, StreamRequest};
 
@@ -25,9 +25,13 @@ async fn a_node_asks_only_for_the_images_of_its_own_pods() {
         value["spec"]["nodeName"] = json!(node);
         served.env.create(Kind::Pod, value).await;
     }
-    let offers = |image: &str| ImageCommand::Offers { image: image.into(), only_trusted: false };
-    let fetch =
-        |image: &str, node: &str| ImageCommand::Fetch { image: image.into(), node: node.into(), digest: "d".into() };
+    let offers = |image: &str| ImageCommand::Offers { image: image.into(), search: Search::All };
+    let fetch = |image: &str, node: &str| ImageCommand::Fetch {
+        image: image.into(),
+        node: node.into(),
+        digest: "d".into(),
+        is_optional: false,
+    };
     assert_eq!(ask(&served, "n1", "own", &offers("i")).await, Ok(StreamOutput::Data("[]".into())));
 
     let with_secret = ImageCommand::Describe { image: "i".into(), secrets: vec!["other/registry".into()] };

@@ -6,10 +6,8 @@ use super::{Object, Options, names, policies};
 use crate::model::{Condition, Project, Restart, RestartCondition, Service, UpdateOrder};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use steersman_domain::compose::{DEPENDS_ON, RESTART};
+use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, RESTART};
 
-/// On a pod template: the ID of the image that was built. The name of that image is the same after every build.
-const IMAGE_ID: &str = "steersman.io/image-id";
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
 const CHECKSUM: &str = "steersman.io/checksum";
 

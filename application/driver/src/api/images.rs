@@ -1,20 +1,71 @@
 //! The server's part in the copy of an image: it checks the pod of the node that asks, collects the offers of the other
 //! nodes, and passes on their blobs.
+//!
+//! A rollout can make thousands of nodes ask at the same time. So the server bounds this work, and leaves out first
+//! what a registry can replace.
 
 use super::Api;
+use super::read::page::PageQuery;
 use crate::replies;
 use std::future::poll_fn;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
-use steersman_application::image_sharing::{ImageCommand, Offer, nodes_to_ask, secret_name, uses_image};
+use steersman_application::image_sharing::{
+    ImageCommand, Offer, Search, Suppliers, is_trusted, secret_name, uses_image,
+};
 use steersman_domain::ports::{PodStream, Scope, StreamRequest};
 use steersman_domain::{ImageReference, Key, Kind, Node, Pod, Str, Uid};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The wait for the offers of all nodes. A node that has just been lost delays the start of a container by this time.
+/// The wait for a node whose load may come before the registry. Without its offer, a pod could get the wrong image.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wait for any other node. A pod whose pull fails looks for its image again.
+const STAND_IN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of one node's description: twice that of an image with the most layers.
 const MAX_OFFER_BYTES: usize = 64 * 1024;
+/// Maximum age of the list of suppliers. Without that list, each search would go through all nodes.
+const MAX_SUPPLIERS_AGE: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent searches on all nodes. Further searches ask only the trusted nodes.
+const MAX_WIDE_SEARCHES: usize = 16;
+/// Maximum number of blobs that pass through this server at the same time, each with a buffer of a megabyte.
+const MAX_TRANSFERS: usize = 32;
+
+/// The state of a server for the images of its nodes.
+pub(super) struct ImageRelay {
+    /// The suppliers, with the monotonic time at which they were listed.
+    suppliers: Mutex<Option<(Duration, Arc<Suppliers>)>>,
+    wide_searches: Semaphore,
+    transfers: Arc<Semaphore>,
+}
+
+impl ImageRelay {
+    pub(super) fn new() -> Self {
+        ImageRelay {
+            suppliers: Mutex::default(),
+            wide_searches: Semaphore::new(MAX_WIDE_SEARCHES),
+            transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)),
+        }
+    }
+
+    fn recent_suppliers(&self, now: Duration) -> Option<Arc<Suppliers>> {
+        let (listed_at, suppliers) = self.suppliers.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        (now < listed_at + MAX_SUPPLIERS_AGE).then_some(suppliers)
+    }
+
+    fn keep_suppliers(&self, suppliers: Arc<Suppliers>, now: Duration) {
+        *self.suppliers.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, suppliers));
+    }
+
+    /// Waits for the turn of a blob. An optional blob does not wait, since its node can ask the registry.
+    async fn admit_transfer(&self, is_optional: bool) -> Result<OwnedSemaphorePermit, ApiError> {
+        let transfers = Arc::clone(&self.transfers);
+        let permit =
+            if is_optional { transfers.try_acquire_owned().ok() } else { transfers.acquire_owned().await.ok() };
+        permit.ok_or_else(|| ApiError::Unavailable(format!("the server is passing on {MAX_TRANSFERS} other layers")))
+    }
+}
 
 impl Api {
     /// Serves a command of the agent of `node` for one of its pods.
@@ -25,16 +76,18 @@ impl Api {
         request: &StreamRequest,
     ) -> Result<PodStream, ApiError> {
         match ImageCommand::of(&request.target) {
-            Some(ImageCommand::Offers { image, only_trusted }) => {
+            Some(ImageCommand::Offers { image, search }) => {
                 let secrets = self.pull_secrets(node, pod, &image).await?;
-                let offers = self.offers(node, only_trusted, &ImageCommand::Describe { image, secrets }).await?;
+                let offers = self.offers(node, search, &ImageCommand::Describe { image, secrets }).await?;
                 Ok(replies::json(&offers))
             }
-            Some(ImageCommand::Fetch { image, node: holder, digest }) => {
+            Some(ImageCommand::Fetch { image, node: holder, digest, is_optional }) => {
                 let secrets = self.pull_secrets(node, pod, &image).await?;
                 // The name becomes part of a path for other servers, so it must be that of a node.
-                self.get(&Key::cluster(Kind::Node, &holder)).await?;
-                self.command_node(&holder, &ImageCommand::Send { image, secrets, digest }).await
+                self.get_local(&Key::cluster(Kind::Node, &holder)).await?;
+                let turn = self.image_relay.admit_transfer(is_optional).await?;
+                let blob = self.command_node(&holder, &ImageCommand::Send { image, secrets, digest }).await?;
+                Ok(replies::holding(blob, turn))
             }
             _ => Err(ApiError::BadRequest("a node may ask only for the offers and the blobs of an image".into())),
         }
@@ -60,35 +113,57 @@ impl Api {
         }
     }
 
-    /// Asks the other nodes at the same time, and returns the offers that arrive in time.
-    async fn offers(&self, asker: &str, only_trusted: bool, command: &ImageCommand) -> Result<Vec<Offer>, ApiError> {
-        let page = self.list(&Selection { scope: Scope::kind(Kind::Node), ..Selection::default() }).await?;
-        let mut nodes: Vec<&Node> = Vec::new();
-        for stored in &page.items {
-            nodes.extend(stored.typed::<Node>().map(|node| &**node));
+    async fn suppliers(&self) -> Result<Arc<Suppliers>, ApiError> {
+        let now = self.clock.monotonic();
+        if let Some(suppliers) = self.image_relay.recent_suppliers(now) {
+            return Ok(suppliers);
+        }
+        let nodes = Selection { scope: Scope::kind(Kind::Node), ..Selection::default() };
+        let page = self.list_page(&nodes, &PageQuery { cached: true, ..PageQuery::default() }).await?;
+        let suppliers = Arc::new(Suppliers::new(page.items.iter().filter_map(|stored| stored.typed::<Node>())));
+        self.image_relay.keep_suppliers(Arc::clone(&suppliers), now);
+        Ok(suppliers)
+    }
+
+    /// Asks other nodes at the same time, and returns the offers that arrive in time.
+    async fn offers(&self, asker: &str, mut search: Search, command: &ImageCommand) -> Result<Vec<Offer>, ApiError> {
+        let stored = self.get_local(&Key::cluster(Kind::Node, asker)).await?;
+        let Some(asker) = stored.typed::<Node>() else { return Ok(Vec::new()) };
+        let suppliers = self.suppliers().await?;
+        let turn = if search == Search::All { self.image_relay.wide_searches.try_acquire().ok() } else { None };
+        if search == Search::All && turn.is_none() {
+            search = Search::Trusted;
         }
         let mut pending = Vec::new();
-        for node in nodes_to_ask(&nodes, asker, only_trusted) {
-            pending.push(Box::pin(self.offer(node, command)));
+        for node in suppliers.to_ask(asker, &search, self.entropy.random()) {
+            let limit = if search == Search::All && !is_trusted(node) { STAND_IN_TIMEOUT } else { OFFER_TIMEOUT };
+            pending.push(Box::pin(self.offer_within(limit, node, command)));
         }
         let mut offers = Vec::new();
-        let all_replies = poll_fn(|context| {
+        poll_fn(|context| {
             pending.retain_mut(|asking| match asking.as_mut().poll(context) {
-                Poll::Ready(reply) => {
-                    // A node without the image refuses, and so does one of an earlier release.
-                    offers.extend(reply.ok());
+                Poll::Ready(offer) => {
+                    offers.extend(offer);
                     false
                 }
                 Poll::Pending => true,
             });
             if pending.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-        });
+        })
+        .await;
+        Ok(offers)
+    }
+
+    /// Returns the offer of a node. A node without the image refuses, and so does one of an earlier release.
+    async fn offer_within(&self, limit: Duration, node: &Node, command: &ImageCommand) -> Option<Offer> {
         tokio::select! {
             biased;
-            () = all_replies => {}
-            () = self.clock.sleep(OFFER_TIMEOUT) => tracing::debug!(asker, "not all nodes have replied in time"),
+            offer = self.offer(node, command) => offer.ok(),
+            () = self.clock.sleep(limit) => {
+                tracing::debug!(node = %node.metadata.name, "a node has not described its image in time");
+                None
+            }
         }
-        Ok(offers)
     }
 
     async fn offer(&self, node: &Node, command: &ImageCommand) -> Result<Offer, ApiError> {
@@ -100,5 +175,24 @@ impl Api {
     async fn command_node(&self, node: &str, command: &ImageCommand) -> Result<PodStream, ApiError> {
         let request = StreamRequest { pod: Uid::default(), target: command.target() };
         self.dial(node, &Key::cluster(Kind::Node, node), &request).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_busy_server_refuses_optional_blobs_and_lets_the_others_wait() {
+        let relay = ImageRelay::new();
+        let mut blobs = Vec::new();
+        for _ in 0..MAX_TRANSFERS {
+            blobs.push(replies::holding(replies::json(&"blob"), relay.admit_transfer(true).await.unwrap()));
+        }
+        assert!(relay.admit_transfer(true).await.is_err());
+        let mut needed = std::pin::pin!(relay.admit_transfer(false));
+        assert!(poll_fn(|context| Poll::Ready(needed.as_mut().poll(context).is_pending())).await);
+        blobs.pop();
+        assert!(needed.await.is_ok());
     }
 }

@@ -99,6 +99,7 @@ pub struct Api {
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
     token_signer: OnceLock<Arc<dyn TokenSigner>>,
     other_servers: OnceLock<Arc<dyn streams::OtherServers>>,
+    image_relay: images::ImageRelay,
     pub(crate) admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
@@ -160,6 +161,7 @@ impl Api {
             field_tracker: OnceLock::new(),
             token_signer: OnceLock::new(),
             other_servers: OnceLock::new(),
+            image_relay: images::ImageRelay::new(),
             admission_hook: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),

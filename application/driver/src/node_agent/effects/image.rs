@@ -5,9 +5,11 @@ use crate::node_agent::context::{Context, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::supervision::catch_async;
 use std::time::Duration;
-use steersman_application::image_sharing::{Offer, Provision, Sources, secret_name};
+use steersman_application::image_sharing::{Offer, Provision, Sources, Start, secret_name};
 use steersman_application::pod::config::pull_credentials;
-use steersman_application::pod::{Block, Observation, PULL_PROGRESS, image_reference, volume_image_reference};
+use steersman_application::pod::{
+    Block, Observation, PULL_PROGRESS, PullFailures, image_reference, volume_image_reference,
+};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
 use steersman_domain::{Container, ImageReference, Key, Kind, PullPolicy, Secret, Str};
@@ -34,7 +36,7 @@ struct Wanted<'a> {
     reference: &'a ImageReference,
     policy: PullPolicy,
     policy_field: &'static str,
-    is_restart: bool,
+    start: Start,
 }
 
 /// An image that has just come to the node.
@@ -53,6 +55,7 @@ pub(super) async fn provide(
     is_restart: bool,
 ) -> Result<Images, Block> {
     let reference = image_reference(container)?;
+    let start = Start::of(&context.pod, is_restart);
     let mut volumes = Vec::new();
     for (volume, source) in context.pod.spec.image_volumes(container) {
         let reference = volume_image_reference(volume, &source)?;
@@ -63,7 +66,7 @@ pub(super) async fn provide(
             reference: &reference,
             policy: source.pull_policy(&reference),
             policy_field: "pullPolicy",
-            is_restart,
+            start,
         };
         volumes.push((volume.clone(), find_or_pull(context, store, &wanted).await?));
     }
@@ -74,7 +77,7 @@ pub(super) async fn provide(
         reference: &reference,
         policy: container.pull_policy(&reference),
         policy_field: "imagePullPolicy",
-        is_restart,
+        start,
     };
     let root = find_or_pull(context, store, &wanted).await?;
     let id = format!("{}@{}", reference.location(), root.digest).into();
@@ -85,12 +88,16 @@ pub(super) async fn provide(
 async fn find_or_pull(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Image, Block> {
     let reference = wanted.reference;
     let clock = &context.shared.clock;
-    let sources = sources(context, store, wanted).await;
-    let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let mut failures = context.inbox.pull_failures(reference);
+    let sources = sources(context, store, wanted, &failures).await;
+    let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let already_present = format!("Container image {:?} already present on machine", wanted.name);
     let offer = match sources.next(&failures, clock.monotonic()) {
-        Provision::Wait(block) => return Err(block),
+        Provision::Wait(block) => {
+            failures.record_lookup();
+            context.inbox.set_pull_failures(reference, Some(failures));
+            return Err(block);
+        }
         Provision::Use(image) => {
             context.record_event(EventRecord::normal("Pulled", wanted.subject, already_present));
             return Ok(image);
@@ -125,7 +132,12 @@ async fn find_or_pull(context: &Context, store: &dyn ImageStore, wanted: &Wanted
 }
 
 /// Looks for an image on the node, and on the others.
-async fn sources(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Sources, ImageError> {
+async fn sources(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+    failures: &PullFailures,
+) -> Result<Sources, ImageError> {
     let present = guarded(store.find(wanted.reference)).await?;
     let held = if present.is_some() { guarded(store.describe(wanted.reference)).await? } else { None };
     let mut sources = Sources {
@@ -136,8 +148,8 @@ async fn sources(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>)
         origin: held.map(|held| held.origin).unwrap_or_default(),
         offers: Vec::new(),
     };
-    if sources.needs_offers(wanted.is_restart) {
-        sources.offers = image_peers::offers(context, &sources).await;
+    if let Some(search) = sources.search(wanted.start, failures, context.shared.clock.monotonic()) {
+        sources.offers = image_peers::offers(context, wanted.reference, search).await;
     }
     Ok(sources)
 }
@@ -192,7 +204,7 @@ async fn pull(
     let mut source = String::new();
     if let Some(offer) = sources.layer_source() {
         let held = offer.copy(reference);
-        let peer = Peer { context, image: &held.image.name, node: &offer.node };
+        let peer = Peer { context, image: &held.image.name, node: &offer.node, is_optional: true };
         let fetched = guarded(store.fetch_blobs(&held, &peer, progress)).await;
         match fetched {
             Ok(()) => source = format!(" with the layers of node {}", offer.node),
@@ -222,7 +234,7 @@ async fn copy(
 ) -> Result<Fetched, ImageError> {
     let node = &offer.node;
     let held = offer.copy(reference);
-    let peer = Peer { context, image: &held.image.name, node };
+    let peer = Peer { context, image: &held.image.name, node, is_optional: false };
     let copied = guarded(store.add_copy(&held, &peer, progress)).await;
     match copied {
         Ok(image) => Ok(Fetched { image, source: format!(" from node {node}") }),

@@ -94,6 +94,25 @@ async fn each_load_on_a_trusted_node_reaches_new_pods_without_a_registry() {
 }
 
 #[tokio::test]
+async fn a_load_replaces_a_pulled_image_only_for_a_rollout() {
+    let (fixture, images) = fixture();
+    let first = add_peer(&fixture, TRUSTED);
+    let name: ImageReference = "app:1".parse().unwrap();
+    images.publish(name.clone(), PublishedImage::default());
+    let pulled = images.pull(&PullRequest::new(name.clone()), &|_| {}).await.unwrap().id;
+    first.load(&name);
+    fixture.create_pod("plain", POD);
+    fixture.until("plain", Pod::is_ready).await;
+    assert_eq!(image_id(&images, &name).await, pulled);
+
+    let mut restarted = super::fixture::pod("restarted", POD);
+    restarted.metadata.annotations.insert("kubectl.kubernetes.io/restartedAt", "now".into());
+    fixture.create(Object::Pod(Arc::new(restarted)));
+    fixture.until("restarted", Pod::is_ready).await;
+    assert_eq!(image_id(&images, &name).await, image_id(&first, &name).await);
+}
+
+#[tokio::test]
 async fn the_load_of_an_agent_counts_only_if_the_registry_lacks_the_image() {
     let (fixture, images) = fixture();
     let first = add_peer(&fixture, "");
