@@ -6,6 +6,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
+use steersman_application::image_sharing::{TRUST_LABEL, TRUSTED};
 use steersman_domain::ports::Scope;
 use steersman_domain::{Key, Kind, MicroTime};
 use steersman_http::auth::pki::Identity;
@@ -134,6 +135,23 @@ async fn a_server_takes_the_name_of_a_joined_machine_only_when_its_lease_has_exp
     served.env.clock.advance(Duration::from_secs(41));
     claim_for_server(&served.env.api, "n1").await.expect("free");
     refused(joined.renew().await, "n1 was revoked");
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn a_machine_does_not_inherit_the_trust_in_the_images_of_a_node() {
+    let served = TestServer::new().await;
+    let api = &served.env.api;
+    // The second node has never had an agent, so its label is meant for the machine that joins.
+    for (name, version, stays_trusted) in [("replaced", "1", false), ("prepared", "", true)] {
+        let metadata = json!({"name": name, "labels": {TRUST_LABEL: TRUSTED}});
+        let node = json!({"metadata": metadata, "status": {"nodeInfo": {"kubeletVersion": version}}});
+        api.create(object(Kind::Node, node), &WriteOptions::default()).await.expect("created");
+        revoke(&served, name).await;
+        join(&served, name).await.expect("joins");
+        let stored = api.get(&Key::cluster(Kind::Node, name)).await.expect("the node stays");
+        assert_eq!(stored.object.meta().labels.contains_key(TRUST_LABEL), stays_trusted, "{name}");
+    }
     served.stop().await;
 }
 

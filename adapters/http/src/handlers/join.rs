@@ -12,9 +12,10 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
-use steersman_application::client::{ApiError, Client as _, DeleteOptions};
+use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, WriteOptions};
+use steersman_application::image_sharing::{TRUST_LABEL, is_trusted};
 use steersman_domain::container_network::ClusterCidr;
-use steersman_domain::{Key, Kind, Node, names};
+use steersman_domain::{Key, Kind, Node, Object, names};
 
 /// Maximum lifetime of a token, in seconds: one year.
 const MAX_LIFETIME_SECONDS: u64 = 365 * 24 * 3600;
@@ -125,15 +126,20 @@ impl Call<'_> {
     async fn claim_node_name(&self, node: &str) -> Result<Replacement, Failure> {
         let taken = |message| Err(Failure::new(StatusCode::CONFLICT, "AlreadyExists", message));
         // A node that is only registered has no agent yet, so its agent may join.
-        let has_agent = self.find_node(node).await?.is_some_and(|n| !n.status.node_info.kubelet_version.is_empty());
+        let former = self.find_node(node).await?.filter(|n| !n.status.node_info.kubelet_version.is_empty());
         if self.service.is_local_node(node) {
             return taken(format!("a node named {node:?} has already joined, as part of a server: use another name"));
         }
         let replacement = Replacement::read(self.api(), node).await?;
-        if has_agent && !replacement.old().is_some_and(|old| old.is_revoked) {
+        if former.is_some() && !replacement.old().is_some_and(|old| old.is_revoked) {
             return taken(format!(
                 "a node named {node:?} has already joined: use another name, or delete that node first"
             ));
+        }
+        // The trust was in the former machine, which may have been a server.
+        if let Some(mut former) = former.filter(|former| is_trusted(former)) {
+            Arc::make_mut(&mut former).metadata.labels.remove(TRUST_LABEL);
+            self.api().update(Object::Node(former), Part::Main, &WriteOptions::default()).await?;
         }
         Ok(replacement)
     }
