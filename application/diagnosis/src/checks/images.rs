@@ -5,9 +5,11 @@ use super::messages::{KnownFailure, mentions, recognize};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use std::fmt;
-use steersman_domain::{ImageReference, Key, Kind, Str};
+use steersman_domain::{ImageReference, Key, Kind, Node, Str};
 
 const ACCESS_DENIED: &str = "ImageAccessDenied";
+const UNREACHABLE: &str = "RegistryUnreachable";
+const NOT_FOUND: &str = "ImageNotFound";
 
 /// The failures of a pull, in the words of registries and container runtimes. The first one that matches counts.
 const PULL_FAILURES: &[KnownFailure] = &[
@@ -66,13 +68,13 @@ const PULL_FAILURES: &[KnownFailure] = &[
             "cannot reach",
             "cannot connect",
         ],
-        reason: "RegistryUnreachable",
+        reason: UNREACHABLE,
         cause: "the registry cannot be reached",
         remedy: "Check the registry's name and port, that it runs, and that the node can reach it.",
     },
     KnownFailure {
         phrases: &["not found", "notfound", "manifest unknown", "name unknown", "does not exist", "404"],
-        reason: "ImageNotFound",
+        reason: NOT_FOUND,
         cause: "the registry does not have it",
         remedy: "Correct the name or the tag, or push the image.",
     },
@@ -136,7 +138,26 @@ impl View<'_> {
             return missing.evidence(error);
         }
         let cause = format!("cannot pull the image {image}: {}", failure.cause);
-        self.of_container(container, failure.reason, &cause, &["image"]).remedy(failure.remedy).evidence(error)
+        let mut remedy = failure.remedy.to_owned();
+        // The pull of an image that was only ever loaded fails in one of these ways.
+        if [ACCESS_DENIED, UNREACHABLE, NOT_FOUND].contains(&failure.reason)
+            && let Some(advice) = self.advice_on_lost_images()
+        {
+            remedy = format!("{remedy} {advice}");
+        }
+        self.of_container(container, failure.reason, &cause, &["image"]).remedy(remedy).evidence(error)
+    }
+
+    /// Returns advice if a node cannot supply its images. Nobody but that node knows which ones it has.
+    fn advice_on_lost_images(&self) -> Option<String> {
+        let mut nodes = self.all::<Node>("");
+        nodes.retain(|node| !node.is_ready() && node.offers_runtime("container"));
+        let place = match nodes.as_slice() {
+            [] => return None,
+            [node] => format!("node {}, which is not ready", node.metadata.name),
+            several => format!("one of the {} nodes that are not ready", several.len()),
+        };
+        Some(format!("If the image was loaded on {place}, start that node, or load the image on another one."))
     }
 
     /// Returns the error of the last pull, without the words that the node has put before it.
