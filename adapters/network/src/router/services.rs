@@ -85,6 +85,13 @@ impl RoutedPort {
         self.ready.iter().chain(&self.terminating)
     }
 
+    /// Returns whether flows may lead elsewhere than to `endpoints`, which replace those of this port.
+    fn has_stale_flows(&self, endpoints: &BTreeSet<SocketAddrV4>) -> bool {
+        // A flow that began while an address had no pod is not translated, and the proxy refuses it for good.
+        let had_no_pod = self.address.port() == ALL_PORTS && self.all().next().is_none();
+        (had_no_pod && !endpoints.is_empty()) || self.all().any(|endpoint| !endpoints.contains(endpoint))
+    }
+
     fn lists(&self, pod: Ipv4Addr) -> bool {
         self.all().any(|endpoint| *endpoint.ip() == pod)
     }
@@ -154,7 +161,7 @@ impl Router {
         for old in before.iter().filter(is_datagram) {
             let kept = current.get(&old.address).map(|new| new.endpoints(&state.withdrawn));
             let kept = BTreeSet::from_iter(kept.unwrap_or_default());
-            if old.all().any(|endpoint| !kept.contains(endpoint)) {
+            if old.has_stale_flows(&kept) {
                 moved.insert(old.address, kept);
             }
         }
@@ -276,5 +283,16 @@ mod tests {
         assert!(is_stale(&services, statsd(stable), statsd(gone)));
         assert!(!is_stale(&services, statsd(stable), statsd(kept)));
         assert!(!is_stale(&services, statsd(gone), statsd(gone)), "a flow to another address stays");
+    }
+
+    #[test]
+    fn flows_that_began_without_a_pod_end_with_the_next_one() {
+        let [stable, pod] = [1, 2].map(|host| Ipv4Addr::new(192, 0, 2, host));
+        let pods = BTreeSet::from([with_all_ports(pod)]);
+        let empty = RoutedPort::all_of(stable, &[], &[]);
+        assert!(empty.has_stale_flows(&pods) && !empty.has_stale_flows(&BTreeSet::new()));
+        assert!(!RoutedPort::all_of(stable, &[pod], &[]).has_stale_flows(&pods));
+        let untranslated = SocketAddrV4::new(stable, 8125);
+        assert!(is_stale(&BTreeMap::from([(empty.address, pods)]), untranslated, untranslated));
     }
 }
