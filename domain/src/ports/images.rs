@@ -22,6 +22,16 @@ pub struct Image {
     pub is_loaded: bool,
 }
 
+/// The settings of an image by which a node can tell that its container serves.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ImageHealth {
+    /// The `HEALTHCHECK`, as a probe.
+    pub check: Option<Probe>,
+    /// The TCP ports of `EXPOSE`.
+    pub ports: Vec<u16>,
+}
+
 /// An image as its node describes it to others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -230,9 +240,9 @@ pub trait ImageStore: Send + Sync {
     /// the pull unless another caller waits for it; the next pull continues it.
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError>;
 
-    /// Returns the `HEALTHCHECK` of an image that the node has, as a probe. The default is `None`.
-    async fn health_check(&self, _image: &Image) -> Result<Option<Probe>, ImageError> {
-        Ok(None)
+    /// Returns the health settings of an image that the node has. The default has none.
+    async fn health(&self, _image: &Image) -> Result<ImageHealth, ImageError> {
+        Ok(ImageHealth::default())
     }
 
     /// Returns all images, ordered by name.

@@ -1,7 +1,8 @@
-//! The `HEALTHCHECK` of an image. It is Docker's addition to the configuration, and no part of the OCI specification.
+//! The `HEALTHCHECK` and the ports of an image. The check is Docker's addition, and no part of the OCI specification.
 
 use super::manifest::RunConfig;
 use serde::Deserialize;
+use steersman_domain::ports::ImageHealth;
 use steersman_domain::{ExecAction, Probe, Str};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
@@ -19,8 +20,18 @@ struct HealthCheck {
     retries: i32,
 }
 
+pub(super) fn health(config: &RunConfig) -> ImageHealth {
+    let mut health = ImageHealth::default();
+    health.check = probe(config);
+    if let Some(serde_json::Value::Object(ports)) = &config.exposed_ports {
+        // A port without a protocol is one of TCP.
+        health.ports = ports.keys().filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect();
+    }
+    health
+}
+
 /// Returns the health check as a probe. `None`: there is none, it is disabled, or it has a form that Docker ignores.
-pub(super) fn probe(config: &RunConfig) -> Option<Probe> {
+fn probe(config: &RunConfig) -> Option<Probe> {
     let check = HealthCheck::deserialize(config.healthcheck.as_ref()?).ok()?;
     let (form, words) = check.test.split_first().filter(|(_, words)| !words.is_empty())?;
     let mut command = match form.as_str() {
@@ -51,6 +62,12 @@ fn seconds(nanos: u64) -> i32 {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn only_the_exposed_ports_of_tcp_count() {
+        let config = json!({"ExposedPorts": {"53/udp": {}, "5432/tcp": {}, "80": {}}});
+        assert_eq!(health(&RunConfig::deserialize(&config).unwrap()).ports, [5432, 80]);
+    }
 
     #[test]
     fn checks_are_read_as_docker_runs_them() {

@@ -5,7 +5,7 @@ use super::disk::{Contents, Disk};
 use super::download::blocking;
 use super::pull::Pull;
 use super::settings::ImageSettings;
-use super::{archive, collection, layer};
+use super::{archive, collection, health_check, layer};
 use crate::process::helper::Helper;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -14,10 +14,11 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::ImageReference;
 use steersman_domain::ports::{
-    BlobSource, HeldImage, Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest, StreamReceiver,
+    BlobSource, HeldImage, Image, ImageError, ImageHealth, ImageStore, ProgressFn, PullProgress, PullRequest,
+    StreamReceiver,
 };
-use steersman_domain::{ImageReference, Probe};
 use tokio::sync::{Semaphore, watch};
 
 /// Layers that are fetched at the same time. Docker takes 3, which leaves fast lines idle.
@@ -167,10 +168,10 @@ impl ImageStore for LocalImages {
         Err(ImageError::Unavailable("the pull was interrupted".into()))
     }
 
-    async fn health_check(&self, image: &Image) -> Result<Option<Probe>, ImageError> {
+    async fn health(&self, image: &Image) -> Result<ImageHealth, ImageError> {
         let disk = self.disk.clone();
         let id = image.id.clone();
-        blocking(move || Ok(super::health_check::probe(&disk.contents(&id)?.config))).await
+        blocking(move || Ok(health_check::health(&disk.contents(&id)?.config))).await
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

@@ -5,9 +5,12 @@
 use super::context::{Context, RETRY_INTERVAL};
 use super::events::EventRecord;
 use super::guarded::guarded;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use steersman_application::pod::{Observation, closed_port_message, tcp_ports};
+use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::ports::{Runtime, RuntimeError};
 use steersman_domain::{Container, Shared as Sub, Time};
 
@@ -15,6 +18,8 @@ use steersman_domain::{Container, Shared as Sub, Time};
 const REPORT_CLOSED_AFTER: Duration = Duration::from_secs(5);
 /// Time from the start of a container until it counts as ready even if its ports are closed.
 const MAX_PORT_WAIT: Duration = Duration::from_secs(30);
+/// Maximum number of ports that are tried at the same time. A Compose file may publish a range of thousands.
+const MAX_TRIED_PORTS: usize = 16;
 /// The runtime whose containers open their ports when the pod's annotations say so, however late.
 const SIMULATED: &str = "simulated";
 
@@ -31,9 +36,13 @@ pub(super) async fn wait(
     let name = &container.name;
     let age = clock.now().since(started_at).min(MAX_PORT_WAIT);
     let started = clock.monotonic().saturating_sub(age);
-    for port in tcp_ports(&container) {
+    let ports = tcp_ports(&container);
+    // Compose files also publish ports that are rarely served, such as that of a debugger.
+    let is_one_enough = context.pod.metadata.annotations.contains_key(HEALTH_CHECK);
+    for alternatives in ports.chunks(if is_one_enough { ports.len().max(1) } else { 1 }) {
+        let port = alternatives[0];
         let mut reported = false;
-        let open = wait_until_open(&context, &*runtime, port);
+        let open = wait_until_one_opens(&context, &*runtime, alternatives);
         tokio::pin!(open);
         loop {
             let until = started + if reported { MAX_PORT_WAIT } else { REPORT_CLOSED_AFTER };
@@ -59,6 +68,16 @@ pub(super) async fn wait(
         }
     }
     context.inbox.push(Observation::PortsOpen { container: name.clone(), attempt });
+}
+
+/// Resolves when one of the ports accepts connections; `false`: the pod no longer exists.
+pub(super) async fn wait_until_one_opens(context: &Context, runtime: &dyn Runtime, ports: &[u16]) -> bool {
+    let mut waits = Vec::new();
+    for &port in &ports[..ports.len().min(MAX_TRIED_PORTS)] {
+        waits.push(Box::pin(wait_until_open(context, runtime, port)));
+    }
+    poll_fn(|task| waits.iter_mut().map(|wait| wait.as_mut().poll(task)).find(Poll::is_ready).unwrap_or(Poll::Pending))
+        .await
 }
 
 /// Resolves when a port accepts connections; `false`: the pod no longer exists.

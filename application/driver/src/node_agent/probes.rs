@@ -4,7 +4,7 @@
 use super::context::Context;
 use super::events::EventRecord;
 use super::health_action::probe_action;
-use super::image_check::{QUIET_START, early_delay, probe_of_image};
+use super::image_check::{EarlyChecks, QUIET_START, health_of_image};
 use crate::supervision::{Panic, catch_async};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -36,10 +36,15 @@ pub(super) struct ProbeTask {
 
 /// Runs a probe of a container, or else the health check of its image. Without either, the container is healthy.
 pub(super) async fn run(context: Context, task: ProbeTask) {
-    let probe = match task.container.probe(task.kind) {
-        Some(probe) => Some(Sub::clone(probe)),
-        None => Box::pin(probe_of_image(&context, &*task.runtime, &task.container)).await.map(Sub::new),
-    };
+    let mut probe = task.container.probe(task.kind).cloned();
+    let mut early = None;
+    if task.kind == ProbeKind::Readiness && context.pod.metadata.annotations.contains_key(HEALTH_CHECK) {
+        let of_image = Box::pin(health_of_image(&context, &*task.runtime, &task.container)).await;
+        if task.healthy != Some(true) {
+            early = Some(EarlyChecks::new(Arc::clone(&task.runtime), &task.container, &of_image.ports));
+        }
+        probe = probe.or(of_image.check.map(Sub::new));
+    }
     let Some(probe) = probe else {
         let container = task.container.name.clone();
         return context.inbox.push(Observation::Health {
@@ -49,12 +54,12 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
             well: true,
         });
     };
-    repeat(&context, task, &probe).await;
+    repeat(&context, task, &probe, early).await;
 }
 
 /// Runs until further results are irrelevant: a startup probe ends with its first result, a
 /// liveness probe when the container must restart.
-async fn repeat(context: &Context, task: ProbeTask, probe: &Probe) {
+async fn repeat(context: &Context, task: ProbeTask, probe: &Probe, mut early: Option<EarlyChecks>) {
     let ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, mut healthy } = task;
     let clock = Arc::clone(&context.shared.clock);
     let Some(monitor) = context.shared.monitors.get(runtime.handler()) else { return };
@@ -76,13 +81,15 @@ async fn repeat(context: &Context, task: ProbeTask, probe: &Probe) {
         // probes over time.
         clock.sleep(initial_offset(probe.period(), &context.pod.metadata.uid, &container.name, kind)).await;
     }
+    if let Some(early) = &mut early {
+        let age = clock.now().since(started_at);
+        Box::pin(early.wait_for_listener(context, probe.period().saturating_sub(age))).await;
+    }
     let mut successes = 0_u32;
     let mut failures = 0_u32;
-    let mut is_early = kind == ProbeKind::Readiness && context.pod.metadata.annotations.contains_key(HEALTH_CHECK);
     loop {
         let began = clock.monotonic();
         let age = clock.now().since(started_at);
-        is_early &= healthy != Some(true);
         let outcome = match &action {
             Ok(action) => run_between_pauses(context, &**monitor, &check(action)).await,
             Err(reason) => Ok(Err(Unhealthy(reason.clone()))),
@@ -97,7 +104,7 @@ async fn repeat(context: &Context, task: ProbeTask, probe: &Probe) {
             }
             Ok(Err(error)) => {
                 (successes, failures) = (0, failures.saturating_add(1));
-                if !is_early || age >= QUIET_START {
+                if early.is_none() || age >= QUIET_START {
                     let message = format!("{} probe failed: {error}", kind.name());
                     context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
                 }
@@ -119,12 +126,13 @@ async fn repeat(context: &Context, task: ProbeTask, probe: &Probe) {
             (ProbeKind::Startup, Some(_)) | (ProbeKind::Liveness, Some(false)) => return,
             (ProbeKind::Startup | ProbeKind::Liveness | ProbeKind::Readiness, _) => {}
         }
-        let due = if is_early && healthy != Some(true) {
-            clock.monotonic() + early_delay(age, probe.period())
-        } else {
-            began + probe.period()
-        };
-        clock.sleep(due.saturating_sub(clock.monotonic())).await;
+        if healthy == Some(true) {
+            early = None;
+        }
+        match &mut early {
+            Some(early) => Box::pin(early.wait_after_failure(context, age, probe.period())).await,
+            None => clock.sleep((began + probe.period()).saturating_sub(clock.monotonic())).await,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The key `ports`.
 //!
 //! `expose` needs no field, since all ports of a pod are open to its networks. Its ports are not even declared: a
-//! container without a health check is ready only when all declared ports accept connections.
+//! container without a health check is ready only when a declared port accepts connections.
 
 use super::{Pod, push};
 use crate::model::{Port, Protocol};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_domain::ports::{
-    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageError, ImageOrigin, ImageStore, ProgressFn, PullProgress,
-    PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
+    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageError, ImageHealth, ImageOrigin, ImageStore, ProgressFn,
+    PullProgress, PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
 };
 use steersman_domain::{ImageReference, MicroTime, Probe, Str};
 
@@ -23,6 +23,8 @@ pub struct PublishedImage {
     pub credential: Option<RegistryCredential>,
     /// The `HEALTHCHECK` of the image.
     pub health_check: Option<Probe>,
+    /// The TCP ports that the image exposes.
+    pub ports: Vec<u16>,
 }
 
 #[derive(Default)]
@@ -107,9 +109,15 @@ impl ImageStore for SimulatedImages {
         Ok(self.add(&request.reference, total_bytes, origin))
     }
 
-    async fn health_check(&self, image: &Image) -> Result<Option<Probe>, ImageError> {
-        let Ok(reference) = image.name.parse::<ImageReference>() else { return Ok(None) };
-        Ok(self.lock().published.get(&reference).and_then(|published| published.health_check.clone()))
+    async fn health(&self, image: &Image) -> Result<ImageHealth, ImageError> {
+        let mut health = ImageHealth::default();
+        if let Ok(reference) = image.name.parse::<ImageReference>()
+            && let Some(published) = self.lock().published.get(&reference)
+        {
+            health.check.clone_from(&published.health_check);
+            health.ports.clone_from(&published.ports);
+        }
+        Ok(health)
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

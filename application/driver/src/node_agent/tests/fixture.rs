@@ -56,6 +56,8 @@ pub(super) struct ScriptedRuntime {
     journal: Journal,
     /// Errors that the next starts return.
     pub(super) refusals: Mutex<Vec<RuntimeError>>,
+    /// Ports that never open.
+    pub(super) closed_ports: Mutex<Vec<u16>>,
     /// Specifications of all starts.
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
     /// Options of all starts.
@@ -185,6 +187,10 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {
+        let is_closed = self.closed_ports.lock().unwrap().iter().any(|port| ports.contains(port));
+        if is_closed {
+            std::future::pending::<()>().await;
+        }
         self.inner.ports_open(pod, ports).await
     }
 
@@ -284,6 +290,7 @@ impl AgentFixture {
             inner,
             journal: journal.clone(),
             refusals: Mutex::default(),
+            closed_ports: Mutex::default(),
             starts: Mutex::default(),
             images: Mutex::default(),
             disks: Mutex::default(),

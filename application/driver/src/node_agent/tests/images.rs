@@ -230,6 +230,43 @@ async fn a_pod_stays_ready_for_a_moment_while_its_new_image_starts() {
     assert_eq!(pod.status.container_statuses[0].last_state.terminated.as_ref().unwrap().reason, "Replaced");
 }
 
+fn create_pod_with_health_check(fixture: &AgentFixture, name: &str, spec: &str) {
+    let mut pod = super::fixture::pod(name, spec);
+    pod.metadata.annotations.insert(HEALTH_CHECK, "{}".into());
+    fixture.create(Object::Pod(Arc::new(pod)));
+}
+
+#[tokio::test]
+async fn a_container_that_does_not_listen_is_first_checked_after_a_period() {
+    let (fixture, images) = fixture();
+    fixture.runtime.closed_ports.lock().unwrap().push(5432);
+    let container = json!({"name": "a", "image": "app:1", "readinessProbe": {"exec": {"command": ["check"]}}});
+    let spec = json!({"containers": [container]}).to_string();
+    for (name, port) in [("initializing", 5432), ("listening", 6379)] {
+        images.publish(name.parse().unwrap(), PublishedImage { ports: vec![port], ..PublishedImage::default() });
+        create_pod_with_health_check(&fixture, name, &spec.replace("app:1", name));
+    }
+    fixture.until("listening", Pod::is_ready).await;
+    advance(&fixture, 9).await;
+    assert!(!fixture.api.pod("initializing").unwrap().is_ready());
+    advance(&fixture, 2).await;
+    fixture.until("initializing", Pod::is_ready).await;
+}
+
+#[tokio::test]
+async fn one_open_port_is_enough_for_a_pod_with_the_checks_of_docker() {
+    let (fixture, images) = fixture();
+    images.publish("app:1".parse().unwrap(), PublishedImage::default());
+    fixture.runtime.closed_ports.lock().unwrap().push(9229);
+    let ports = json!([{"containerPort": 9229}, {"containerPort": 80}]);
+    let spec = json!({"containers": [{"name": "a", "image": "app:1", "ports": ports}]}).to_string();
+    fixture.create_pod("plain", &spec);
+    create_pod_with_health_check(&fixture, "composed", &spec);
+    fixture.until("composed", Pod::is_ready).await;
+    advance(&fixture, 1).await;
+    assert!(!fixture.api.pod("plain").unwrap().is_ready());
+}
+
 #[tokio::test]
 async fn the_health_check_of_an_image_is_tried_early_for_pods_that_ask() {
     let life = SimulatedLife { ports_open_after: Duration::from_secs(4), ..SimulatedLife::default() };
@@ -240,9 +277,7 @@ async fn the_health_check_of_an_image_is_tried_early_for_pods_that_ask() {
     images.publish("app:1".parse().unwrap(), PublishedImage { health_check, ..PublishedImage::default() });
     images.publish("plain:1".parse().unwrap(), PublishedImage::default());
     for (name, image) in [("checked", "app:1"), ("plain", "plain:1")] {
-        let mut pod = super::fixture::pod(name, &POD.replace("app:1", image));
-        pod.metadata.annotations.insert(HEALTH_CHECK, "{}".into());
-        fixture.create(Object::Pod(Arc::new(pod)));
+        create_pod_with_health_check(&fixture, name, &POD.replace("app:1", image));
     }
     fixture.create_pod("unasked", POD);
     fixture.until("plain", |p| p.is_ready()).await;
