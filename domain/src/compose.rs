@@ -38,6 +38,10 @@ pub const RESTART: &str = "steersman.io/restart";
 /// are empty.
 pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 
+/// On a pod, with the value `true`: the directories that an image declares as `VOLUME` keep their files when the
+/// container restarts.
+pub const ANONYMOUS_VOLUMES: &str = "steersman.io/anonymous-volumes";
+
 /// On a pod: `USER` or `USER:GROUP`, by names in the image or by numbers, in place of the image's user. `runAsUser` and
 /// `runAsGroup` take precedence.
 pub const USER: &str = "steersman.io/user";

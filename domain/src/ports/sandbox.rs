@@ -281,6 +281,8 @@ pub struct StartOptions {
     pub ignores_image_groups: bool,
     /// The volumes that get the image's files at their mount path, while they are empty.
     pub filled_volumes: Vec<Str>,
+    /// If true, the directories that the image declares as volumes keep their files until the pod ends.
+    pub has_anonymous_volumes: bool,
     /// `USER` or `USER:GROUP` in place of the user that the image names.
     pub image_user: Option<Str>,
 }

@@ -2,8 +2,8 @@
 
 use super::path::{Errors, Path};
 use crate::compose::{
-    ALIASES, CheckTimings, DEPENDS_ON, Dependency, FILL_VOLUMES, HEALTH_CHECK, RESTART, RestartLimit, STABLE_ADDRESS,
-    can_be_filled, items,
+    ALIASES, ANONYMOUS_VOLUMES, CheckTimings, DEPENDS_ON, Dependency, FILL_VOLUMES, HEALTH_CHECK, RESTART,
+    RestartLimit, STABLE_ADDRESS, can_be_filled, items,
 };
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
@@ -28,6 +28,9 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
         if spec.volumes.iter().any(|volume| volume.name == name && !can_be_filled(volume)) {
             errors.invalid(&path.key(FILL_VOLUMES), name, "must be an emptyDir, or a claim without readOnly");
         }
+    }
+    if let Some(value) = metadata.annotations.get(ANONYMOUS_VOLUMES) {
+        errors.one_of(&path.key(ANONYMOUS_VOLUMES), value, &["false", "true"]);
     }
     if let Some(value) = metadata.annotations.get(HEALTH_CHECK)
         && CheckTimings::parse(value).is_none()
@@ -97,6 +100,7 @@ mod tests {
         for (key, good, bad) in [
             ("aliases", "My_db, db.internal", "two words"),
             ("aliases", "", "db..internal"),
+            ("anonymous-volumes", "true", "yes"),
             ("depends-on", "statefulset/db=healthy,job/migrate=completed", "deployment/web=completed"),
             ("depends-on", "deployment/web=started", "web"),
             ("fill-volumes", "data", "host"),

@@ -15,7 +15,7 @@
 //! DATA/pods/UID/shm                      mount point of `/dev/shm`, in the namespace of the shim
 //! DATA/pods/UID/volumes/NAME/data        content of the volume; `volume.json` is beside it
 //! DATA/pods/UID/volumes/NAME/nfs         in place of `data`: mount point of an NFS export
-//! DATA/pods/UID/work/NAME                default working directory of a container
+//! DATA/pods/UID/work/NAME                default working directory of a process; anonymous volumes of a container
 //! DATA/pods/UID/mnt                      empty directory for preparing mounts
 //! ```
 

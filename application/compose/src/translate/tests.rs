@@ -68,6 +68,7 @@ fn a_service_is_a_deployment_with_a_name_in_the_dns() {
                     "labels": labels,
                     "annotations": {
                         "steersman.io/aliases": "shop-web-1",
+                        "steersman.io/anonymous-volumes": "true",
                         "steersman.io/health-check": "{}",
                         "steersman.io/restart": "on-failure",
                     },

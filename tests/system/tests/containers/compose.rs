@@ -1,12 +1,14 @@
 //! A small application from its Compose file. `cargo xtask compose-applications` runs larger ones.
 
 use crate::image::Layer;
-use crate::{TIMEOUT, catalog, cluster, get_until, has, shell, shell_until};
+use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until};
 use serde_json::json;
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
+use steersman_domain::compose::ANONYMOUS_VOLUMES;
+use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::{SteerUp, binary, free_port};
 
 /// `front` does not restart, and fails if it starts before `my_web` is healthy by the check of its image.
@@ -35,9 +37,10 @@ volumes:
 /// Publishes a server that can write to its directory only as the owner that the image gives it.
 fn publish_web() {
     let files = Layer::new().directory("www", 0o755, 70).file("www/index.html", "from the image");
+    let files = files.directory("state", 0o700, 70);
     let start = "sleep 1; echo start >> /www/starts; exec httpd -f -p 81 -h /www";
     let check = json!({"Test": ["CMD-SHELL", "test -e /www/starts"]});
-    let run = json!({"User": "app", "Cmd": ["sh", "-c", start], "Healthcheck": check});
+    let run = json!({"User": "app", "Cmd": ["sh", "-c", start], "Healthcheck": check, "Volumes": {"/state": {}}});
     catalog::registry().push("library/compose-web:1", &catalog::busybox().with(files).running(run));
 }
 
@@ -73,6 +76,17 @@ pub(crate) fn check_application(up: &SteerUp) {
     has(&address, "127.");
     k.ok(&["delete", "pods", "--all", "--wait=false"]);
     shell_until(&k, "service/front", &format!("wget -qO- {address}:81/starts"), "start\nstart");
+    check_volume_of_image(&k);
+}
+
+/// The first attempt of a container fails, and the second one finds what the first has left in the image's `VOLUME`.
+fn check_volume_of_image(k: &Kubectl) {
+    let script = "test -e /state/tried && exec sleep 600; echo first attempt > /state/tried; exit 1";
+    let mut restarted = pod("restarted", json!({}), json!({"image": "compose-web:1", "command": ["sh", "-c", script]}));
+    restarted["metadata"]["annotations"] = json!({ANONYMOUS_VOLUMES: "true"});
+    crate::apply(k, &[restarted]);
+    k.wait_for(TIMEOUT, "pod/restarted", "{.status.containerStatuses[0].restartCount}", "1");
+    shell_until(k, "restarted", "cat /state/tried", "first attempt");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::accounts::{self, Account};
 use super::launch::{DEFAULT_PATH, container_id, distinct_variables, mount_point, refuse, volume_mount};
 use super::low_ports::remap_api_port;
 use super::pod::Pod;
-use super::{Inner, log_mounts, lookup};
+use super::{Inner, anonymous_volumes, log_mounts, lookup};
 use crate::image::LocalImages;
 use crate::image::manifest::RunConfig;
 use crate::process::id_map::IdMap;
@@ -73,9 +73,7 @@ pub(super) async fn prepare(
         mounts.push(MountPoint { target: Path::new("/").join(&point.target), ..point });
     }
     log_mounts::add(&pod.dir, &mut mounts).map_err(|error| RuntimeError::Unavailable(format!("/var/log: {error}")))?;
-    let is_free = |path: &Path| !mounts.iter().any(|mount| path.starts_with(&mount.target));
-    let volumes =
-        config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).filter(|p| is_free(p)).collect();
+    let volumes = declared_volumes(pod, config, spec, options, &mut mounts)?;
     let mut termination = options.termination_message.clone();
     if mounts.iter().any(|mount| mount.target == termination.path) {
         termination.path.clear();
@@ -116,6 +114,24 @@ pub(super) async fn prepare(
     })
 }
 
+/// Adds a mount for each `VOLUME` of the image if the pod asks for that. Returns those that no mount covers.
+fn declared_volumes(
+    pod: &Pod,
+    config: &RunConfig,
+    spec: &ContainerSpec,
+    options: &StartOptions,
+    mounts: &mut Vec<MountPoint>,
+) -> Result<Vec<PathBuf>, RuntimeError> {
+    let mut volumes: Vec<_> = config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).collect();
+    volumes.retain(|path| !mounts.iter().any(|mount| path.starts_with(&mount.target)));
+    // The shim of an earlier release would not fill them, and so hide the files of the image.
+    if options.has_anonymous_volumes && mounts_images(pod) {
+        let anonymous = anonymous_volumes::take(&pod.dir, &spec.name, &mut volumes);
+        mounts.extend(anonymous.map_err(|error| RuntimeError::Unavailable(format!("anonymous volumes: {error}")))?);
+    }
+    Ok(volumes)
+}
+
 /// Returns the images that a container mounts as volumes.
 fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Result<Vec<ImageVolume>, RuntimeError> {
     let mut volumes = Vec::new();
@@ -131,9 +147,13 @@ fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Res
     Ok(volumes)
 }
 
+fn mounts_images(pod: &Pod) -> bool {
+    pod.sandbox.isolation.as_ref().is_some_and(|isolation| isolation.mounts_images)
+}
+
 /// Fails if the shim of a pod is too old to mount images.
 fn check_shim(pod: &Pod) -> Result<(), RuntimeError> {
-    if pod.sandbox.isolation.as_ref().is_some_and(|isolation| isolation.mounts_images) {
+    if mounts_images(pod) {
         return Ok(());
     }
     // Such a pod has waited for the update of its node. The agent replaces a sandbox that is reported as missing.

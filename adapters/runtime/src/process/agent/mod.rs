@@ -2,6 +2,7 @@
 //! shims.
 
 mod accounts;
+mod anonymous_volumes;
 mod block_volumes;
 mod conditions;
 mod connection;

@@ -5,7 +5,7 @@ use crate::model::{FileMount, Mount, MountKind, Place, Project, Volume};
 use crate::translate::shared::{self, Backing, FileKind};
 use crate::translate::{Object, names, other_keys};
 use serde_json::{Value, json};
-use steersman_domain::compose::FILL_VOLUMES;
+use steersman_domain::compose::{ANONYMOUS_VOLUMES, FILL_VOLUMES};
 
 /// The sockets through which programs control a container engine.
 const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock"];
@@ -14,6 +14,7 @@ const SHARED_MEMORY: &str = "/dev/shm";
 impl Pod<'_> {
     pub(super) fn add_mounts(&mut self, file_objects: &[Object]) {
         let service = self.service;
+        self.annotate(ANONYMOUS_VOLUMES, "true");
         for mount in &service.volumes {
             self.add_volume_entry(self.key, mount, mount.read_only);
         }
