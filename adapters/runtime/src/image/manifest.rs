@@ -136,7 +136,7 @@ pub(crate) struct RunConfig {
     pub(crate) working_dir: Option<String>,
     pub(crate) stop_signal: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, serde::de::IgnoredAny>>,
-    /// The settings for health checks are decoded only when a pod asks for them, so that a strange value stops no image.
+    /// The fields for health checks are decoded only on request, so that a strange value stops no image.
     pub(super) healthcheck: Option<serde_json::Value>,
     pub(super) shell: Option<serde_json::Value>,
     pub(super) exposed_ports: Option<serde_json::Value>,
