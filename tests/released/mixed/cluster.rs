@@ -24,7 +24,7 @@ pub(crate) enum Release {
 }
 
 impl Release {
-    fn binary(self) -> PathBuf {
+    pub(crate) fn binary(self) -> PathBuf {
         match self {
             Release::Old => std::env::var_os("STEERSMAN_RELEASED").expect("run `cargo xtask released`").into(),
             Release::New => binary().to_path_buf(),
@@ -82,6 +82,11 @@ impl Cluster {
         let agent = Agent::start_binary(&release.binary(), &self.urls(), &token(self.server(0)), name);
         self.agents.insert(name.to_owned(), agent);
         self.wait_for_node(name);
+    }
+
+    /// Returns the data directory of a node's agent.
+    pub(crate) fn node_data(&self, name: &str) -> &Path {
+        self.agents[name].data()
     }
 
     fn wait_for_node(&self, name: &str) {
