@@ -42,6 +42,17 @@ pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 /// container restarts.
 pub const ANONYMOUS_VOLUMES: &str = "steersman.io/anonymous-volumes";
 
+/// The condition of a pod with [`ANONYMOUS_VOLUMES`], whose message names the directories that end with the pod. It is
+/// false or absent.
+pub const VOLUMES_KEPT: &str = "steersman.io/VolumesKept";
+
+/// The reason of that condition, and of its Event.
+pub const UNLISTED_VOLUME: &str = "UnlistedVolume";
+
+/// The advice that follows the message of that condition.
+pub const UNLISTED_VOLUME_REMEDY: &str =
+    "Add a named volume for each path to `volumes` of the service. That is an update too, so first save the data.";
+
 /// On a pod: `USER` or `USER:GROUP`, by names in the image or by numbers, in place of the image's user. `runAsUser` and
 /// `runAsGroup` take precedence.
 pub const USER: &str = "steersman.io/user";
@@ -53,6 +64,11 @@ pub const IMAGE_ID: &str = "steersman.io/image-id";
 pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
     let list = metadata.annotations.get(annotation).map_or("", Str::as_str);
     list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+}
+
+/// Returns whether a pod asks for [`ANONYMOUS_VOLUMES`].
+pub fn has_anonymous_volumes(pod: &Pod) -> bool {
+    pod.metadata.annotations.get(ANONYMOUS_VOLUMES).is_some_and(|value| value == "true")
 }
 
 /// Returns whether [`FILL_VOLUMES`] may name a volume. The copy is made as root, so it must not reach a path of the

@@ -73,6 +73,7 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
         Subject::Object(object) => view.check(object),
     };
     findings.extend(view.usage_of_mounted_claims());
+    findings.extend(view.unkept_volumes());
     let mut findings = merge(findings);
     // Sorting comes first, so that the worst findings get their history if there is not enough budget for all.
     findings.sort_by_key(|finding| (finding.severity, Reverse(finding.affected.len())));

@@ -1,6 +1,7 @@
 //! Merges the agent's pod status with that of other writers, by field ownership and by which
 //! value is newer.
 
+use steersman_domain::compose::VOLUMES_KEPT;
 use steersman_domain::{Condition, PodStatus, Time, meta};
 
 /// Conditions that only the agent writes.
@@ -17,7 +18,9 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
     }
     let mut merged = ours.clone();
     merged.conditions = fresh.conditions.clone();
-    let is_ours = |c: &&Condition| OWNED_CONDITIONS.contains(&c.kind.as_str()) || c.reason == OWN_DISRUPTION;
+    let is_ours = |c: &&Condition| {
+        OWNED_CONDITIONS.contains(&c.kind.as_str()) || c.kind == VOLUMES_KEPT || c.reason == OWN_DISRUPTION
+    };
     for condition in ours.conditions.iter().filter(is_ours) {
         match merged.conditions.iter_mut().find(|c| c.kind == condition.kind) {
             Some(old) => *old = condition.clone(),

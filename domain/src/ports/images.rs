@@ -22,14 +22,16 @@ pub struct Image {
     pub is_loaded: bool,
 }
 
-/// The settings of an image by which a node can tell that its container serves.
+/// The settings of an image by which a node can tell that its container serves, and where it stores data.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct ImageHealth {
+pub struct ImageDetails {
     /// The `HEALTHCHECK`, as a probe.
     pub check: Option<Probe>,
     /// The TCP ports of `EXPOSE`.
     pub ports: Vec<u16>,
+    /// The directories of `VOLUME`.
+    pub volumes: Vec<Str>,
 }
 
 /// An image as its node describes it to others.
@@ -240,9 +242,9 @@ pub trait ImageStore: Send + Sync {
     /// the pull unless another caller waits for it; the next pull continues it.
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError>;
 
-    /// Returns the health settings of an image that the node has. The default has none.
-    async fn health(&self, _image: &Image) -> Result<ImageHealth, ImageError> {
-        Ok(ImageHealth::default())
+    /// Returns the details of an image that the node has. The default has none.
+    async fn details(&self, _image: &Image) -> Result<ImageDetails, ImageError> {
+        Ok(ImageDetails::default())
     }
 
     /// Returns all images, ordered by name.

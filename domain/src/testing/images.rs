@@ -25,7 +25,7 @@ pub async fn conformance(store: &dyn ImageStore, present: &ImageReference, missi
     assert_eq!((image.name.to_string(), image.is_loaded), (present.to_string(), false));
     assert!(crate::is_digest(&image.id) && crate::is_digest(&image.digest), "{image:?}");
     assert_eq!(pull(present).await.as_ref(), Ok(&image), "a pull is idempotent");
-    let check = store.health(&image).await.expect("the image can be inspected").check;
+    let check = store.details(&image).await.expect("the image can be inspected").check;
     assert!(check.is_none_or(|probe| probe.exec.is_some()), "the health check of an image is a command");
     assert_eq!(store.collect_garbage().await, Ok(Vec::new()), "an image that was just used is not garbage");
     assert_eq!((find(present).await, store.list().await), (Some(image.clone()), Ok(vec![image])));

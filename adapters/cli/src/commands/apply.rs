@@ -15,6 +15,7 @@ use crate::sources::{ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
+pub use project::warn_of_unkept_volumes;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -123,6 +124,12 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     } else {
         develop::prepare(&mut sources, images, apply.watch).await?
     };
+    if let Some(compose) = &sources.compose
+        && !apply.wait
+        && watcher.is_none()
+    {
+        warn_of_unkept_volumes(&api, compose).await;
+    }
     apply_sources(&api, &mut sources, requested, apply.how).await?;
     if let Some(watcher) = watcher
         && let Some(compose) = &mut sources.compose

@@ -101,6 +101,9 @@ async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow:
                 if progress.is_ready() {
                     reporter.rest();
                 }
+                if let Some(warning) = progress.new_warning(&object) {
+                    warn(&warning, &mut progress, terminal)?;
+                }
                 let lines = progress.observe(&kind, &object);
                 if !terminal {
                     lines.iter().try_for_each(out::println)?;
@@ -138,6 +141,13 @@ async fn explain(
     }
     news.lines().for_each(out::eprintln);
     Ok(())
+}
+
+/// Prints a warning above the frame.
+fn warn(warning: &str, progress: &mut Progress, terminal: bool) -> anyhow::Result<()> {
+    out::print(progress.erase())?;
+    out::eprintln(warning);
+    if terminal { out::print(progress.redraw(screen())) } else { Ok(()) }
 }
 
 /// Returns the current size of the terminal, which users may change.

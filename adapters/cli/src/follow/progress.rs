@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::pod::PULL_PROGRESS;
 use steersman_domain::Kind;
+use steersman_domain::compose::{UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT};
 
 /// A workload without an owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +32,13 @@ pub fn workloads(documents: &[Document], namespace: &str) -> Workloads {
     documents.iter().filter_map(of).collect()
 }
 
+/// Returns the warning for a pod whose image has volumes that end with the pod.
+pub(crate) fn unkept_volumes(pod: &Value) -> Option<String> {
+    let unkept = pod["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == VOLUMES_KEPT)?;
+    let namespace = text(&pod["metadata"]["namespace"]);
+    Some(format!("Warning: {namespace}: {}. {UNLISTED_VOLUME_REMEDY}", text(&unkept["message"])))
+}
+
 /// The progress of workloads.
 #[derive(Debug, Default)]
 pub struct Progress {
@@ -45,6 +53,8 @@ pub struct Progress {
     drawn: usize,
     /// The states at the last look for workloads that stand still.
     earlier: BTreeMap<Key, State>,
+    /// The warnings that have been shown.
+    warnings: BTreeSet<String>,
 }
 
 impl Progress {
@@ -60,6 +70,16 @@ impl Progress {
             self.record(kind, object, deleted);
         }
         self.lines().into_iter().filter(|line| !before.contains(line)).collect()
+    }
+
+    /// Returns the warning for a pod in the namespace of a tracked workload, unless it has been shown.
+    pub(crate) fn new_warning(&mut self, pod: &Value) -> Option<String> {
+        let warning = unkept_volumes(pod)?;
+        let namespace = text(&pod["metadata"]["namespace"]);
+        let is_tracked = self.only.as_ref().is_none_or(|only| only.iter().any(|(_, other, _)| *other == namespace));
+        // The successor of a deleted pod may have the volume.
+        let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
+        (is_tracked && !is_deleted && self.warnings.insert(warning.clone())).then_some(warning)
     }
 
     /// Returns whether this is a pod of a workload that neither has nor had a problem. Most pods of
@@ -272,6 +292,17 @@ mod tests {
         assert_eq!(lines, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
         let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", json!({})));
         assert_eq!(lines, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
+    }
+
+    #[test]
+    fn the_warning_of_a_pod_is_shown_once() {
+        let status = json!({"conditions": [{"type": VOLUMES_KEPT, "status": "False", "message": "/data is lost"}]});
+        let [first, second] = ["db-0", "db-1"].map(|name| owned("Pod", name, "StatefulSet", "db", status.clone()));
+        assert_eq!(Progress::new(Some(Workloads::new())).new_warning(&first), None);
+        let mut progress = Progress::default();
+        let expected = format!("Warning: default: /data is lost. {UNLISTED_VOLUME_REMEDY}");
+        assert_eq!(progress.new_warning(&first), Some(expected));
+        assert_eq!(progress.new_warning(&second), None);
     }
 
     #[test]

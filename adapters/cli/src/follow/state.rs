@@ -3,6 +3,7 @@
 use super::rollout::{self, Progress as Rollout};
 use serde_json::Value;
 use steersman_application::pod::PULL_PROGRESS;
+use steersman_domain::compose::VOLUMES_KEPT;
 use steersman_domain::{Condition, Pod, PodPhase};
 
 /// Container states to report immediately, besides `Pending` and `Running`.
@@ -202,7 +203,7 @@ pub(super) fn problem(pod: &Value) -> Option<String> {
     describe("Unschedulable", unscheduled["message"].as_str().unwrap_or_default())
 }
 
-/// Returns whether [`problem`] may find a problem, without creating JSON.
+/// Returns whether [`problem`] may find a problem, or the pod has a warning, without creating JSON.
 pub(super) fn may_have_problem(pod: &Pod) -> bool {
     let status = &pod.status;
     let mut reasons = status.init_container_statuses.iter().chain(&status.container_statuses).flat_map(|container| {
@@ -214,6 +215,7 @@ pub(super) fn may_have_problem(pod: &Pod) -> bool {
     let unscheduled = |condition: &Condition| condition.kind == "PodScheduled" && condition.status == "False";
     status.phase == PodPhase::Failed
         || status.conditions.iter().any(unscheduled)
+        || status.conditions.iter().any(|condition| condition.kind == VOLUMES_KEPT)
         || reasons.any(|(reason, message)| PROBLEM_REASONS.contains(&reason) || is_pulling(reason, message))
 }
 

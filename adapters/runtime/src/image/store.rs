@@ -5,7 +5,7 @@ use super::disk::{Contents, Disk};
 use super::download::blocking;
 use super::pull::Pull;
 use super::settings::ImageSettings;
-use super::{archive, collection, health_check, layer};
+use super::{archive, collection, details, layer};
 use crate::process::helper::Helper;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ImageReference;
 use steersman_domain::ports::{
-    BlobSource, HeldImage, Image, ImageError, ImageHealth, ImageStore, ProgressFn, PullProgress, PullRequest,
+    BlobSource, HeldImage, Image, ImageDetails, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest,
     StreamReceiver,
 };
 use tokio::sync::{Semaphore, watch};
@@ -168,10 +168,10 @@ impl ImageStore for LocalImages {
         Err(ImageError::Unavailable("the pull was interrupted".into()))
     }
 
-    async fn health(&self, image: &Image) -> Result<ImageHealth, ImageError> {
+    async fn details(&self, image: &Image) -> Result<ImageDetails, ImageError> {
         let disk = self.disk.clone();
         let id = image.id.clone();
-        blocking(move || Ok(health_check::health(&disk.contents(&id)?.config))).await
+        blocking(move || Ok(details::of(&disk.contents(&id)?.config))).await
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

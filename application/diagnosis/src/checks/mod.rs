@@ -42,6 +42,7 @@ mod services;
 mod standbys;
 mod storage;
 mod target_ports;
+mod unkept_volumes;
 mod workloads;
 
 use crate::finding::{Finding, ObjectRef, merge};

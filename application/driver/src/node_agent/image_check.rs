@@ -9,7 +9,7 @@ use std::time::Duration;
 use steersman_application::pod::{image_reference, tcp_ports};
 use steersman_domain::Container;
 use steersman_domain::compose::CheckTimings;
-use steersman_domain::ports::{ImageError, ImageHealth, ImageStore, Runtime};
+use steersman_domain::ports::{ImageDetails, ImageError, ImageStore, Runtime};
 
 /// Shortest delay between the early checks of a container.
 const MIN_EARLY_DELAY: Duration = Duration::from_millis(100);
@@ -63,10 +63,10 @@ impl EarlyChecks {
     }
 }
 
-/// Returns the health settings of a container's image, with the timings of its pod. It returns only once the image
+/// Returns the details of a container's image, with the timings of its pod. It returns only once the image
 /// could be inspected, so that no container counts as ready without its check.
-pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, container: &Container) -> ImageHealth {
-    let Some(store) = runtime.images() else { return ImageHealth::default() };
+pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, container: &Container) -> ImageDetails {
+    let Some(store) = runtime.images() else { return ImageDetails::default() };
     let mut health = loop {
         let problem = match catch_async(Box::pin(inspect(&*store, container))).await {
             Ok(Ok(health)) => break health,
@@ -85,9 +85,9 @@ pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, co
     health
 }
 
-async fn inspect(store: &dyn ImageStore, container: &Container) -> Result<ImageHealth, ImageError> {
-    let Ok(reference) = image_reference(container) else { return Ok(ImageHealth::default()) };
+async fn inspect(store: &dyn ImageStore, container: &Container) -> Result<ImageDetails, ImageError> {
+    let Ok(reference) = image_reference(container) else { return Ok(ImageDetails::default()) };
     // The name may have been removed from the node while the container ran.
-    let Some(image) = store.find(&reference).await? else { return Ok(ImageHealth::default()) };
-    store.health(&image).await
+    let Some(image) = store.find(&reference).await? else { return Ok(ImageDetails::default()) };
+    store.details(&image).await
 }

@@ -1,9 +1,10 @@
 //! Inbox of a pod worker. Its size is bounded: only the newest version of the object is kept, and
 //! each observation is the result of a step or concerns the only running attempt of a container. It
-//! also stores the last configuration of each container, the failed pulls of each image, and the pod's certificates.
+//! also stores the last configuration of each container, the failed pulls of each image, the pod's certificates, and the
+//! warnings of its volumes.
 
 use super::certificate_state::CertificateState;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::config::Sources;
 use steersman_application::pod::{Observation, PullFailures};
@@ -28,6 +29,8 @@ pub(super) struct Inbox {
     pull_failures: Mutex<BTreeMap<ImageReference, PullFailures>>,
     /// By the volume and the position of their source.
     certificates: Mutex<Map<CertificateState>>,
+    /// A warning for each container whose image has volumes that end with the pod.
+    unkept_volumes: Mutex<BTreeSet<String>>,
     is_terminating: watch::Sender<bool>,
     /// False while a sandbox without containers may lack its link to the router. It is locked during an attempt.
     pub(super) is_attached: tokio::sync::Mutex<bool>,
@@ -42,6 +45,7 @@ impl Inbox {
             cached_sources: Mutex::default(),
             pull_failures: Mutex::default(),
             certificates: Mutex::default(),
+            unkept_volumes: Mutex::default(),
             is_terminating: watch::Sender::new(false),
             is_attached: tokio::sync::Mutex::new(is_attached),
         }
@@ -63,6 +67,14 @@ impl Inbox {
 
     pub(super) fn set_certificate(&self, source: &str, state: CertificateState) {
         self.certificates.lock().unwrap_or_else(PoisonError::into_inner).insert(source, state);
+    }
+
+    pub(super) fn unkept_volumes(&self) -> Vec<String> {
+        self.unkept_volumes.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    pub(super) fn add_unkept_volumes(&self, warning: String) {
+        self.unkept_volumes.lock().unwrap_or_else(PoisonError::into_inner).insert(warning);
     }
 
     /// Ends the pulls of the pod, which would delay its termination.

@@ -45,6 +45,7 @@ mod standbys;
 mod statistics;
 mod streams;
 mod traffic;
+mod unkept_volumes;
 mod usage;
 mod worker;
 mod write_queue;

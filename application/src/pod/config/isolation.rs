@@ -32,8 +32,7 @@ pub fn with_image(
         container.security_context.as_ref().and_then(|context| context.allow_privilege_escalation) == Some(false);
     options.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
     options.filled_volumes = filled_volumes(pod);
-    options.has_anonymous_volumes =
-        pod.metadata.annotations.get(compose::ANONYMOUS_VOLUMES).is_some_and(|value| value == "true");
+    options.has_anonymous_volumes = compose::has_anonymous_volumes(pod);
     options.image_user = pod.metadata.annotations.get(compose::USER).cloned();
     options.target_container = container.target_container();
     options.is_unconfined = match pod.spec.seccomp_type(container).as_str() {

@@ -56,11 +56,14 @@ pub(crate) fn check_application(up: &SteerUp) {
     fs::write(folder.path().join("public/index.html"), "from the folder").unwrap();
     fs::write(folder.path().join("compose.yaml"), COMPOSE_FILE).unwrap();
     let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-    let mut apply = Command::new(binary());
-    apply.args(["apply", "-f", ".", "--wait", "--timeout=120s", "--namespace", k.namespace()]).current_dir(&folder);
-    apply.env_clear().env("HOME", folder.path()).env("KUBECONFIG", up.kubeconfig()).env("PORT", port.to_string());
-    let applied = apply.output().unwrap();
-    assert!(applied.status.success(), "{applied:?}");
+    for flags in [&["--wait", "--timeout=120s"][..], &["--dry-run"]] {
+        let mut apply = Command::new(binary());
+        apply.args(["apply", "-f", ".", "--namespace", k.namespace()]).args(flags).current_dir(&folder);
+        apply.env_clear().env("HOME", folder.path()).env("KUBECONFIG", up.kubeconfig()).env("PORT", port.to_string());
+        let applied = apply.output().unwrap();
+        assert!(applied.status.success(), "{applied:?}");
+        has(&String::from_utf8_lossy(&applied.stderr), "the files of my-web in its image's VOLUME /state. Add a named");
+    }
 
     let ports_bound = r#"jsonpath={.items[*].status.conditions[?(@.type=="PortsBound")].reason}"#;
     k.wait_for_output(TIMEOUT, &["get", "pods", "--output", ports_bound], &["PortBlocked"]);

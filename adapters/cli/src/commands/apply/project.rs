@@ -6,6 +6,7 @@ use super::{ApplyOptions, apply_documents, last_applied};
 use crate::client::{Api, ApiRequest, Discovery, has_status};
 use crate::commands::delete::{ToDelete, wait_gone};
 use crate::errors::is_broken_pipe;
+use crate::follow::progress::unkept_volumes;
 use crate::local::shell_quote;
 use crate::local_node::local_node;
 use crate::out;
@@ -13,6 +14,7 @@ use crate::sources::Compose;
 use anyhow::{Context as _, ensure};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use steersman_compose::model::{MountKind, Project};
@@ -111,6 +113,21 @@ pub(super) async fn apply(api: &Api, compose: &mut Compose, options: ApplyOption
         }
     }
     Ok(())
+}
+
+/// Warns of the volumes of images that end with their pods, for a command that does not follow the new pods. Only a node
+/// knows an image, so a project without pods gets a note on where to look.
+pub async fn warn_of_unkept_volumes(api: &Api, compose: &Compose) {
+    let namespace = compose.translation.namespace.as_str();
+    let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods"));
+    // The apply itself reports a server that does not respond.
+    let pods = api.list(&call.query("labelSelector", project_selector(&compose.project))).await.unwrap_or_default();
+    let warnings: BTreeSet<String> = pods.iter().filter_map(unkept_volumes).collect();
+    warnings.iter().for_each(out::eprintln);
+    if pods.is_empty() {
+        let command = format!("steer why -n {}", shell_quote(namespace));
+        out::eprintln(format!("note: once the pods run, `{command}` names any VOLUME that an update would discard"));
+    }
 }
 
 /// Finds the node for the pods that use paths or ports of this machine, unless the caller has named one.

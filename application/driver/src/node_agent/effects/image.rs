@@ -3,6 +3,7 @@
 use super::image_peers::{self, Peer};
 use crate::node_agent::context::{Context, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
+use crate::node_agent::unkept_volumes;
 use crate::supervision::catch_async;
 use std::time::Duration;
 use steersman_application::image_sharing::{Offer, Provision, Sources, Start, secret_name};
@@ -80,6 +81,11 @@ pub(super) async fn provide(
         start,
     };
     let root = find_or_pull(context, store, &wanted).await?;
+    if unkept_volumes::concerns(&context.pod, container) {
+        let details = guarded(store.details(&root)).await;
+        let details = details.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
+        unkept_volumes::check(context, container, &details.volumes);
+    }
     let id = format!("{}@{}", reference.location(), root.digest).into();
     context.inbox.push(Observation::ImageReady { container: container.name.clone(), id });
     Ok(Images { root, volumes })

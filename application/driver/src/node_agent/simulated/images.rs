@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_domain::ports::{
-    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageError, ImageHealth, ImageOrigin, ImageStore, ProgressFn,
+    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageDetails, ImageError, ImageOrigin, ImageStore, ProgressFn,
     PullProgress, PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
 };
 use steersman_domain::{ImageReference, MicroTime, Probe, Str};
@@ -25,6 +25,8 @@ pub struct PublishedImage {
     pub health_check: Option<Probe>,
     /// The TCP ports that the image exposes.
     pub ports: Vec<u16>,
+    /// The directories that the image declares as volumes.
+    pub volumes: Vec<Str>,
 }
 
 #[derive(Default)]
@@ -109,15 +111,16 @@ impl ImageStore for SimulatedImages {
         Ok(self.add(&request.reference, total_bytes, origin))
     }
 
-    async fn health(&self, image: &Image) -> Result<ImageHealth, ImageError> {
-        let mut health = ImageHealth::default();
+    async fn details(&self, image: &Image) -> Result<ImageDetails, ImageError> {
+        let mut details = ImageDetails::default();
         if let Ok(reference) = image.name.parse::<ImageReference>()
             && let Some(published) = self.lock().published.get(&reference)
         {
-            health.check.clone_from(&published.health_check);
-            health.ports.clone_from(&published.ports);
+            details.check.clone_from(&published.health_check);
+            details.ports.clone_from(&published.ports);
+            details.volumes.clone_from(&published.volumes);
         }
-        Ok(health)
+        Ok(details)
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {

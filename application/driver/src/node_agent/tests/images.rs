@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
 use steersman_application::image_sharing::{ImageCommand, TRUST_LABEL, TRUSTED};
-use steersman_domain::compose::HEALTH_CHECK;
+use steersman_domain::compose::{ANONYMOUS_VOLUMES, HEALTH_CHECK, UNLISTED_VOLUME, VOLUMES_KEPT};
+use steersman_domain::meta::condition;
 use steersman_domain::ports::{
     Image, ImageAudience, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential,
 };
@@ -286,6 +287,31 @@ async fn the_health_check_of_an_image_is_tried_early_for_pods_that_ask() {
     assert!(!fixture.api.pod("checked").unwrap().is_ready());
     advance(&fixture, 3).await;
     fixture.until("checked", |p| p.is_ready()).await;
+}
+
+#[tokio::test]
+async fn a_pod_that_relies_on_the_volumes_of_its_image_gets_a_warning() {
+    let (fixture, images) = fixture();
+    let volumes = ["/data", "/database", "/data/logs/"].map(Str::from).to_vec();
+    images.publish("app:1".parse().unwrap(), PublishedImage { volumes, ..PublishedImage::default() });
+    let cause = "an update or `steer down` discards the files of a in its image's VOLUME /database";
+    let container = json!({"name": "a", "image": "app:1", "volumeMounts": [{"name": "v", "mountPath": "/data"}]});
+    for (name, asks, policy, expected) in
+        [("plain", "false", "Always", None), ("job", "true", "Never", None), ("service", "true", "Always", Some(cause))]
+    {
+        let volume = json!({"name": "v", "emptyDir": {}});
+        let spec = json!({"restartPolicy": policy, "volumes": [volume], "containers": [container]});
+        let mut pod = super::fixture::pod(name, &spec.to_string());
+        pod.metadata.annotations.insert(ANONYMOUS_VOLUMES, asks.into());
+        fixture.create(Object::Pod(Arc::new(pod)));
+        let pod = fixture.until(name, Pod::is_ready).await;
+        let unkept = condition(&pod.status.conditions, VOLUMES_KEPT);
+        assert_eq!(unkept.map(|unkept| unkept.message.as_str()), expected, "{name}");
+    }
+    advance(&fixture, 5).await;
+    let mut events = fixture.api.events();
+    events.retain(|event| event.reason == UNLISTED_VOLUME);
+    assert!(events.len() == 1 && events[0].message.starts_with(cause), "{events:?}");
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use super::lease_fence::lift_deadline;
 use super::registry::PodView;
 use super::shared::Shared;
 use super::shared_status::SharedStatus;
+use super::unkept_volumes;
 use super::write_queue::PendingStatus;
 use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
@@ -293,6 +294,7 @@ impl Worker {
         let mut status = status(&self.pod, &self.status, &self.state, &self.shared.config.host_ips, now);
         if !self.status.phase.is_terminal() {
             self.resize.report(&self.pod, &self.state, &mut status, now);
+            unkept_volumes::report(&self.inbox, &mut status, now);
         }
         if self.shared.disk_state.failure().is_some() {
             withhold_readiness(&mut status, &self.status, now);

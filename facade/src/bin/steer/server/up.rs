@@ -314,6 +314,13 @@ async fn apply_and_follow(
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
         host_check::warn_of_gaps(cluster, started).await;
     }
+    // The terminal of such a start sees nothing of what follows.
+    if let Some(compose) = &sources.compose
+        && options.detach
+        && !options.wait
+    {
+        apply::warn_of_unkept_volumes(&api, compose).await;
+    }
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
     let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;

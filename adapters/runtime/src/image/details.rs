@@ -1,8 +1,8 @@
-//! The `HEALTHCHECK` and the ports of an image. The check is Docker's addition, and no part of the OCI specification.
+//! The `HEALTHCHECK`, the ports and the volumes of an image. The check is Docker's addition to the OCI specification.
 
 use super::manifest::RunConfig;
 use serde::Deserialize;
-use steersman_domain::ports::ImageHealth;
+use steersman_domain::ports::ImageDetails;
 use steersman_domain::{ExecAction, Probe, Str};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
@@ -20,14 +20,15 @@ struct HealthCheck {
     retries: i32,
 }
 
-pub(super) fn health(config: &RunConfig) -> ImageHealth {
-    let mut health = ImageHealth::default();
-    health.check = probe(config);
+pub(super) fn of(config: &RunConfig) -> ImageDetails {
+    let mut details = ImageDetails::default();
+    details.check = probe(config);
+    details.volumes = config.volumes.iter().flatten().map(|(path, _)| Str::from(path.as_str())).collect();
     if let Some(serde_json::Value::Object(ports)) = &config.exposed_ports {
         // A port without a protocol is one of TCP.
-        health.ports = ports.keys().filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect();
+        details.ports = ports.keys().filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect();
     }
-    health
+    details
 }
 
 /// Returns the health check as a probe. `None`: there is none, it is disabled, or it has a form that Docker ignores.
@@ -66,7 +67,7 @@ mod tests {
     #[test]
     fn only_the_exposed_ports_of_tcp_count() {
         let config = json!({"ExposedPorts": {"53/udp": {}, "5432/tcp": {}, "80": {}}});
-        assert_eq!(health(&RunConfig::deserialize(&config).unwrap()).ports, [5432, 80]);
+        assert_eq!(of(&RunConfig::deserialize(&config).unwrap()).ports, [5432, 80]);
     }
 
     #[test]

@@ -1,0 +1,25 @@
+//! Directories that an image declares as `VOLUME`, and that end with their pod. Its node reports them in a condition.
+
+use crate::finding::Finding;
+use crate::view::View;
+use steersman_domain::compose::{UNLISTED_VOLUME, UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT};
+use steersman_domain::meta::condition;
+use steersman_domain::{Kind, Pod};
+
+impl View<'_> {
+    /// Returns the warnings for all pods that have been checked. As a finding of a pod, such a warning would pass for the
+    /// cause of any failure of its workload.
+    pub(crate) fn unkept_volumes(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for key in self.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
+            if let Some(pod) = self.get::<Pod>(&key.namespace, &key.name)
+                && !pod.metadata.is_deleting()
+                && let Some(unkept) = condition(&pod.status.conditions, VOLUMES_KEPT)
+            {
+                let finding = Finding::warning(&self.workload(pod), UNLISTED_VOLUME, &unkept.message);
+                findings.push(finding.remedy(UNLISTED_VOLUME_REMEDY).since(unkept.last_transition_time));
+            }
+        }
+        findings
+    }
+}
