@@ -3,6 +3,7 @@
 //! The entries that services share come first. Then each service becomes a `Pod`, on its own. The workloads come last,
 //! since they name each other, and share a node if they share a claim.
 
+mod databases;
 mod names;
 mod other_keys;
 mod pod;

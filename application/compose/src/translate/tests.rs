@@ -334,6 +334,47 @@ fn an_anonymous_volume_outlives_its_pod_unless_its_image_is_built() {
 }
 
 #[test]
+fn a_database_without_a_volume_gets_a_claim() {
+    for (keys, directory, claim) in [
+        ("image: 'postgres:17-alpine'", "/var/lib/postgresql", "db-var-lib-postgresql"),
+        ("image: postgis/postgis, command: postgres -c fsync=off", "/var/lib/postgresql", "db-var-lib-postgresql"),
+        ("image: mysql, command: --skip-name-resolve", "/var/lib/mysql", "db-var-lib-mysql"),
+        ("image: mirror.example/docker/library/mariadb", "/var/lib/mysql", "db-var-lib-mysql"),
+        ("image: mongo", "/data", "db-data"),
+        ("image: redis, volumes: ['./redis.conf:/data/redis.conf:ro']", "/data", "db-data"),
+    ] {
+        let shop = objects(&format!("services:\n  db: {{{keys}}}\n"));
+        assert_eq!(shop.get("PersistentVolumeClaim", claim)["metadata"]["namespace"], "shop", "{keys}");
+        let spec = &shop.get("StatefulSet", "db")["spec"]["template"]["spec"];
+        let volume = spec["volumes"].as_array().and_then(|volumes| volumes.last()).expect(keys);
+        assert_eq!(volume["persistentVolumeClaim"]["claimName"], claim, "{keys}");
+        let mounts = spec["containers"][0]["volumeMounts"].as_array().expect(keys);
+        assert_eq!(mounts.last(), Some(&json!({"name": volume["name"], "mountPath": directory})), "{keys}");
+        assert_eq!(shop.annotation("db", "fill-volumes"), &volume["name"], "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
+
+#[test]
+fn clients_and_databases_with_a_mount_get_no_claim() {
+    for keys in [
+        "image: postgres, volumes: ['./data:/var/lib/postgresql/data']",
+        "image: postgres, volumes: ['./data:/var/lib/postgresql']",
+        "image: mysql, tmpfs: [/var/lib/mysql/]",
+        "image: postgres, command: psql -U postgres",
+        "image: postgres, entrypoint: [/backup.sh]",
+        "image: postgres, build: ./db",
+        "image: redis, scale: 2",
+        "image: redis, deploy: {mode: replicated-job}",
+        "image: bitnami/redis",
+    ] {
+        let shop = objects(&format!("services:\n  db: {{{keys}}}\n"));
+        assert!(shop.objects.iter().all(|object| object.kind() != "PersistentVolumeClaim"), "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
+
+#[test]
 fn a_device_is_a_resource_that_the_node_has_to_offer() {
     let shop = objects(&web("devices: ['/dev/ttyUSB0:/dev/stick']"));
     assert_eq!(shop.devices, ["devices.steersman.io/dev-ttyusb0-dev-stick:100=/dev/ttyUSB0@/dev/stick"]);

@@ -1,10 +1,11 @@
 //! The volumes, secrets and configs in a container.
 
-use super::{Pod, push};
+use super::{Kind, Pod, push};
 use crate::model::{FileMount, Mount, MountKind, Place, Project, Volume};
 use crate::translate::shared::{self, Backing, FileKind};
-use crate::translate::{Object, names, other_keys};
+use crate::translate::{Object, databases, names, other_keys};
 use serde_json::{Value, json};
+use std::path::Path;
 use steersman_domain::compose::{ANONYMOUS_VOLUMES, FILL_VOLUMES};
 
 /// The sockets through which programs control a container engine.
@@ -32,6 +33,20 @@ impl Pod<'_> {
                 self.add_file(kind, mount, file_objects);
             }
         }
+        self.add_database_volume();
+    }
+
+    /// Gives a database an anonymous volume, unless one of the mounts so far has its data.
+    fn add_database_volume(&mut self) {
+        let service = self.service;
+        let Some(database) = databases::served_by(service) else { return };
+        // Replicas must not share a directory, and nobody expects a Job to keep its files.
+        if self.has_several_replicas() || self.kind() == Kind::Job || self.is_within_mount(database.data) {
+            return;
+        }
+        let mut mount = Mount { target: database.volume.to_owned(), ..Mount::default() };
+        mount.keys.place = service.keys.of("image").clone();
+        self.add_anonymous_volume(self.key, &mount, false);
     }
 
     /// Adds an entry of the `volumes` of the service `owner`, which is another service for `volumes_from`.
@@ -246,6 +261,11 @@ impl Pod<'_> {
     fn has_mount(&self, target: &str) -> bool {
         let mut mounts = self.container["volumeMounts"].as_array().into_iter().flatten();
         mounts.any(|mount| mount["mountPath"] == target)
+    }
+
+    fn is_within_mount(&self, path: &str) -> bool {
+        let mounts = self.container["volumeMounts"].as_array().into_iter().flatten();
+        mounts.filter_map(|mount| mount["mountPath"].as_str()).any(|target| Path::new(path).starts_with(target))
     }
 
     fn fill_from_image(&mut self, volume: &str, mount: &Mount) {
