@@ -192,6 +192,7 @@ fn keys_become_annotations() {
         ("healthcheck: {disable: true}", "health-check", Value::Null),
         ("healthcheck: {test: [NONE]}", "health-check", Value::Null),
         ("user: 'node:staff'", "user", json!("node:staff")),
+        ("stop_signal: SIGINT", "stop-signal", json!("SIGINT")),
     ] {
         assert_eq!(objects(&web(keys)).annotation("web", annotation), &expected, "{keys}");
     }
@@ -490,7 +491,6 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("ulimits: {nofile: 1024}", "ulimits has no effect"),
         ("group_add: [video]", "the group video is not added"),
         ("gpus: [{count: 2}]", "the service gets one GPU"),
-        ("stop_signal: SIGINT", "STOPSIGNAL"),
         ("dns: 192.0.2.1", "forwarders"),
         ("volumes: [/data]\n    build: .", "name the volume"),
         ("volumes: [/data]\n    scale: 2", "name the volume"),

@@ -12,6 +12,7 @@ use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::{SteerUp, binary, free_port};
 
 /// `front` does not restart, and fails if it starts before `my_web` is healthy by the check of its image.
+/// `my_web` ignores SIGTERM, so only its `stop_signal` ends it within the time of the test.
 const COMPOSE_FILE: &str = r#"
 name: small
 services:
@@ -21,7 +22,8 @@ services:
     user: app:extra
     networks: {default: {aliases: [web.internal]}}
     volumes: ["pages:/www"]
-    stop_grace_period: 1s
+    stop_signal: SIGKILL
+    stop_grace_period: 10m
   front:
     image: busybox:1
     command: sh -c 'test -e /pages/starts && exec httpd -f -h /public'

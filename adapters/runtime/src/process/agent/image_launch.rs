@@ -13,8 +13,12 @@ use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
 use std::path::{Path, PathBuf};
-use steersman_domain::Str;
 use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
+use steersman_domain::{Map, Str};
+
+/// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images. It is the key
+/// `stop_signal` of a Compose file.
+const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 
 /// Names of the signals from 1 on, without `SIG`.
 const SIGNALS: [&str; 31] = [
@@ -100,7 +104,7 @@ pub(super) async fn prepare(
         is_init: spec.init,
         oom_score: options.oom_score,
         image: Some(ImageRoot {
-            stop_signal: config.stop_signal.as_deref().and_then(signal),
+            stop_signal: stop_signal(&pod.sandbox.spec.annotations, config.stop_signal.as_deref())?,
             layers: contents.layers,
             volumes,
             memory_volumes,
@@ -222,6 +226,15 @@ fn credentials(
     })
 }
 
+/// Returns the stop signal of a pod with these annotations, or else that of the image.
+fn stop_signal(annotations: &Map<Str>, of_image: Option<&str>) -> Result<Option<i32>, RuntimeError> {
+    let Some(name) = annotations.get(STOP_SIGNAL).map(Str::as_str) else { return Ok(of_image.and_then(signal)) };
+    match signal(name) {
+        Some(number) => Ok(Some(number)),
+        None => refuse(format!("{name:?} is no signal: set stop_signal or {STOP_SIGNAL} to a name such as SIGINT")),
+    }
+}
+
 /// Returns the number of a signal such as `SIGQUIT`, `3` or `SIGRTMIN+3`.
 fn signal(text: &str) -> Option<i32> {
     let name = text.to_ascii_uppercase();
@@ -239,5 +252,14 @@ mod tests {
     fn stop_signals_are_read_in_all_spellings() {
         let found = ["SIGQUIT", "int", "15", "SIGWINCH", "SIGRTMIN+3", "", "SIGFLY", "0"].map(signal);
         assert_eq!(found, [Some(3), Some(2), Some(15), Some(28), Some(37), None, None, None]);
+    }
+
+    #[test]
+    fn the_stop_signal_of_a_pod_precedes_that_of_its_image() {
+        let annotated = |name: &str| -> Map<Str> { [(Str::from(STOP_SIGNAL), Str::from(name))].into_iter().collect() };
+        assert_eq!(stop_signal(&Map::default(), Some("SIGQUIT")).unwrap(), Some(3));
+        assert_eq!(stop_signal(&annotated("SIGINT"), Some("SIGQUIT")).unwrap(), Some(2));
+        let error = stop_signal(&annotated("SIGFLY"), None).unwrap_err().to_string();
+        assert!(error.contains("\"SIGFLY\" is no signal"), "{error}");
     }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::names::env_name;
 
+/// On a pod: the signal that stops its containers. The runtime reads it when it starts a container.
+const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 /// Docker's time between the stop signal and SIGKILL.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// Docker's defaults for a health check.
@@ -41,8 +43,8 @@ impl Pod<'_> {
 
         let grace_period = service.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD);
         self.spec["terminationGracePeriodSeconds"] = json!(seconds(grace_period));
-        if service.stop_signal.is_some() {
-            self.warn("stop_signal", "stop_signal has no effect: set STOPSIGNAL in the image, or use `pre_stop`");
+        if let Some(signal) = service.stop_signal.as_deref().filter(|signal| !signal.is_empty()) {
+            self.annotate(STOP_SIGNAL, signal);
         }
     }
 
