@@ -166,6 +166,9 @@ fn keys_become_fields_of_the_pod() {
         ("extra_hosts: ['gw:host-gateway']", "/hostAliases", json!([{"ip": "169.254.1.1", "hostnames": ["gw"]}])),
         ("dns_opt: ['ndots:1']", "/dnsConfig/options", json!([{"name": "ndots", "value": "1"}])),
         ("dns_search: [corp.example]", "/dnsConfig/searches", json!(["corp.example"])),
+        ("dns_search: ['.', corp.example]", "/dnsConfig/searches", json!(["corp.example"])),
+        ("dns: 192.0.2.1\n    network_mode: host", "/dnsConfig/nameservers", json!(["192.0.2.1"])),
+        ("dns: 192.0.2.1\n    network_mode: host", "/dnsPolicy", json!("None")),
         ("shm_size: 1g", "/volumes", json!([{"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": "1Gi"}}])),
         ("tmpfs: ['/a/run:size=64m', /b/run]", "/volumes/0/emptyDir/sizeLimit", json!("64Mi")),
         ("tmpfs: [/a/run, /b/run]", "/volumes/1/name", json!("run-2")),
@@ -508,6 +511,7 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
     for (keys, words) in [
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),
         ("network_mode: 'container:vpn'", "one pod"),
+        ("dns: ns.example\n    network_mode: host", "write an IP address"),
         ("entrypoint: []", "needs a `command`"),
         ("ports: ['127.0.0.1::80']", "ADDRESS:PORT:PORT"),
         ("platform: windows/amd64", "for Linux"),

@@ -10,6 +10,8 @@ use steersman_domain::names::{label, subdomain};
 
 /// The address at which containers reach 127.0.0.1 of their host.
 const HOST_GATEWAY: &str = "169.254.1.1";
+/// The limit of the API, and of the C library.
+const MAX_NAME_SERVERS: usize = 3;
 
 impl Pod<'_> {
     pub(super) fn has_host_network(&self) -> bool {
@@ -133,12 +135,16 @@ impl Pod<'_> {
 
     fn add_resolver(&mut self) {
         let service = self.service;
-        // In Docker, these servers get only the names that are no services.
-        if !service.dns.is_empty() {
+        if self.has_host_network() {
+            self.add_name_servers();
+        } else if !service.dns.is_empty() {
+            // In Docker, these servers get only the names that are no services. As further servers of the pod, they
+            // would also be asked for services, and musl takes the first response.
             let remedy = "list the servers as `forwarders` in the ConfigMap kube-system/steersman-dns";
             self.warn("dns", format!("dns has no effect, since the cluster asks the resolvers of the host: {remedy}"));
         }
-        for domain in &service.dns_search {
+        // A single dot stands for no domain.
+        for domain in service.dns_search.iter().filter(|domain| !matches!(domain.as_str(), "" | ".")) {
             push(&mut self.spec["dnsConfig"]["searches"], json!(domain));
         }
         for option in &service.dns_opt {
@@ -147,6 +153,21 @@ impl Pod<'_> {
                 None => json!({"name": option}),
             };
             push(&mut self.spec["dnsConfig"]["options"], option);
+        }
+    }
+
+    /// Replaces the resolvers of the host, for a pod that does not use the cluster's DNS.
+    fn add_name_servers(&mut self) {
+        let service = self.service;
+        if service.dns.len() > MAX_NAME_SERVERS {
+            self.warn("dns", format!("only the first {MAX_NAME_SERVERS} servers are asked: remove the others"));
+        }
+        for server in service.dns.iter().take(MAX_NAME_SERVERS) {
+            if server.parse::<IpAddr>().is_err() {
+                self.refuse("dns", format!("{server:?} is no name server: write an IP address"));
+            }
+            self.spec["dnsPolicy"] = json!("None");
+            push(&mut self.spec["dnsConfig"]["nameservers"], json!(server));
         }
     }
 }
