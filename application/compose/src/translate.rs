@@ -4,6 +4,7 @@
 //! since they name each other, and share a node if they share a claim.
 
 mod databases;
+mod docker_resolver;
 mod names;
 mod other_keys;
 mod pod;
@@ -104,7 +105,7 @@ impl Object {
     }
 }
 
-/// Returns the objects of a project. `files` provides its secrets and configs.
+/// Returns the objects of a project. `files` provides its secrets, its configs and the files that it mounts.
 ///
 /// # Errors
 /// With every key that asks for something that a cluster cannot do.
@@ -113,6 +114,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     let mut translation = Translation { namespace, ..Translation::default() };
     let mut report = Report::default();
     other_keys::report(project, &mut report);
+    docker_resolver::report(project, files, &mut report);
 
     let mut objects = shared::claims(project, &mut report);
     let file_objects = shared::file_objects(project, files, &mut report);

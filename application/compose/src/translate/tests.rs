@@ -507,6 +507,25 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
 }
 
 #[test]
+fn a_setting_with_the_resolver_of_docker_gets_a_warning() {
+    let files = [
+        ("site.conf", "listen 80;\nresolver 127.0.0.11:53 valid=5s;\n"),
+        ("other.conf", "# resolver 127.0.0.11;\nlisten 127.0.0.110;\n"),
+    ];
+    for (keys, start) in [
+        ("volumes: ['./site.conf:/a', './other.conf:/b', './absent.conf:/c']", "4: line 2 of /shop/site.conf"),
+        ("environment: {RESOLVER: 127.0.0.11}", "4: line 1 of the variable RESOLVER"),
+        ("configs: [site]\nconfigs: {site: {file: site.conf}}", "5: line 2 of /shop/site.conf"),
+        ("configs: [site]\nconfigs: {site: {content: 'resolver 127.0.0.11;'}}", "5: line 1 of the config site"),
+    ] {
+        let warnings = translated(&web(keys), &files, &Options::default()).expect(keys).warnings;
+        assert_eq!(warnings.len(), 1, "{keys}: {warnings:?}");
+        let expected = format!("compose.yaml:{start} names Docker's resolver");
+        assert!(warnings[0].to_string().starts_with(&expected), "{keys}: {warnings:?}");
+    }
+}
+
+#[test]
 fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
     for (keys, words) in [
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),

@@ -35,7 +35,8 @@ impl Pod<'_> {
             }
         }
         if !service.ulimits.is_empty() {
-            let remedy = "a container may open 65,536 files: run `ulimit` in the command for other limits";
+            let remedy = "a container may open 65,536 files, and inherits the other limits of `steer` on its node: \
+                raise them there, or run `ulimit` in the command";
             self.warn("ulimits", format!("ulimits has no effect: {remedy}"));
         }
         for device in &service.devices {
