@@ -340,12 +340,16 @@ fn an_anonymous_volume_outlives_its_pod_unless_its_image_is_built() {
 #[test]
 fn a_database_without_a_volume_gets_a_claim() {
     for (keys, directory, claim) in [
-        ("image: 'postgres:17-alpine'", "/var/lib/postgresql", "db-var-lib-postgresql"),
-        ("image: postgis/postgis, command: postgres -c fsync=off", "/var/lib/postgresql", "db-var-lib-postgresql"),
-        ("image: mysql, command: --skip-name-resolve", "/var/lib/mysql", "db-var-lib-mysql"),
-        ("image: mirror.example/docker/library/mariadb", "/var/lib/mysql", "db-var-lib-mysql"),
-        ("image: mongo", "/data", "db-data"),
-        ("image: redis, volumes: ['./redis.conf:/data/redis.conf:ro']", "/data", "db-data"),
+        ("image: 'postgres:17-alpine'", "/var/lib/postgresql", "db-image-var-lib-postgresql"),
+        (
+            "image: postgis/postgis, command: postgres -c fsync=off",
+            "/var/lib/postgresql",
+            "db-image-var-lib-postgresql",
+        ),
+        ("image: mysql, command: --skip-name-resolve", "/var/lib/mysql", "db-image-var-lib-mysql"),
+        ("image: mirror.example/docker/library/mariadb", "/var/lib/mysql", "db-image-var-lib-mysql"),
+        ("image: mongo", "/data", "db-image-data"),
+        ("image: redis, volumes: ['./redis.conf:/data/redis.conf:ro']", "/data", "db-image-data"),
     ] {
         let shop = objects(&format!("services:\n  db: {{{keys}}}\n"));
         assert_eq!(shop.get("PersistentVolumeClaim", claim)["metadata"]["namespace"], "shop", "{keys}");

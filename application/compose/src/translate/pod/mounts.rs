@@ -36,7 +36,7 @@ impl Pod<'_> {
         self.add_database_volume();
     }
 
-    /// Gives a database an anonymous volume, unless one of the mounts so far has its data.
+    /// Gives a database a claim, unless one of the mounts so far has its data.
     fn add_database_volume(&mut self) {
         let service = self.service;
         let Some(database) = databases::served_by(service) else { return };
@@ -44,9 +44,14 @@ impl Pod<'_> {
         if self.has_several_replicas() || self.kind() == Kind::Job || self.is_within_mount(database.data) {
             return;
         }
-        let mut mount = Mount { target: database.volume.to_owned(), ..Mount::default() };
-        mount.keys.place = service.keys.of("image").clone();
-        self.add_anonymous_volume(self.key, &mount, false);
+        // The name of an anonymous volume, such as `redis-data`, is often that of a named one.
+        let claim = names::dns_label(&format!("{}-image{}", self.key, database.volume));
+        self.objects.push(shared::claim(service.keys.of("image"), &claim));
+        self.is_exclusive = true;
+        let source = self.use_claim(claim);
+        let name = self.add_volume(last_part(database.volume), source);
+        self.fill_from_image(&name, &Mount::default());
+        self.mount(&name, database.volume, false, json!({}));
     }
 
     /// Adds an entry of the `volumes` of the service `owner`, which is another service for `volumes_from`.
