@@ -1,13 +1,16 @@
 //! The nodes of this process: one agent each, with its runtimes.
 
+mod running;
+
 use crate::data_dir::{Addresses, CONTAINERS_DIR};
 use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
-use crate::live::{TokioSpawner, spawn};
+use crate::live::TokioSpawner;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use crate::nodes::host_address::HostAddress;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
+pub(crate) use running::RunningNode;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
@@ -25,22 +28,18 @@ use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy, Messenger, Runtime, VolumeDirectories};
-use steersman_domain::{Backoff, NodeAddress, Str};
-use steersman_driver::api::logs::{LogRegistry, LogSource};
+use steersman_domain::{NodeAddress, Str};
+use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::{
-    Agent, AgentConfig, AgentPorts, Ended, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop,
-    TrafficDrain,
+    AgentConfig, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop, TrafficDrain,
 };
 use steersman_driver::supervision::Supervisor;
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
-use steersman_http::PodKeys;
 use steersman_network::AddressRange;
 use steersman_runtime::{
     CsiDrivers, DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig,
-    ProcessMetrics,
 };
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
 
 /// Default limit of processes and threads per container: more than most programs need, and far less
 /// than would stall a machine.
@@ -50,11 +49,6 @@ const HIGHEST_MAX_PIDS: u32 = 1 << 22;
 
 /// Time that killed pods have to exit and be recorded. Only an overloaded host needs longer.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Delay before an agent that panicked is restarted.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// Time without a panic after which the delay is reset.
-const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 
 /// The ports that all nodes of a cluster share.
 #[derive(Clone)]
@@ -161,33 +155,6 @@ fn open_drivers(data_dir: &Path) -> Option<Arc<dyn VolumeDrivers>> {
             tracing::warn!(directory = %data_dir.display(), %error, "the node has no CSI drivers until its next start");
             None
         }
-    }
-}
-
-/// A running agent.
-pub(crate) struct RunningNode {
-    task: JoinHandle<()>,
-    ended: bool,
-}
-
-impl RunningNode {
-    /// Waits until the agent has ended. Cancel safe.
-    pub(crate) async fn ended(&mut self) {
-        if self.ended {
-            return;
-        }
-        let outcome = (&mut self.task).await;
-        self.ended = true;
-        if let Err(error) = outcome
-            && error.is_panic()
-        {
-            tracing::error!(%error, "a node agent panicked");
-        }
-    }
-
-    /// Ends the agent at once. Its pods keep running.
-    pub(crate) fn abort(&self) {
-        self.task.abort();
     }
 }
 
@@ -389,71 +356,6 @@ impl NodePorts {
         config.usage_interval = self.usage_window;
         config
     }
-
-    fn start(&self, config: AgentConfig, node: NodeRuntimes, stop: watch::Receiver<Stop>) -> RunningNode {
-        let name = config.node_name.clone();
-        let ports = AgentPorts {
-            client: self.client.clone(),
-            runtimes: self.adapters.runtimes_of(&name, node.runtimes),
-            metrics: self.metrics.source(),
-            clock: self.clock.clone(),
-            entropy: self.entropy.clone(),
-            spawner: Arc::new(self.spawner.clone()),
-            traffic: node.traffic,
-            directories: node.directories,
-        };
-        // Created before the node can get requests.
-        let eviction = self.eviction.clone();
-        let sysctls = self.allowed_unsafe_sysctls.clone();
-        let adapters = self.adapters.clone();
-        let clock = self.clock.clone();
-        let supervisor = self.supervisor.clone();
-        let drivers = node.drivers;
-        let new_agent = move || {
-            Agent::supervised(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in), supervisor.clone())
-                .with_eviction(eviction.clone())
-                .with_unsafe_sysctls(sysctls.clone())
-                .with_key_generator(Arc::new(PodKeys))
-                .with_volume_drivers(drivers.clone())
-        };
-        let first = new_agent();
-        let first_logs: Arc<dyn LogSource> = log_source(&first);
-        let logs = self.logs.clone();
-        logs.register(&name, first_logs.clone());
-        let supervisor = self.supervisor.clone();
-        let task = spawn(async move {
-            let mut agent = first;
-            let mut source = first_logs;
-            let mut pause = BACKOFF.first;
-            loop {
-                let started = clock.monotonic();
-                let mut running = JoinSet::new();
-                running.spawn(supervisor.watch_polls("agent", Box::pin(run(agent, stop.clone()))));
-                // An agent whose main task panicked returns no result.
-                let ended = running.join_next().await.and_then(Result::ok).unwrap_or(Ended::Panicked);
-                logs.unregister(&name, &source);
-                if ended == Ended::Asked || *stop.borrow() != Stop::Run {
-                    return;
-                }
-                if clock.monotonic().saturating_sub(started) > BACKOFF_RESET_TIME {
-                    pause = BACKOFF.first;
-                }
-                tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
-                // After a stop request, the next agent has to stop the pods at once.
-                let mut requests = stop.clone();
-                tokio::select! {
-                    biased;
-                    _ = requests.wait_for(|request| *request != Stop::Run) => {}
-                    () = clock.sleep(pause) => {}
-                }
-                pause = BACKOFF.after(pause);
-                agent = new_agent();
-                source = log_source(&agent);
-                logs.register(&name, source.clone());
-            }
-        });
-        RunningNode { task, ended: false }
-    }
 }
 
 /// Returns a directory with a link to this program under its name, for the `PATH` of pods. `None`
@@ -483,16 +385,8 @@ fn share_logs(containers: &Path) -> io::Result<()> {
     }
 }
 
-fn log_source(agent: &Agent) -> Arc<dyn LogSource> {
-    Arc::new(agent.logs().with_process_metrics(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION")))))
-}
-
 fn node_address(kind: &str, address: Str) -> NodeAddress {
     NodeAddress { kind: kind.into(), address, ..NodeAddress::default() }
-}
-
-async fn run(agent: Agent, stop: watch::Receiver<Stop>) -> Ended {
-    agent.run(stop).await
 }
 
 #[cfg(test)]
