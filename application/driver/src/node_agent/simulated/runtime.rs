@@ -2,6 +2,9 @@
 //! script. For scale tests with many nodes, for the simulator and for what-if analysis. It fulfils
 //! the runtime port's contract, except that it does not survive its process.
 
+mod readings;
+mod streams;
+
 use super::behavior::{AnnotatedBehavior, SimulatedLife};
 use crate::spawner::{SpawnHandle, Spawner};
 use std::collections::BTreeMap;
@@ -9,11 +12,11 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{
-    Clock, ContainerReading, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthCheck, HealthMonitor,
-    Limits, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
-    SandboxRecord, SandboxSpec, Unhealthy, VolumeContent,
+    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, Limits, LogQuery, LogStream, Runtime, RuntimeError,
+    RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, VolumeContent,
 };
-use steersman_domain::{Condition, NfsVolumeSource, Str, Time, Uid};
+use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
+use streams::{SimulatedEvents, SimulatedLog, log_line};
 use tokio::sync::{mpsc, watch};
 
 /// Determines the behavior of an attempt; annotations of the pod override it.
@@ -224,52 +227,6 @@ impl SimulatedRuntime {
         let container = sandbox.find(name).filter(|c| c.record.exit.is_none());
         let container = container.ok_or_else(|| unknown_container(pod, name))?;
         Ok((container.record.attempt, container.behavior, container.exited.subscribe()))
-    }
-}
-
-/// Running containers use the resources that their behavior defines.
-#[async_trait::async_trait]
-impl MetricsSource for SimulatedRuntime {
-    async fn usage(&self) -> Vec<PodReading> {
-        let now = self.0.clock.now();
-        let reading = |c: &Container| ContainerReading {
-            name: c.record.name.clone(),
-            attempt: c.record.attempt,
-            cpu_nanos: c.behavior.cpu_milli.saturating_mul(micros(now.since(c.record.started_at))),
-            memory_bytes: Some(c.behavior.memory_bytes),
-        };
-        let state = self.lock();
-        let pods = state.sandboxes.iter().map(|(uid, sandbox)| {
-            let running = sandbox.containers.iter().filter(|c| c.record.exit.is_none());
-            PodReading { pod: uid.clone(), containers: running.map(reading).collect() }
-        });
-        pods.filter(|pod| !pod.containers.is_empty()).collect()
-    }
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// Running containers are healthy from the time their ports are open until their behavior says
-/// otherwise, for every kind of probe.
-#[async_trait::async_trait]
-impl HealthMonitor for SimulatedRuntime {
-    async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
-        let mut state = self.lock();
-        let container = state.sandboxes.get_mut(&check.pod).and_then(|s| s.find(&check.container));
-        let Some(container) = container.filter(|c| c.record.exit.is_none()) else {
-            return Err(Unhealthy("not running".to_owned()));
-        };
-        let age = self.0.clock.now().since(container.record.started_at);
-        let behavior = &container.behavior;
-        if age < behavior.ports_open_after {
-            return Err(Unhealthy("ports are not open yet".to_owned()));
-        }
-        match behavior.unwell_after.filter(|after| age >= *after) {
-            Some(after) => Err(Unhealthy(format!("unhealthy since {} s after its start", after.as_secs()))),
-            None => Ok(()),
-        }
     }
 }
 
@@ -485,47 +442,5 @@ impl Runtime for SimulatedRuntime {
         let (sender, receiver) = mpsc::unbounded_channel();
         self.lock().subscribers.push((self.1, sender));
         Box::new(SimulatedEvents(receiver))
-    }
-}
-
-/// Returns the only line of a simulated log, if the query includes it.
-fn log_line(query: &LogQuery, at: Time, line: String) -> Option<bytes::Bytes> {
-    if query.tail == Some(0) || query.since.is_some_and(|since| at < since) {
-        return None;
-    }
-    let text = if query.timestamps { format!("{} {line}", steersman_domain::MicroTime(at)) } else { line };
-    let mut bytes = bytes::Bytes::from(text);
-    if let Some(limit) = query.limit_bytes {
-        bytes.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-    }
-    Some(bytes)
-}
-
-struct SimulatedLog {
-    line: Option<bytes::Bytes>,
-    /// Signals the exit of a followed container.
-    follow: Option<watch::Receiver<bool>>,
-}
-
-#[async_trait::async_trait]
-impl LogStream for SimulatedLog {
-    async fn next(&mut self) -> Result<Option<bytes::Bytes>, RuntimeError> {
-        if let Some(line) = self.line.take() {
-            return Ok(Some(line));
-        }
-        if let Some(exited) = &mut self.follow {
-            // A closed channel means that the sandbox is gone, which also ends the log.
-            let _ = exited.wait_for(|exited| *exited).await;
-        }
-        Ok(None)
-    }
-}
-
-struct SimulatedEvents(mpsc::UnboundedReceiver<RuntimeEvent>);
-
-#[async_trait::async_trait]
-impl RuntimeEvents for SimulatedEvents {
-    async fn next(&mut self) -> Option<RuntimeEvent> {
-        self.0.recv().await
     }
 }
