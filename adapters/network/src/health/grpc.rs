@@ -10,15 +10,28 @@ const UNIMPLEMENTED: usize = 12;
 const SERVING: u8 = 1;
 const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 
-pub(super) async fn check(stream: TcpStream, service: &str) -> Result<(), String> {
-    let authority = stream.peer_addr().map_err(|error| error.to_string())?;
+/// A failed check.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CheckError {
+    #[error(transparent)]
+    Disconnected(std::io::Error),
+    #[error("this server does not implement the grpc health protocol (grpc.health.v1.Health)")]
+    Unimplemented,
+    #[error(transparent)]
+    Call(GrpcError),
+    #[error("the response is not a grpc.health.v1.HealthCheckResponse")]
+    InvalidResponse,
+    #[error("service unhealthy (responded with {0:?})")]
+    NotServing(&'static str),
+}
+
+pub(super) async fn check(stream: TcpStream, service: &str) -> Result<(), CheckError> {
+    let authority = stream.peer_addr().map_err(CheckError::Disconnected)?;
     let uri = format!("http://{authority}/grpc.health.v1.Health/Check");
     match call(stream, &uri, &encode_request(service)).await {
         Ok(response) => decode_response(&response),
-        Err(GrpcError::Status { code: UNIMPLEMENTED, .. }) => {
-            Err("this server does not implement the grpc health protocol (grpc.health.v1.Health)".to_owned())
-        }
-        Err(error) => Err(error.to_string()),
+        Err(GrpcError::Status { code: UNIMPLEMENTED, .. }) => Err(CheckError::Unimplemented),
+        Err(error) => Err(CheckError::Call(error)),
     }
 }
 
@@ -39,17 +52,17 @@ fn encode_request(service: &str) -> Vec<u8> {
 }
 
 /// Decodes `HealthCheckResponse {ServingStatus status = 1}`.
-fn decode_response(message: &[u8]) -> Result<(), String> {
+fn decode_response(message: &[u8]) -> Result<(), CheckError> {
     let state = match message {
         [] => 0,
         [0x08, state] => *state,
-        _ => return Err("the response is not a grpc.health.v1.HealthCheckResponse".to_owned()),
+        _ => return Err(CheckError::InvalidResponse),
     };
     if state == SERVING {
         return Ok(());
     }
     let name = STATES.get(usize::from(state)).copied().unwrap_or("unknown");
-    Err(format!("service unhealthy (responded with {name:?})"))
+    Err(CheckError::NotServing(name))
 }
 
 #[cfg(test)]
@@ -90,7 +103,7 @@ mod tests {
             let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
             let _closed = server.serve_connection(TokioIo::new(stream), serve).await;
         });
-        check(TcpStream::connect(address).await.unwrap(), service).await
+        check(TcpStream::connect(address).await.unwrap(), service).await.map_err(|error| error.to_string())
     }
 
     #[tokio::test]

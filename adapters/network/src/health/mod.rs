@@ -37,7 +37,10 @@ async fn run(check: &HealthCheck, pod: ProbedPod) -> Result<(), Unhealthy> {
                 http::get(pod, host, *port, *tls, path, headers).await
             }
             HealthAction::Tcp { host, port } => connect(pod, host, *port).await.map(drop),
-            HealthAction::Grpc { port, service } => grpc::check(connect(pod, "", *port).await?, service).await,
+            HealthAction::Grpc { port, service } => {
+                let stream = connect(pod, "", *port).await?;
+                grpc::check(stream, service).await.map_err(|error| error.to_string())
+            }
         }
     };
     match tokio::time::timeout(check.timeout, probe).await {
