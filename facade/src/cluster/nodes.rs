@@ -157,7 +157,10 @@ async fn claim_new_names(cluster: &Cluster, core: &Core) -> Result<(), StartErro
 
 /// Retires the nodes of earlier starts. A host program that declares its nodes manages them itself.
 async fn retire_former_nodes(cluster: &Cluster, core: &Core, options: &ClusterBuilder) -> Result<(), StartError> {
-    let Some(data_dir) = cluster.data_dir.as_ref().filter(|_| options.declared.is_empty()) else { return Ok(()) };
+    if options.declares_nodes() {
+        return Ok(());
+    }
+    let Some(data_dir) = cluster.data_dir.as_ref() else { return Ok(()) };
     let (_, provisioned) = node_names(options, Some(data_dir));
     let own = OwnNodes { core, data_dir: data_dir.dir.path(), shim: &options.shim };
     Box::pin(own.retire_former(&cluster.names, &provisioned)).await

@@ -22,7 +22,10 @@ pub(super) fn to(status: u16, location: String) -> Result<Response<ResponseBody>
 /// Returns the number of a port for a client that has reached the listener's `own` port at `dialled`. Without root, the
 /// client has come to a higher port, and the other low ports are moved as well.
 fn moved_port(port: u16, own: u16, dialled: Option<u16>) -> u16 {
-    let Some(dialled) = dialled.filter(|_| own < 1024 && port < 1024) else { return port };
+    let Some(dialled) = dialled else { return port };
+    if own >= 1024 || port >= 1024 {
+        return port;
+    }
     let is_moved = dialled == own + LOW_PORT_OFFSET || (own == 80 && dialled == BROWSER_PORT);
     if !is_moved {
         port

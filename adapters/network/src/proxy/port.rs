@@ -79,7 +79,10 @@ impl Port {
     /// Returns a socket of the router for a connection to a container, if this host routes them.
     pub(super) fn routed_socket(&self, client: IpAddr, backend: &Backend) -> Option<std::io::Result<socket2::Socket>> {
         let is_container = self.shared.config.cluster_cidr.contains(*backend.address.ip());
-        let router = self.shared.router.get().filter(|_| is_container)?;
+        if !is_container {
+            return None;
+        }
+        let router = self.shared.router.get()?;
         // Like a client on the host, a client of IPv6 gets the address of the node.
         let client = match client {
             IpAddr::V4(ip) => ip,

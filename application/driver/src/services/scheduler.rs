@@ -147,8 +147,10 @@ pub(super) fn obstacle(pod: &Pod, name: &str, nodes: &NodeList) -> Option<String
 
 /// Returns the pods that a pod stands for: at least one.
 fn replicas(mut pod: Pod) -> Result<Vec<Pod>, ScheduleError> {
-    let annotation = pod.metadata.annotations.remove(REPLICAS);
-    let Some(text) = annotation.filter(|_| is_new(&pod)) else { return Ok(vec![pod]) };
+    let Some(text) = pod.metadata.annotations.remove(REPLICAS) else { return Ok(vec![pod]) };
+    if !is_new(&pod) {
+        return Ok(vec![pod]);
+    }
     let Some(count) = text.parse::<usize>().ok().filter(|count| (1..=MAX_GANG_SIZE).contains(count)) else {
         let detail = format!("must be from 1 to {MAX_GANG_SIZE}");
         let error = FieldError::new(FieldErrorKind::Invalid, "replicas", detail).value(format_args!("{text}"));

@@ -59,7 +59,9 @@ impl Drivers {
         } else if let Some(capacity) = StorageCapacity::of(object) {
             let rooms = self.rooms.entry(capacity.class.clone()).or_default();
             rooms.remove(&object.key());
-            rooms.extend(Room::of(&capacity).filter(|_| exists).map(|room| (object.key(), room)));
+            if exists && let Some(room) = Room::of(&capacity) {
+                rooms.insert(object.key(), room);
+            }
             if rooms.is_empty() {
                 self.rooms.remove(&capacity.class);
             }

@@ -378,7 +378,10 @@ impl<'a> VolumeRequirements<'a> {
     pub(crate) fn has_room(&self, node: &NodeInfo) -> bool {
         let drivers = &self.volumes.drivers;
         let is_limited = self.pending.iter().any(|pending| drivers.has_capacity(pending.class));
-        let Some(node) = node.node.as_deref().filter(|_| is_limited) else { return true };
+        if !is_limited {
+            return true;
+        }
+        let Some(node) = node.node.as_deref() else { return true };
         self.plan(node).unwrap_or_default().iter().all(|(pending, volume)| {
             volume.is_some()
                 || has_selected_node(pending.claim)

@@ -85,7 +85,8 @@ pub(super) async fn plan(
         if !request.replace && !volume.metadata.annotations.contains_key(RESTORING) {
             return Ok(None);
         }
-        let Some(node) = volume.made_by().filter(|_| volume.is_for(&claim)) else {
+        let provisioner = if volume.is_for(&claim) { volume.made_by() } else { None };
+        let Some(node) = provisioner else {
             return Err(refused(&claim, "has no volume that a node has provisioned for it: restore with --as"));
         };
         if server.find::<Node>(&Key::cluster(Kind::Node, node)).await?.is_some() {

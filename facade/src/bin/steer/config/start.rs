@@ -220,7 +220,8 @@ impl Remembered {
         let unset: Vec<&str> = settings(command).filter(|(key, arg)| is_unset(key, arg)).map(|(key, _)| key).collect();
         // A single address in `--listen` is also the default of the advertised one.
         let listened = last.flags.get("listen").and_then(|values| values.first()?.parse::<SocketAddr>().ok());
-        let listen = matches.try_get_one::<SocketAddr>("listen").ok().flatten().filter(|_| !unset.contains(&"listen"));
+        let listen =
+            if unset.contains(&"listen") { None } else { matches.try_get_one::<SocketAddr>("listen").ok().flatten() };
         let has_moved =
             listen.is_some_and(|new| !new.ip().is_unspecified() && Some(new.ip()) != listened.map(|it| it.ip()));
         let mut remembered = Remembered::default();
