@@ -40,7 +40,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    /// Waits until nobody else fetches the layer. `protected` is the lock of the store.
+    /// Waits until no other pull or copy fetches the layer. `protected` is the lock of the store.
     pub(super) async fn take(
         disk: Arc<Disk>,
         protected: Arc<FileLock>,

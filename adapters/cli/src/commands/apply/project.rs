@@ -45,7 +45,7 @@ struct Existing {
     object: Value,
 }
 
-/// What an apply does with an object of an earlier one.
+/// The effect of an apply on an object that an earlier apply has created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// It is patched, or belongs to a service whose profile is not active.

@@ -1,7 +1,7 @@
 //! The sources of `steer up`, whose default is the Compose file of the current directory.
 //!
 //! Releases up to 0.1.2 started an empty cluster in such a directory. Their clusters keep that behaviour, and so do
-//! services, whose directory nobody has chosen.
+//! services of systemd, whose directory no user has chosen.
 
 use super::{UpOptions, check};
 use crate::config::Start;
