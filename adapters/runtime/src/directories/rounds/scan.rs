@@ -7,7 +7,7 @@ use super::attributes::{Attributes, Kind, Stamp};
 use super::frames;
 use super::places::{at, if_present, path_of};
 use super::table::{BLOCK, BLOCK_BYTES, BUFFER_BYTES, Id, Inode, Node, Origin, Record, Table};
-use crate::directories::change_times::{is_old, write_back};
+use crate::directories::change_times::{MIN_AGE, is_old, write_back};
 use crate::directories::pack::MAX_DEPTH;
 use crate::portable::LOCATE;
 use rustix::fs::{Mode, OFlags, SeekFrom};
@@ -20,6 +20,9 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::SystemTime;
+
+/// The size from which a reading of a file takes about as long as [`MIN_AGE`].
+pub(super) const LARGE_FILE_BYTES: u64 = 256 << 20;
 
 /// The purpose of a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,6 +165,9 @@ impl Walk<'_> {
 
     /// Brings the node of an open place up to date. Returns `None` for a type that is not copied.
     fn read_node(&mut self, place: &File, path: &[u8]) -> io::Result<Option<Id>> {
+        if self.pass == Pass::Copy {
+            let_large_file_age(&place.metadata()?);
+        }
         let now = SystemTime::now();
         let metadata = place.metadata()?;
         if let Some(id) = self.scanner.unchanged(&metadata) {
@@ -252,6 +258,14 @@ impl Walk<'_> {
         self.has_changed = true;
         self.scanner.table.truncate(file.id, file.size);
         frames::write(self.changes, &Record::File { id: file.id, size: file.size }, &[])
+    }
+}
+
+/// Waits if a large file has just changed, since the next pass would read it again even without another write. The last
+/// round of a move meets such a file when a database has written while it stopped.
+fn let_large_file_age(metadata: &Metadata) {
+    if metadata.len() >= LARGE_FILE_BYTES && !is_old(metadata, SystemTime::now()) {
+        std::thread::sleep(MIN_AGE);
     }
 }
 

@@ -1,10 +1,10 @@
 //! Rounds between real directories.
 
-use super::scan::{Pass, Scanner};
+use super::scan::{LARGE_FILE_BYTES, Pass, Scanner};
 use super::standby::NEXT;
 use super::table::{Head, Table};
 use crate::Directories;
-use crate::directories::change_times::MIN_AGE;
+use crate::directories::change_times::{MIN_AGE, write_back};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -327,6 +327,21 @@ fn a_path_that_leaves_the_tree_is_refused() {
         tree.paths.insert(path.as_bytes().to_vec(), 0);
         assert!(tree.check().is_err(), "{path:?}");
     }
+}
+
+#[test]
+fn a_large_file_that_has_just_changed_needs_no_second_reading() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = Table::new(Head::new(0, None).unwrap());
+    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), table).unwrap();
+    let file = File::create(dir.path().join("large")).unwrap();
+    file.set_len(LARGE_FILE_BYTES).unwrap();
+    scanner.pass(Pass::Copy, &mut std::io::sink()).unwrap();
+    let tree = scanner.finish().tree;
+    let id = tree.paths[b"large".as_slice()];
+    // On tmpfs, every pass reads every file.
+    let has_disk = write_back(&file).unwrap();
+    assert_eq!(tree.nodes[&id].origin.unwrap().is_settled, has_disk);
 }
 
 #[tokio::test]
