@@ -74,11 +74,14 @@ try_cluster() {
     becomes is_dropped stranger
     becomes reaches friend
     becomes reaches web
+}
 
+# try_eviction HTTP_PORT: the node then has the taint of memory pressure for five minutes, which later pods must tolerate.
+try_eviction() {
     step an eviction
     becomes steer apply --filename=eater.yaml
     becomes is_evicted eater
-    becomes is_served "http://127.0.0.1:$2"
+    becomes is_served "http://127.0.0.1:$1"
 }
 
 try_memory_volumes() {

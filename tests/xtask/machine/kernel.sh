@@ -4,11 +4,13 @@ source nfs.sh
 
 prepare
 try_cluster ann 10080
+try_eviction 10080
 try_memory_volumes
 stop ann
 try_cluster root 80
-try_memory_volumes
 try_nfs
+try_eviction 80
+try_memory_volumes
 stop root
 
 step a module is missing

@@ -3,4 +3,5 @@ source cluster.sh
 
 prepare
 try_cluster ann 10080
+try_eviction 10080
 step all checks have passed
