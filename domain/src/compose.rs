@@ -57,6 +57,9 @@ pub const UNLISTED_VOLUME_REMEDY: &str =
 /// `runAsGroup` take precedence.
 pub const USER: &str = "steersman.io/user";
 
+/// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images.
+pub const STOP_SIGNAL: &str = "steersman.io/stop-signal";
+
 /// On a pod: the ID of the image that was built for it. The name of that image is the same after every build.
 pub const IMAGE_ID: &str = "steersman.io/image-id";
 

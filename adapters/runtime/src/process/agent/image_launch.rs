@@ -13,12 +13,9 @@ use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
 use std::path::{Path, PathBuf};
+use steersman_domain::compose::STOP_SIGNAL;
 use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
 use steersman_domain::{Map, Str};
-
-/// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images. It is the key
-/// `stop_signal` of a Compose file.
-const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 
 /// Names of the signals from 1 on, without `SIG`.
 const SIGNALS: [&str; 31] = [

@@ -4,11 +4,9 @@ use super::{Pod, push};
 use crate::model::{Healthcheck, Hook};
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_domain::compose::HEALTH_CHECK;
+use steersman_domain::compose::{HEALTH_CHECK, STOP_SIGNAL};
 use steersman_domain::names::env_name;
 
-/// On a pod: the signal that stops its containers. The runtime reads it when it starts a container.
-const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 /// Docker's time between the stop signal and SIGKILL.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// Docker's defaults for a health check.
