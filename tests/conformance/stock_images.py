@@ -141,7 +141,7 @@ def postgres() -> Image:
 def python() -> Image:
     name = Path(max(matching("usr/bin/python3.[0-9][0-9]"))).name
     files = programs(f"usr/bin/{name}")
-    files |= data_files(*(f"usr/lib/{name}/{part}*.py" for part in ("", "encodings/", "collections/")))
+    files |= data_files(*(f"usr/lib/{name}/{part}*.py" for part in ("", "encodings/", "collections/", "re/")))
     files |= {"usr/bin/python3": Entry(link=name), f"usr/lib/{name}/lib-dynload": Entry()}
     return Image(files, {"Cmd": ["python3"]})
 
