@@ -139,7 +139,7 @@ fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
 fn up_applies_the_compose_file_of_its_folder_and_a_restart_does_not() {
     let user = User::new("services:\n  db: {image: 'postgres:15'}\n");
     let output = user.up("--detach --wait");
-    assert!(output.contains("deployment.apps/db created") && output.contains("steer get pods -n my"), "{output}");
+    assert!(output.contains("statefulset.apps/db created") && output.contains("steer get pods -n my"), "{output}");
 
     user.write("compose.yaml", "services:\n  cache: {image: 'redis:7'}\n");
     let output = user.ok("restart");
