@@ -17,7 +17,7 @@ step a module is missing
 echo 'install nft_numgen /bin/false' > /etc/modprobe.d/missing.conf
 becomes rmmod nft_numgen
 steer check | tee report
-grep --quiet 'nftables .* rule 1 (.*numgen.*) to the nftables chain one-of-2: .*modprobe --all nft_numgen' report
+grep --quiet 'nftables .* rule 1 (.*numgen.*) to the nftables chain all-ports-of-2: .*modprobe --all nft_numgen' report
 start root
 becomes has_condition node/machine Ready True
 becomes steer apply --filename=policy.yaml
