@@ -93,7 +93,7 @@ def install(user: User) -> None:
     archives = [user.packages / f"{name}-{user.version}.tgz" for name in ["steersman", f"steersman-linux-{cpu}"]]
     (user.project / "package.json").write_text("{}")
     user.run("npm", "install", "--save-dev", "--ignore-scripts", "--no-audit", *archives, *NODE_RUNNERS)
-    user.run("npm", "ci", "--ignore-scripts", "--no-audit", "--prefer-offline")
+    user.run("npm", "ci", "--ignore-scripts", "--no-audit")
 
 
 def check_pytest(user: User) -> None:
