@@ -198,11 +198,8 @@ impl Reader for Dump {
         }
     }
 
-    async fn log(&self, log: &Log) -> String {
-        self.logs
-            .get(&format!("{} of pod {}/{}", log.container, log.pod.namespace, log.pod.name))
-            .cloned()
-            .unwrap_or_default()
+    async fn log(&self, log: &Log) -> Option<String> {
+        self.logs.get(&format!("{} of pod {}/{}", log.container, log.pod.namespace, log.pod.name)).cloned()
     }
 }
 

@@ -9,7 +9,7 @@ use crate::kinds::embedded::{ManagedFields, RevisionData};
 use crate::scene::Want;
 use crate::view::View;
 use serde_json::{Value, json};
-use steersman_domain::{ControllerRevision, Key, Object, ObjectMeta, ReplicaSet, Time};
+use steersman_domain::{ControllerRevision, Key, Object, ObjectMeta, ReplicaSet, Str, Time};
 use steersman_kubernetes::differences;
 
 /// A change that may have brought a failure.
@@ -79,6 +79,12 @@ fn field_name(path: &str) -> &str {
     last.split_once('[').map_or(last, |(name, _)| name)
 }
 
+/// Returns whether a path is that of one key of a ConfigMap or a Secret, or of any key if none is given.
+fn is_data(path: &str, key: Option<&Str>) -> bool {
+    let Some(rest) = path.strip_prefix("data") else { return false };
+    key.is_none_or(|key| rest.trim_matches(['.', '[', ']', '"']) == key)
+}
+
 impl<'a> View<'a> {
     /// Describes the latest change of a suspected field. If none is known, it describes where a suspect came from.
     pub(crate) fn change(&self, suspects: &[Suspect]) -> Option<String> {
@@ -93,6 +99,18 @@ impl<'a> View<'a> {
         } else {
             Some(format!("{} by {}, {age} ago", change.what, change.by))
         }
+    }
+
+    /// Returns when one key of a ConfigMap or a Secret has last changed, or any key if none is given.
+    pub(crate) fn last_change_of_data(&self, object: &Key, key: Option<&Str>) -> Option<Time> {
+        let meta = self.object(object)?.meta();
+        let history = self.history(object);
+        if history.is_empty() && key.is_none() {
+            // Managed fields have one time for all fields of a manager, which says nothing about a single key.
+            return last_write(meta, Some("data")).map(|write| write.time);
+        }
+        let edit = history.iter().rfind(|edit| edit.differences.iter().any(|field| is_data(&field.path, key)))?;
+        Some(edit.time.truncated())
     }
 
     /// Returns the edits of an object, oldest first.

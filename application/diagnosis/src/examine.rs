@@ -36,7 +36,7 @@ impl Stage {
     fn of(want: &Want) -> Self {
         match want {
             Want::List(_) => Stage::Objects,
-            Want::Log(_) | Want::Port(_) => Stage::Symptoms,
+            Want::Log(_) | Want::Port(_) | Want::Usage(_) => Stage::Symptoms,
             Want::History(_) => Stage::Changes,
         }
     }
@@ -45,7 +45,7 @@ impl Stage {
 /// Returns what is wrong with a subject at a time. It changes nothing in the cluster.
 pub async fn examine(reader: &(impl Reader + ?Sized), subject: &Subject, now: Time) -> Diagnosis {
     let mut scene = Scene { now, ..Scene::default() };
-    if let Subject::Object(object) = subject {
+    if let Some(object) = subject.object() {
         scene.put(object.clone());
     }
     let mut details_left = MAX_DETAILS;
@@ -70,17 +70,20 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
     let mut findings = match subject {
         Subject::Cluster => view.check_all(""),
         Subject::Namespaces(namespaces) => namespaces.iter().flat_map(|namespace| view.check_all(namespace)).collect(),
-        Subject::Object(object) => view.check(object),
+        Subject::Object(object) => view.check_in_depth(object),
+        Subject::Awaited(object) => view.check(object),
     };
     findings.extend(view.usage_of_mounted_claims());
     findings.extend(view.unkept_volumes());
     let mut findings = merge(findings);
+    let accepted = view.remove_accepted(&mut findings);
     // Sorting comes first, so that the worst findings get their history if there is not enough budget for all.
     findings.sort_by_key(|finding| (finding.severity, Reverse(finding.affected.len())));
     for finding in &mut findings {
         finding.change = view.change(&finding.suspects).unwrap_or_default();
     }
-    Round { diagnosis: Diagnosis { findings, unseen: view.unseen() }, wants: view.into_wants() }
+    let pending = view.pending_rollouts();
+    Round { diagnosis: Diagnosis { findings, unseen: view.unseen(), pending, accepted }, wants: view.into_wants() }
 }
 
 /// Returns the wants to read next: the first one of the earliest stage and all others of its variant, each once.

@@ -15,6 +15,7 @@
 
 #![warn(missing_docs)]
 
+mod acceptance;
 mod change;
 mod checks;
 mod coverage;
@@ -32,5 +33,5 @@ pub use coverage::Coverage;
 pub use edit::Edit;
 pub use examine::examine;
 pub use finding::{Diagnosis, Finding, ObjectRef, Severity};
-pub use reader::{Collection, Log, Reader};
+pub use reader::{Collection, Log, Reader, Usage};
 pub use scene::Subject;

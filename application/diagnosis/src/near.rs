@@ -49,6 +49,11 @@ pub(crate) fn name<'a>(wanted: &str, known: impl IntoIterator<Item = &'a str>) -
     Some(nearest)
 }
 
+/// Returns whether two different words are equal but for typing mistakes.
+pub(crate) fn is_typo(wanted: &str, other: &str) -> bool {
+    wanted != other && matches!(distance(wanted, other), Some(Distance::Typos(_)))
+}
+
 /// Returns the nearest of the candidates that meet all entries of a selector but one. Of equally near candidates, it
 /// takes the first.
 pub(crate) fn labels<'a, T>(

@@ -2,14 +2,17 @@
 
 use crate::edit::Edit;
 use async_trait::async_trait;
+use serde::Deserialize;
 use serde_json::Value;
+use std::time::Duration;
 use steersman_application::client::{Client, Selection};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::object::DecodeError;
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Key, KindNames, Object, Str};
+use steersman_domain::usage::PodUsage;
+use steersman_domain::{Key, KindNames, Map, Object, Quantity, Str};
 
 /// The objects of a kind in one namespace or in all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,20 +97,60 @@ pub struct Log {
     pub container: Str,
     /// True for the run before the current one.
     pub previous: bool,
+    /// The age of the oldest line to read. A container that runs well may have logged failures long ago.
+    pub max_age: Option<Duration>,
 }
 
 impl Log {
     /// The number of lines that a diagnosis reads from the end of a log. It allows for a stack trace after the message
-    /// that matters.
-    pub const LINES: u64 = 60;
+    /// that matters, and for errors between the lines of an access log.
+    pub const LINES: u64 = 200;
     /// The limit for the size of those lines.
-    pub const BYTES: u64 = 256 * 1024;
+    pub const BYTES: u64 = 1024 * 1024;
 
     /// Returns the path and the query of those lines in Kubernetes' API.
     pub fn path(&self) -> String {
-        let Log { pod: Key { namespace, name, .. }, container, previous } = self;
-        let limits = format!("tailLines={}&limitBytes={}", Self::LINES, Self::BYTES);
+        let Log { pod: Key { namespace, name, .. }, container, previous, max_age } = self;
+        let mut limits = format!("tailLines={}&limitBytes={}", Self::LINES, Self::BYTES);
+        if let Some(age) = max_age {
+            limits += &format!("&sinceSeconds={}", age.as_secs());
+        }
         format!("/api/v1/namespaces/{namespace}/pods/{name}/log?container={container}&previous={previous}&{limits}")
+    }
+}
+
+/// The CPU and memory that the containers of a pod use, with the fields of a `PodMetrics`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Usage {
+    containers: Vec<ContainerUsage>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct ContainerUsage {
+    name: Str,
+    usage: Map<Quantity>,
+}
+
+impl Usage {
+    /// Returns the path of a pod's usage in Kubernetes' API.
+    pub fn path(pod: &Key) -> String {
+        format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods/{}", pod.namespace, pod.name)
+    }
+
+    pub(crate) fn of(&self, container: &str, resource: &str) -> Option<&Quantity> {
+        self.containers.iter().find(|known| known.name == container)?.usage.get(resource)
+    }
+}
+
+impl From<&PodUsage> for Usage {
+    fn from(pod: &PodUsage) -> Self {
+        let mut containers = Vec::new();
+        for container in &pod.containers {
+            let mut usage = vec![("cpu", Quantity::from_milli((container.cpu_nano_cores / 1_000_000).cast_signed()))];
+            usage.extend(container.memory_bytes.map(|bytes| ("memory", Quantity::from_bytes(bytes.cast_signed()))));
+            containers.push(ContainerUsage { name: container.name.clone(), usage: usage.into_iter().collect() });
+        }
+        Usage { containers }
     }
 }
 
@@ -122,9 +165,14 @@ pub trait Reader: Sync {
         Vec::new()
     }
 
-    /// Returns the last [`Log::LINES`] of a log.
-    async fn log(&self, _log: &Log) -> String {
-        String::new()
+    /// Returns the last [`Log::LINES`] of a log, or `None` if it cannot be read.
+    async fn log(&self, _log: &Log) -> Option<String> {
+        None
+    }
+
+    /// Returns what a pod uses at present, or `None` if that is not measured.
+    async fn usage(&self, _pod: &Key) -> Option<Usage> {
+        None
     }
 
     /// Returns whether a pod accepts TCP connections on a port; `None`: unknown.

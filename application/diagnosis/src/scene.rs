@@ -1,7 +1,7 @@
 //! All that is known for a diagnosis.
 
 use crate::edit::Edit;
-use crate::reader::{Collection, Log, Reader};
+use crate::reader::{Collection, Log, Reader, Usage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::gateway::{ENTRY_TYPE, Entry, Problem};
@@ -18,6 +18,18 @@ pub enum Subject {
     Namespaces(Vec<Str>),
     /// An object, and all that it depends on. States that are intended, such as a suspended CronJob, are reported too.
     Object(Object),
+    /// An object for which a command waits. Unlike for [`Subject::Object`], ready pods count as healthy: while an
+    /// application starts, its parts log errors about each other.
+    Awaited(Object),
+}
+
+impl Subject {
+    pub(crate) fn object(&self) -> Option<&Object> {
+        match self {
+            Subject::Object(object) | Subject::Awaited(object) => Some(object),
+            Subject::Cluster | Subject::Namespaces(_) => None,
+        }
+    }
 }
 
 /// Something that a check has looked for, and that the scene lacks.
@@ -29,6 +41,8 @@ pub(crate) enum Want {
     Log(Log),
     /// Whether a pod accepts connections on a port.
     Port(PodPort),
+    /// The CPU and memory that a pod uses.
+    Usage(Key),
     /// The recorded changes of an object.
     History(Key),
 }
@@ -49,7 +63,10 @@ pub(crate) struct Scene {
     pub(crate) listed: BTreeMap<Collection, Result<(), String>>,
     /// The problems that Steersman's gateway reports for each Ingress.
     pub(crate) problems: BTreeMap<Key, Vec<Problem>>,
-    pub(crate) logs: BTreeMap<Log, String>,
+    /// The text of each log, or `None` if the reader cannot get it.
+    pub(crate) logs: BTreeMap<Log, Option<String>>,
+    /// The usage of each pod, or `None` if it is not measured.
+    pub(crate) usages: BTreeMap<Key, Option<Usage>>,
     /// Whether each port accepts connections, or `None` if the reader cannot tell.
     pub(crate) ports: BTreeMap<PodPort, Option<bool>>,
     /// The changes of each object, oldest first.
@@ -96,6 +113,10 @@ impl Scene {
             Want::Port(port) => {
                 let is_listening = reader.is_listening(&port.pod, port.number).await;
                 self.ports.insert(port, is_listening);
+            }
+            Want::Usage(pod) => {
+                let usage = reader.usage(&pod).await;
+                self.usages.insert(pod, usage);
             }
             Want::History(key) => {
                 let edits = reader.history(&key).await;

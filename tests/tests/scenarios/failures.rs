@@ -18,16 +18,20 @@
 //! | `seen: KIND/PREFIX` | merges the other fields of the step into the objects whose names start so |
 //! | `container: PREFIX` | the same for the status of the first container of pods, which are then not ready |
 //! | `event: KIND/PREFIX` | adds a warning with the other fields of the step |
-//! | `log: TEXT`, `closed: PORT` | the log of every container, and a port on which no pod listens |
+//! | `log: TEXT` | the log of every container, or with `of: PREFIX` of those pods |
+//! | `usage: {cpu: …}`, `closed: PORT` | what every container uses, and a port on which no pod listens |
+//!
+//! A case whose name starts with `healthy-` must have no finding, and every other case must have one.
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman::Snapshot;
 use steersman::simulation::{Order, SimulatedCluster, Simulation, size};
 use steersman_application::client::DeleteOptions;
-use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Reader, Subject, examine};
+use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Reader, Subject, Usage, examine};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Kind, Object, Pod, Stored, Time, spans};
@@ -38,7 +42,9 @@ use steersman_kubernetes::{differences, merge_patch, yaml_documents};
 struct Seen {
     api: Arc<Api>,
     snapshot: Snapshot,
-    log: String,
+    /// The logs by the prefix of their pods.
+    logs: BTreeMap<String, String>,
+    usage: Option<Usage>,
     closed: Option<u64>,
 }
 
@@ -63,8 +69,13 @@ impl Reader for Seen {
         serde_json::from_value(changes.into_iter().map(edit).collect()).expect("edits")
     }
 
-    async fn log(&self, _: &Log) -> String {
-        self.log.clone()
+    async fn log(&self, log: &Log) -> Option<String> {
+        let text = self.logs.iter().find(|(prefix, _)| log.pod.name.starts_with(prefix.as_str()));
+        Some(text.map(|(_, text)| text.clone()).unwrap_or_default())
+    }
+
+    async fn usage(&self, _: &Key) -> Option<Usage> {
+        self.usage.clone()
     }
 
     async fn is_listening(&self, _: &Key, port: u16) -> Option<bool> {
@@ -194,8 +205,8 @@ async fn act(cluster: &SimulatedCluster, verb: &str, argument: &Value, fields: V
 
 /// Returns the verb, the argument and the other fields of each step.
 fn steps(yaml: &str) -> Vec<(&'static str, Value, Value)> {
-    const VERBS: [&str; 11] =
-        ["apply", "workload", "delete", "lose", "run", "why", "seen", "container", "event", "log", "closed"];
+    const VERBS: [&str; 12] =
+        ["apply", "workload", "delete", "lose", "run", "why", "seen", "container", "event", "log", "usage", "closed"];
     let split = |mut step: Value| {
         let fields = step.as_object_mut().expect("a step is a map");
         let (verb, argument) = VERBS.into_iter().find_map(|verb| Some((verb, fields.remove(verb)?))).expect("a verb");
@@ -222,11 +233,19 @@ async fn play(cluster: &SimulatedCluster, yaml: &str) -> String {
         let seen = seen.get_or_insert_with(|| Seen {
             api: cluster.api().clone(),
             snapshot: cluster.snapshot(),
-            log: String::new(),
+            logs: BTreeMap::new(),
+            usage: None,
             closed: None,
         });
         match verb {
-            "log" => seen.log = argument.as_str().expect("a text").into(),
+            "log" => {
+                let prefix = fields["of"].as_str().unwrap_or_default();
+                seen.logs.insert(prefix.into(), argument.as_str().expect("a text").into());
+            }
+            "usage" => {
+                let metrics = json!({"containers": [{"name": "main", "usage": argument}]});
+                seen.usage = Some(serde_json::from_value(metrics).expect("quantities"));
+            }
             "closed" => seen.closed = argument.as_u64(),
             "why" => {
                 let subject = seen.snapshot.object(&parse(&argument).0).expect("the subject exists").clone();
@@ -241,6 +260,10 @@ async fn play(cluster: &SimulatedCluster, yaml: &str) -> String {
 
 fn report(named: &Diagnosis, whole: &Diagnosis) -> String {
     let mut text: String = named.findings.iter().map(ToString::to_string).collect();
+    for (title, lines) in [("Pending", named.pending()), ("Accepted", named.accepted()), ("Not checked", &named.unseen)]
+    {
+        text.extend(lines.iter().map(|line| format!("{title}: {line}\n")));
+    }
     for (one, other, title) in [(named, whole, "Only by name"), (whole, named, "Only in the cluster")] {
         let own = one.findings.iter().filter(|it| other.findings.iter().all(|same| same.cause != it.cause));
         text.extend(own.map(|finding| format!("{title}: {} of {}\n", finding.reason, finding.object)));
@@ -258,11 +281,18 @@ fn each_failure_of_the_catalogue_is_named() {
             cases += 1;
             let mut simulation = simulation();
             let text = simulation.run(async |cluster| play(cluster, &case.input).await).expect("it runs");
-            unexplained.extend((!text.starts_with(['E', 'W'])).then(|| case.directive.clone()));
+            let is_right = if case.directive.starts_with("healthy-") {
+                !text.starts_with(['E', 'W']) && !text.contains("Only in the cluster")
+            } else {
+                text.starts_with(['E', 'W'])
+            };
+            if !is_right {
+                unexplained.push(case.directive.clone());
+            }
             simulation.trace().counted(&text)
         });
     });
-    assert!(unexplained.is_empty(), "no finding: {unexplained:?}");
+    assert!(unexplained.is_empty(), "a finding is missing or unwanted: {unexplained:?}");
     assert!(cases >= 50 || std::env::var_os("RUN").is_some(), "{cases} cases");
 }
 

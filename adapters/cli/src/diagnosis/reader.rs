@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use std::time::Duration;
-use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject};
+use steersman_application::claims::usage::RECOVERED;
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Usage};
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::{Key, Kind, Object, Time};
 use tokio::sync::OnceCell;
@@ -86,10 +87,19 @@ impl<'a> ApiReader<'a> {
     }
 
     async fn objects(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
-        let mut request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision);
-        if collection.key().kind == Kind::Event {
-            request = request.query("fieldSelector", "type=Warning");
+        let request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision);
+        if collection.key().kind != Kind::Event {
+            return self.items(collection, request).await;
         }
+        // Most Events are normal ones, and the checks read only two reasons of those.
+        let mut events = Vec::new();
+        for selector in ["type=Warning", "reason=Killing", &format!("reason={RECOVERED}")] {
+            events.extend(self.items(collection, request.clone().query("fieldSelector", selector)).await?);
+        }
+        Ok(events)
+    }
+
+    async fn items(&self, collection: &Collection, request: ApiRequest) -> anyhow::Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut chunks = self.api.in_chunks(request);
         while let Some(mut chunk) = chunks.next().await? {
@@ -127,14 +137,22 @@ impl Reader for ApiReader<'_> {
         read.await.unwrap_or_default()
     }
 
-    async fn log(&self, log: &Log) -> String {
+    async fn log(&self, log: &Log) -> Option<String> {
         let read = async {
             anyhow::ensure!(self.revision.is_empty(), "logs are of the present");
             let request = ApiRequest::get(log.path()).accept("*/*");
             anyhow::Ok(self.api.send(request).await?.into_body().collect().await?.to_bytes())
         };
-        let bytes = timeout(NODE_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        let bytes = timeout(NODE_TIMEOUT, read).await.ok()?.ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    async fn usage(&self, pod: &Key) -> Option<Usage> {
+        if !self.revision.is_empty() {
+            return None;
+        }
+        let metrics = timeout(NODE_TIMEOUT, self.api.json(ApiRequest::get(Usage::path(pod)))).await.ok()?.ok()?;
+        serde_json::from_value(metrics).ok()
     }
 
     /// Forwards a connection to the port, and sends nothing on it.

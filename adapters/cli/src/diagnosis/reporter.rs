@@ -40,7 +40,7 @@ impl Default for Reporter {
 async fn diagnose(api: &Api, key: &Key) -> anyhow::Result<Diagnosis> {
     let reader = ApiReader::at(api, api, None).await?;
     let object = api.json(ApiRequest::get(reader.path(key).await?)).await?;
-    Ok(examine(&reader, &Subject::Object(Collection::of(key).decode(object)?), reader.now).await)
+    Ok(examine(&reader, &Subject::Awaited(Collection::of(key).decode(object)?), reader.now).await)
 }
 
 impl Reporter {

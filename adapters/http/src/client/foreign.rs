@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
-use steersman_diagnosis::{Collection, Edit, Log, Reader};
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Usage};
 use steersman_domain::ports::{Change, ListPage, Scope, StoreError, WatchStream};
 use steersman_domain::{Key, Kind, Object, Revision, Stored};
 
@@ -195,9 +195,13 @@ impl Reader for ForeignClient {
         read.await.unwrap_or_default()
     }
 
-    async fn log(&self, log: &Log) -> String {
-        let read = async { self.read(&log.path(), &log.pod).await.ok() };
-        let bytes = tokio::time::timeout(LOG_TIMEOUT, read).await.ok().flatten().unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+    async fn log(&self, log: &Log) -> Option<String> {
+        let bytes = tokio::time::timeout(LOG_TIMEOUT, self.read(&log.path(), &log.pod)).await.ok()?.ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    async fn usage(&self, pod: &Key) -> Option<Usage> {
+        let bytes = tokio::time::timeout(LOG_TIMEOUT, self.read(&Usage::path(pod), pod)).await.ok()?.ok()?;
+        serde_json::from_slice(&bytes).ok()
     }
 }

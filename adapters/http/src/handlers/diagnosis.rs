@@ -11,10 +11,13 @@ use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::status::Failure;
-use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, examine};
-use steersman_domain::{Key, Object, Revision, Str};
+use steersman_application::client::Client as _;
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Usage, examine};
+use steersman_domain::usage::NodeUsage;
+use steersman_domain::{Key, Kind, Lease, Object, Pod, Revision, Str, Time};
 use steersman_driver::api::PageQuery;
 use steersman_driver::api::logs::LogRequest;
+use steersman_driver::node_agent::LEASE_NAMESPACE;
 
 /// The namespaces of one request.
 const MAX_NAMESPACES: usize = 100;
@@ -71,33 +74,49 @@ impl Reader for Permitted {
         serde_json::from_value(Value::Array(super::history::items(&history))).unwrap_or_default()
     }
 
-    async fn log(&self, log: &Log) -> String {
+    async fn log(&self, log: &Log) -> Option<String> {
+        let now = self.server.api().now();
         let request = LogRequest {
             container: log.container.clone(),
             previous: log.previous,
             tail: Some(Log::LINES),
+            since: log.max_age.map(|age| Time::from_secs(now.secs() - age.as_secs().cast_signed())),
             limit_bytes: Some(Log::BYTES),
             ..LogRequest::default()
         };
         let mut bytes = Vec::new();
         if self.at.is_some() || self.may("get", &log.pod, "log").await.is_err() {
-            return String::new();
+            return None;
         }
         if let Some(mirror) = &self.mirror {
             return mirror.source.log(log).await;
         }
         let read = async {
             let mut stream = self.server.api().logs(&log.pod, &request).await.ok()?;
-            loop {
-                bytes.extend(stream.next().await.ok()??);
+            while let Some(chunk) = stream.next().await.ok()? {
+                bytes.extend(chunk);
             }
+            Some(())
         };
-        let _ended: Option<()> = tokio::select! {
+        let is_complete = tokio::select! {
             biased;
-            ended = read => ended,
-            () = self.server.api().clock().sleep(LOG_TIMEOUT) => None,
+            ended = read => ended.is_some(),
+            () = self.server.api().clock().sleep(LOG_TIMEOUT) => false,
         };
-        String::from_utf8_lossy(&bytes).into_owned()
+        (is_complete || !bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Only the diagnosis of a named object needs this, and only a host program asks this reader for one.
+    async fn usage(&self, key: &Key) -> Option<Usage> {
+        if self.user.is_some() {
+            return None;
+        }
+        let api = self.server.api();
+        let stored = api.get(key).await.ok()?;
+        let pod = stored.typed::<Pod>()?;
+        let lease = api.get(&Key::new(Kind::Lease, LEASE_NAMESPACE, &pod.spec.node_name)).await.ok()?;
+        let of_node = NodeUsage::of(lease.typed::<Lease>()?)?;
+        of_node.pods.iter().find(|usage| usage.uid == pod.metadata.uid).map(Usage::from)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::messages::{before, quoted_after};
 use crate::finding::{Finding, named};
 use crate::kinds::content_of;
-use crate::kinds::rbac::{Binding, BindingSubject};
+use crate::kinds::rbac::{Binding, BindingSubject, Role};
 use crate::near;
 use crate::view::View;
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
@@ -13,6 +13,8 @@ use steersman_domain::{Key, Kind, Object, Pod, ServiceAccount};
 struct ForbiddenRequest<'l> {
     account: Key,
     verb: &'l str,
+    group: &'l str,
+    plural: &'l str,
     /// The resource with its group, such as `deployments.apps`.
     resource: String,
     /// The namespace that the request was for, or `None` for the whole cluster.
@@ -31,6 +33,8 @@ impl<'l> ForbiddenRequest<'l> {
         Some(ForbiddenRequest {
             account: Key::new(Kind::ServiceAccount, home, account),
             verb: before(request, " "),
+            group,
+            plural: resource,
             resource: if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") },
             namespace: quoted_after(request, "in the namespace"),
         })
@@ -38,7 +42,7 @@ impl<'l> ForbiddenRequest<'l> {
 
     /// Returns the commands that grant the permission.
     fn remedy(&self) -> String {
-        let ForbiddenRequest { account, verb, resource, namespace } = self;
+        let ForbiddenRequest { account, verb, resource, namespace, .. } = self;
         let role = if namespace.is_some() { "role" } else { "clusterrole" };
         let flag = namespace.map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
         format!(
@@ -49,7 +53,50 @@ impl<'l> ForbiddenRequest<'l> {
     }
 }
 
+pub(super) fn is_forbidden(line: &str) -> bool {
+    ForbiddenRequest::parse(line).is_some()
+}
+
+fn role_of(key: &Key, binding: &Binding) -> Key {
+    if binding.role_ref.kind == "Role" {
+        ROLE.key(key.object_namespace(), &binding.role_ref.name)
+    } else {
+        CLUSTER_ROLE.key("", &binding.role_ref.name)
+    }
+}
+
+/// Returns whether a binding has a ServiceAccount among its subjects.
+fn names_account(object: &Object, account: &Key) -> bool {
+    content_of::<Binding>(object).subjects.iter().any(|subject| {
+        let namespace = subject.namespace.as_ref().unwrap_or(&object.meta().namespace);
+        subject.service_account() == Some(account.name.as_str()) && *namespace == account.namespace
+    })
+}
+
 impl View<'_> {
+    /// Returns whether a line of a log is about a forbidden request that a role allows by now.
+    pub(super) fn is_granted_by_now(&self, line: &str) -> bool {
+        let Some(request) = ForbiddenRequest::parse(line) else { return false };
+        let mut bindings = self.dynamic(&CLUSTER_ROLE_BINDING, "");
+        if let Some(namespace) = request.namespace {
+            bindings.extend(self.dynamic(&ROLE_BINDING, namespace));
+        }
+        bindings.retain(|binding| names_account(binding, &request.account));
+        let mut roles = bindings.into_iter().filter_map(|it| self.object(&role_of(&it.key(), &content_of(it))));
+        roles.any(|role| content_of::<Role>(role).allows(request.verb, request.group, request.plural))
+    }
+
+    /// Checks the RoleBindings of a pod that has a ServiceAccount of its own.
+    pub(super) fn bindings_of(&self, pod: &Pod) -> Vec<Finding> {
+        let account = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, &pod.spec.service_account_name);
+        if matches!(account.name.as_str(), "" | "default") {
+            return Vec::new();
+        }
+        let mut bindings = self.dynamic(&ROLE_BINDING, &account.namespace);
+        bindings.retain(|binding| names_account(binding, &account));
+        bindings.into_iter().flat_map(|binding| self.check(binding)).collect()
+    }
+
     /// Explains a line of a pod's log in which the API refuses a request.
     pub(super) fn forbidden(&self, pod: &Pod, line: &str) -> Option<Finding> {
         let request = ForbiddenRequest::parse(line)?;
@@ -92,11 +139,7 @@ impl View<'_> {
     pub(super) fn binding(&self, object: &Object) -> Vec<Finding> {
         let key = object.key();
         let binding: Binding = content_of(object);
-        let role = if binding.role_ref.kind == "Role" {
-            ROLE.key(key.object_namespace(), &binding.role_ref.name)
-        } else {
-            CLUSTER_ROLE.key("", &binding.role_ref.name)
-        };
+        let role = role_of(&key, &binding);
         let mut findings = Vec::from_iter(self.missing(&role, &format!("{} grants it", named(&key))));
         for subject in &binding.subjects {
             findings.extend(self.misspelt_account(&key, subject));

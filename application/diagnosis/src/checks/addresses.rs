@@ -1,54 +1,155 @@
-//! Finds host names in the variables and arguments of a pod, and in the lines of its log.
+//! Finds host names in the variables, arguments and ConfigMaps of a pod, and in the lines of its log.
 
-use super::messages::mentions;
-use steersman_domain::Pod;
+use super::configuration::ROOT_CERTIFICATE;
+use crate::view::View;
+use std::collections::BTreeSet;
+use steersman_domain::{ConfigMap, Kind, Pod};
 
-/// A word that may be a host name, with the port that follows it.
-#[derive(Clone, Copy)]
+/// The size up to which a value of a ConfigMap is searched. Larger ones are data, such as dashboards.
+const MAX_FILE: usize = 64 * 1024;
+/// The number of addresses of one pod that are followed.
+const MAX_ADDRESSES: usize = 100;
+
+/// A setting whose name ends with one of these words has an address as its value, even if that is a bare word.
+const ADDRESS_SETTINGS: &[&str] =
+    &["host", "hosts", "hostname", "addr", "address", "server", "servers", "endpoint", "brokers"];
+
+/// A word that may be a host name or an IPv4 address, with the port that follows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Address<'t> {
     pub(super) host: &'t str,
     pub(super) port: Option<u16>,
 }
 
 impl<'t> Address<'t> {
-    fn parse(word: &'t str) -> Self {
-        match word.split_once(':') {
-            Some((host, port)) => Address { host, port: port.parse().ok() },
-            None => Address { host: word, port: None },
-        }
+    fn parse(word: &'t str) -> Option<Self> {
+        let mut parts = word.split(':').map(|part| part.trim_end_matches('.'));
+        let address = Address { host: parts.next()?, port: parts.next().and_then(|port| port.parse().ok()) };
+        let is_name = address.host.starts_with(|first: char| first.is_ascii_lowercase());
+        (is_name || address.is_ip()).then_some(address)
     }
+
+    pub(super) fn is_ip(self) -> bool {
+        self.host.parse::<std::net::Ipv4Addr>().is_ok()
+    }
+}
+
+fn is_separator(letter: char) -> bool {
+    !letter.is_ascii_alphanumeric() && !".:-_".contains(letter)
 }
 
 /// Returns every word of a text that has the form of an address. Most ordinary words have that form too.
 pub(super) fn possible_addresses(text: &str) -> impl Iterator<Item = Address<'_>> {
-    text.split(|letter: char| !letter.is_ascii_alphanumeric() && !".:-".contains(letter))
-        .map(Address::parse)
-        .filter(|address| address.host.starts_with(|first: char| first.is_ascii_lowercase()))
+    text.split(is_separator).filter_map(Address::parse)
 }
 
-/// Returns the words of a text that are clearly addresses: they have a port, or they are the host of a URL.
-fn evident_addresses(text: &str) -> impl Iterator<Item = Address<'_>> {
-    possible_addresses(text).filter(|address| {
-        let host = address.host;
-        address.port.is_some() || text.contains(&format!("//{host}")) || text.contains(&format!("@{host}"))
-    })
-}
-
-/// Returns the addresses in the variables, the commands and the arguments of a pod's containers.
-pub(super) fn configured_addresses(pod: &Pod) -> Vec<Address<'_>> {
+/// Returns the words of a text that are clearly addresses: they have a port, are the host of a URL, or end with `.svc`.
+pub(super) fn evident_addresses(text: &str) -> Vec<Address<'_>> {
     let mut addresses = Vec::new();
-    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-        for variable in &container.env {
-            // In a variable with a name such as DB_HOST, a bare word is an address too.
-            if mentions(&variable.name, &["host", "addr", "server"]) {
-                addresses.extend(possible_addresses(&variable.value));
-            } else {
-                addresses.extend(evident_addresses(&variable.value));
-            }
+    let mut position = 0;
+    for piece in text.split_inclusive(is_separator) {
+        let before = &text[..position];
+        position += piece.len();
+        // A word before @ is a user with a password, and one before $ or { is completed by a variable.
+        if piece.ends_with(['@', '$', '{']) {
+            continue;
         }
-        for argument in container.command.iter().chain(&container.args) {
-            addresses.extend(evident_addresses(argument));
+        let Some(mut address) = Address::parse(piece.trim_end_matches(is_separator)) else { continue };
+        if before.ends_with("http://") && !piece.contains(':') {
+            address.port = Some(80);
+        }
+        let is_in_url = before.ends_with("://") || before.ends_with('@');
+        // A small number is a version, as in redis:7.
+        let has_port = address.port.is_some_and(|port| port >= 25) && !before.ends_with('/');
+        if is_in_url || has_port || address.is_ip() || address.host.split('.').skip(2).any(|label| label == "svc") {
+            addresses.push(address);
         }
     }
     addresses
+}
+
+/// Returns the addresses in the value of a variable, a flag or a key.
+fn in_setting<'t>(name: &str, value: &'t str) -> Vec<Address<'t>> {
+    let name = name.trim_end_matches([' ', '"']).to_lowercase();
+    let is_bare = !value.trim().contains([' ', '/', '@', '$', '\n']);
+    if is_bare && ADDRESS_SETTINGS.iter().any(|ending| name.ends_with(ending)) {
+        return possible_addresses(value).collect();
+    }
+    evident_addresses(value)
+}
+
+/// Returns the addresses in an argument, a script or a file of settings.
+fn in_text(text: &str) -> Vec<Address<'_>> {
+    let mut addresses = Vec::new();
+    for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
+        addresses.extend(evident_addresses(line));
+        if let Some((name, value)) = line.split_once('=').or_else(|| line.split_once(": ")) {
+            addresses.extend(in_setting(name, value));
+        }
+    }
+    addresses
+}
+
+/// Returns the addresses in the variables, the commands and the arguments of a pod's containers.
+pub(super) fn addresses_in_spec(pod: &Pod) -> Vec<Address<'_>> {
+    let mut addresses = Vec::new();
+    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+        for variable in &container.env {
+            addresses.extend(in_setting(&variable.name, &variable.value));
+        }
+        for argument in container.command.iter().chain(&container.args) {
+            addresses.extend(in_text(argument));
+        }
+    }
+    distinct(addresses)
+}
+
+fn distinct(addresses: Vec<Address<'_>>) -> Vec<Address<'_>> {
+    let mut seen = BTreeSet::new();
+    addresses.into_iter().filter(|address| !address.is_ip() && seen.insert(*address)).take(MAX_ADDRESSES).collect()
+}
+
+impl View<'_> {
+    /// Returns the addresses in the spec of a pod, and in the values that it gets from ConfigMaps.
+    pub(super) fn configured_addresses<'t>(&'t self, pod: &'t Pod) -> Vec<Address<'t>> {
+        let namespace = &pod.metadata.namespace;
+        let mut addresses = addresses_in_spec(pod);
+        let mounted = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
+        let mut whole_maps: BTreeSet<_> = mounted.map(|key| key.name).collect();
+        for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+            let sources = container.env_from.iter().filter_map(|from| from.config_map_ref.as_ref());
+            whole_maps.extend(sources.map(|source| source.name.clone()));
+            for variable in &container.env {
+                if let Some(source) = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref())
+                    && let Some(map) = self.get::<ConfigMap>(namespace, &source.name)
+                    && let Some(value) = map.data.get(&source.key)
+                {
+                    addresses.extend(in_setting(&variable.name, value));
+                }
+            }
+        }
+        whole_maps.remove(ROOT_CERTIFICATE);
+        for map in whole_maps.iter().filter_map(|name| self.get::<ConfigMap>(namespace, name)) {
+            for (key, value) in map.data.iter().filter(|(_, value)| value.len() <= MAX_FILE) {
+                addresses.extend(in_text(value));
+                if !value.contains('\n') {
+                    addresses.extend(in_setting(key, value));
+                }
+            }
+        }
+        distinct(addresses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_told_from_users_images_comments_and_templates() {
+        let text = "url: postgres://shop:1234@db:5432/orders\n\"host\": \"cache\",\n# old: http://legacy\n\
+                    image: redis:7\nwget http://api/ http://shard-$N\n--peer=ledger.own.svc\nserver_mode: web";
+        let found: Vec<_> = distinct(in_text(text)).into_iter().map(|address| (address.host, address.port)).collect();
+        assert_eq!(found, [("db", Some(5432)), ("cache", None), ("api", Some(80)), ("ledger.own.svc", None)]);
+    }
 }

@@ -1,31 +1,12 @@
 //! Objects of any other kind, such as custom resources. They are judged by the usual names of conditions and phases.
 
 use super::messages::mentions;
+use super::vocabulary::{is_bad, is_failure, is_fine, is_negated, is_paused};
 use crate::finding::Finding;
-use crate::kinds::conventions::{Condition, Status};
-use crate::kinds::status_of;
+use crate::kinds::conventions::{Condition, Part, Pausable, Status};
+use crate::kinds::{content_of, status_of};
 use crate::view::{GRACE, LONG_GRACE, View};
-use steersman_domain::{Key, Kind, Object, Time};
-
-/// A condition whose type ends with one of these words should be true.
-const GOOD_ENDINGS: &[&str] = &[
-    "Ready",
-    "Available",
-    "Accepted",
-    "Programmed",
-    "Synced",
-    "Healthy",
-    "Established",
-    "ResolvedRefs",
-    "Succeeded",
-    "Reconciled",
-    "Valid",
-    "Installed",
-    "Serving",
-];
-
-/// A condition whose type ends with one of these words should not be true.
-const BAD_ENDINGS: &[&str] = &["Degraded", "Failed", "Failure", "Stalled", "Error", "Conflicted", "Unhealthy"];
+use steersman_domain::{Kind, Object, Time};
 
 /// A reason with one of these words names a failure that waiting does not resolve.
 const LASTING_REASONS: &[&str] =
@@ -57,29 +38,6 @@ const OWNED_KINDS: [Kind; 7] = [
     Kind::PersistentVolumeClaim,
 ];
 
-fn is_failure(condition: &Condition) -> bool {
-    let kind = condition.kind.as_str();
-    // The ending of a type such as NotReady or NoError means the opposite, so such a type is not judged.
-    if starts_with_word(kind, "No") || starts_with_word(kind, "Not") {
-        return false;
-    }
-    match condition.status.as_str() {
-        // It is no failure if a condition such as UpgradeAvailable is false.
-        "False" => ends_with_any(kind, GOOD_ENDINGS) && !mentions(kind, &["upgrade", "update"]),
-        "True" => ends_with_any(kind, BAD_ENDINGS),
-        _ => false,
-    }
-}
-
-/// Returns whether a name in CamelCase starts with a word, and has another word after it.
-fn starts_with_word(name: &str, word: &str) -> bool {
-    name.strip_prefix(word).is_some_and(|rest| rest.starts_with(char::is_uppercase))
-}
-
-fn ends_with_any(name: &str, endings: &[&str]) -> bool {
-    endings.iter().any(|ending| name.ends_with(ending))
-}
-
 /// Returns a condition in the form `Ready is False: reason: message`.
 fn describe(condition: &Condition) -> String {
     let mut text = format!("{} is {}", condition.kind, condition.status);
@@ -95,20 +53,35 @@ fn since(object: &Object, condition: &Condition) -> Option<Time> {
     condition.last_transition_time.or(object.meta().creation_timestamp)
 }
 
-/// Reports a phase or a state whose name speaks of a failure.
-fn failed_state(key: &Key, status: &Status) -> Option<Finding> {
-    let state = status.states().into_iter().find(|state| mentions(state, &["fail", "error"]))?;
-    let cause = match &status.message {
-        Some(message) => format!("its state is {state}: {message}"),
-        None => format!("its state is {state}"),
-    };
-    Some(Finding::error(key, "Failed", cause).remedy("See the log of its controller.").suspect(key, &["spec"]))
+/// Says what shows that an object is paused.
+fn sign_of_pause(object: &Object, whole: &Part) -> Option<String> {
+    if let Some(field) = content_of::<Pausable>(object).field() {
+        return Some(format!("spec.{field} is true"));
+    }
+    for condition in &whole.status.conditions {
+        let is_declared = condition.status == "True" && is_paused(&condition.kind);
+        if is_declared || (is_failure(condition) && is_paused(condition.reason())) {
+            return Some(format!("its condition {}", describe(condition)));
+        }
+    }
+    let state = whole.states.iter().find(|state| is_paused(&state.value))?;
+    Some(format!("its {} is {}", state.field, state.value))
+}
+
+/// Returns whether a status calls the object as a whole fine. A failed part is then an attempt that was repeated, or a
+/// part that the object can do without.
+fn claims_health(whole: &Part) -> bool {
+    whole.states.iter().any(|state| is_fine(&state.value))
+        || whole.status.conditions.iter().any(|condition| condition.status == "True" && is_fine(&condition.kind))
 }
 
 impl View<'_> {
     pub(super) fn by_conventions(&self, object: &Object) -> Vec<Finding> {
-        let status: Status = status_of(object);
-        let reported = self.reported_failure(object, &status);
+        let whole = Part::of(&status_of(object));
+        let reported = self.reported_failure(object, &whole);
+        if let Some(sign) = sign_of_pause(object, &whole) {
+            return Vec::from_iter(self.paused(object, &sign, reported));
+        }
         if reported.is_some() || self.is_subject(&object.key()) {
             let mut causes = self.underlying_causes(object);
             if let Some(reported) = &reported {
@@ -121,21 +94,61 @@ impl View<'_> {
         }
         match reported {
             Some(finding) => vec![finding],
-            None => Vec::from_iter(self.unattended(object, &status)),
+            None => Vec::from_iter(self.unattended(object, &whole.status)),
         }
     }
 
-    /// Returns the failure that the status of an object reports.
-    fn reported_failure(&self, object: &Object, status: &Status) -> Option<Finding> {
-        if let Some(finding) = self.failed_condition(object, &status.conditions) {
-            return Some(finding);
+    /// Reports a pause, but only to a user who has asked for this object, since it is intended.
+    fn paused(&self, object: &Object, sign: &str, reported: Option<Finding>) -> Option<Finding> {
+        let key = object.key();
+        if !self.is_subject(&key) {
+            return None;
         }
-        for listener in &status.listeners {
-            if let Some(finding) = self.failed_condition(object, &listener.conditions) {
-                return Some(finding);
-            }
+        let finding = Finding::warning(&key, "Stopped", format!("it is paused: {sign}"))
+            .remedy("Resume it, unless that is intended.")
+            .suspect(&key, &["spec"]);
+        match reported {
+            Some(failure) if failure.cause != sign => Some(finding.evidence(failure.cause)),
+            _ => Some(finding),
         }
-        failed_state(&object.key(), status)
+    }
+
+    /// Returns the failure that a status reports for the whole, or else for one of its parts.
+    fn reported_failure(&self, object: &Object, whole: &Part) -> Option<Finding> {
+        let own = self.failed_condition(object, &whole.status.conditions).or_else(|| self.failed_state(object, whole));
+        if own.is_some() {
+            return own;
+        }
+        let of_part = whole.parts.iter().find_map(|part| self.reported_failure(object, part))?;
+        // A Gateway is ready although one of its listeners serves nothing.
+        if !claims_health(whole) || object.key().kind_names().kind == "Gateway" {
+            Some(of_part)
+        } else if self.is_subject(&object.key()) {
+            Some(of_part.into_warning())
+        } else {
+            None
+        }
+    }
+
+    /// Reports a field other than a condition that speaks of a failure.
+    fn failed_state(&self, object: &Object, part: &Part) -> Option<Finding> {
+        // Such fields have no time. Every object is not ready at first, so the age of the object has to do.
+        let is_settled = self.is_older(object.meta().creation_timestamp, LONG_GRACE) || self.is_subject(&object.key());
+        let failed = part.states.iter().find(|state| is_bad(&state.value) && (is_settled || !is_negated(&state.value)));
+        let mut cause = if let Some(state) = failed {
+            format!("its {} is {}", state.field, state.value)
+        } else if part.status.healthy == Some(false) && is_settled {
+            format!("its field {}healthy is false", part.path)
+        } else if part.status.error().is_some() && !claims_health(part) {
+            "its status reports an error".to_owned()
+        } else {
+            return None;
+        };
+        if let Some(detail) = part.status.detail() {
+            cause = format!("{cause}: {detail}");
+        }
+        let key = object.key();
+        Some(Finding::error(&key, "Failed", cause).remedy("See the log of its controller.").suspect(&key, &["spec"]))
     }
 
     /// Checks the objects that do the work of an object.
@@ -180,7 +193,8 @@ impl View<'_> {
 
     /// Returns whether a failed condition has lasted longer than a healthy object would have it for that reason.
     fn has_lasted(&self, object: &Object, condition: &Condition) -> bool {
-        if mentions(condition.reason(), LASTING_REASONS) {
+        let has_no_time = since(object, condition).is_none();
+        if has_no_time || mentions(condition.reason(), LASTING_REASONS) || mentions(&condition.kind, LASTING_REASONS) {
             true
         } else if mentions(condition.reason(), PASSING_REASONS) {
             self.is_older(since(object, condition), LONG_GRACE)

@@ -1,11 +1,15 @@
 //! The ConfigMaps and Secrets without which a pod cannot start.
 
+use super::containers::Observed;
 use super::pods::container_statuses;
-use crate::finding::{Finding, named};
+use crate::finding::{Finding, argument, named};
 use crate::near;
 use crate::view::{GRACE, View};
 use steersman_application::sandbox::needed_volumes;
 use steersman_domain::{Container, Key, KeyToPath, Kind, Object, Pod, PodPhase, Str, Volume};
+
+/// The ConfigMap with its own certificate that the cluster mounts into every pod. No user edits it.
+pub(super) const ROOT_CERTIFICATE: &str = "kube-root-ca.crt";
 
 /// A reference from a pod to a ConfigMap or a Secret.
 struct Reference<'a> {
@@ -104,6 +108,36 @@ impl View<'_> {
             }
         }
         findings
+    }
+
+    /// Reports the objects and keys that were removed after a pod has started with them.
+    pub(super) fn lost_configuration(&self, pod: &Pod) -> Vec<Finding> {
+        let mut references = required_references(pod);
+        references.retain(|reference| reference.name != ROOT_CERTIFICATE);
+        let unmet = references.iter().filter_map(|reference| self.unmet(pod, reference));
+        unmet.map(|finding| finding.into_warning().evidence("its pods run, but would not start again")).collect()
+    }
+
+    /// Reports a container whose variables come from an object that has changed since its start.
+    pub(super) fn outdated_variables(&self, container: Observed<'_>) -> Option<Finding> {
+        let started = container.status.state.running.as_ref()?.started_at?;
+        for reference in references_of_container(container.spec) {
+            let key = Key::new(reference.kind, &container.pod.metadata.namespace, reference.name);
+            if self.last_change_of_data(&key, reference.keys.first().copied()) <= Some(started) {
+                continue;
+            }
+            let workload = self.workload(container.pod);
+            let remedy = match workload.kind {
+                Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
+                    format!("`kubectl rollout restart {}`.", argument(&workload))
+                }
+                _ => "Create the pod again.".to_owned(),
+            };
+            let cause = format!("has started before {} was changed, and variables keep their values", named(&key));
+            let finding = self.of_container(container, "OutdatedVariables", &cause, &[]).suspect(&key, &["data"]);
+            return Some(finding.remedy(remedy).into_warning());
+        }
+        None
     }
 
     /// Returns whether the state of a pod is a reason to read the ConfigMaps and Secrets of its namespace.

@@ -1,11 +1,13 @@
-//! Pods that cannot reach a Service which their variables or arguments name.
+//! Lines of a log about a name that does not resolve, or about a connection that fails.
 
-use super::addresses::{configured_addresses, possible_addresses};
+use super::addresses::{Address, evident_addresses, possible_addresses};
+use super::calls::{ADDRESS_FIELDS, Call};
+use super::log_lines::is_error;
 use super::messages::mentions;
-use crate::finding::{Fields, Finding, named};
-use crate::view::View;
-use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::{Key, Kind, Namespace, Pod, Resource as _, Service};
+use super::target_ports::declares;
+use crate::finding::{Finding, named};
+use crate::view::{View, has_labels};
+use steersman_domain::{Pod, Resource as _, Service};
 
 /// The phrases by which programs and their libraries report a name that does not resolve.
 const FAILED_LOOKUP: &[&str] = &[
@@ -20,7 +22,8 @@ const FAILED_LOOKUP: &[&str] = &[
     "name resolution",
     "resolve host",
     "can't resolve",
-    "can't find",
+    "server can't find",
+    "*** can't find",
     "nxdomain",
     "failed to lookup",
 ];
@@ -35,163 +38,175 @@ const BEFORE_HOST: &[&str] = &[
     "resolve host: ",
     "resolve '",
     "can't find ",
+    "UnknownHostException: ",
+    "EAI_AGAIN ",
+    "host='",
 ];
 
 /// The phrases by which programs report a connection that has failed.
-const FAILED_CONNECTION: &[&str] =
-    &["refused", "timed out", "timeout", "etimedout", "unreachable", "no route to host", "connection reset"];
+const FAILED_CONNECTION: &[&str] = &[
+    "refused",
+    "timed out",
+    "i/o timeout",
+    "connection timeout",
+    "connect timeout",
+    "timeout exceeded",
+    "timeout expired",
+    "timeouterror",
+    "timeoutexception",
+    "deadline exceeded",
+    "etimedout",
+    "unreachable",
+    "no route to host",
+    "connection reset",
+    "connection failed",
+    "failed to connect",
+    "not connect",
+    "can't connect",
+    "unable to connect",
+];
 
-/// The fields of a workload that hold addresses.
-const ADDRESS_FIELDS: Fields = &["env", "args", "command"];
-
-const DNS_PORT: u16 = 53;
-
-/// A Service that a pod calls.
-#[derive(Clone, Copy)]
-struct Call<'a> {
-    service: &'a Service,
-    /// The port of the Service, if the configuration of the pod names one.
-    port: Option<u16>,
+pub(super) fn is_failed_lookup(line: &str) -> bool {
+    mentions(line, FAILED_LOOKUP)
 }
 
-impl Call<'_> {
-    /// Returns whether a line of a log speaks of this call, by the name, the IP address or the port of the Service.
-    fn appears_in(self, line: &str) -> bool {
-        let name = self.service.metadata.name.as_str();
-        let cluster_ip = self.service.spec.cluster_ip.as_str();
-        let has_name = possible_addresses(line).any(|address| address.host.split('.').next() == Some(name));
-        // A headless Service has the word None in place of an address.
-        let has_ip = cluster_ip.contains('.') && line.contains(cluster_ip);
-        let has_port = self.port.is_some_and(|port| line.contains(&format!(":{port}")));
-        has_name || has_ip || has_port
-    }
+pub(super) fn is_failed_connection(line: &str) -> bool {
+    // A program also logs the word "timeout" among its settings.
+    mentions(line, FAILED_CONNECTION) || (mentions(line, &["timeout"]) && is_error(line))
 }
 
-/// Returns the host name that a line of a pod's log reports as unknown.
-fn unknown_host<'t>(pod: &'t Pod, line: &'t str) -> Option<&'t str> {
-    for configured in configured_addresses(pod) {
-        if possible_addresses(line).any(|address| address.host == configured.host) {
-            return Some(configured.host);
+fn is_loopback(address: Address<'_>) -> bool {
+    matches!(address.host, "localhost" | "127.0.0.1")
+}
+
+/// Returns whether a line of a log speaks of a call: by the name or the address of the Service, or by its port after the
+/// address of a pod.
+fn appears_in(call: Call<'_>, line: &str) -> bool {
+    possible_addresses(line).any(|address| {
+        let is_of_pod = address.is_ip() && !is_loopback(address) && call.port.is_some() && address.port == call.port;
+        address.host.split('.').next() == Some(call.service.metadata.name.as_str())
+            || address.host == call.service.spec.cluster_ip
+            || is_of_pod
+    })
+}
+
+/// Returns the host name that a line of a log reports as unknown.
+fn unknown_host<'t>(configured: &[Address<'t>], line: &'t str) -> Option<&'t str> {
+    for known in configured {
+        // A resolver may report the name with a search domain after it.
+        let with_domain = format!("{}.", known.host);
+        if possible_addresses(line).any(|address| address.host == known.host || address.host.starts_with(&with_domain))
+        {
+            return Some(known.host);
         }
     }
     for text in BEFORE_HOST {
         if let Some((_, rest)) = line.split_once(text)
             && let Some(address) = possible_addresses(rest).next()
+            && rest.starts_with(address.host)
+            && !matches!(address.host, "address" | "failed" | "for" | "of")
         {
             return Some(address.host);
         }
     }
-    None
+    evident_addresses(line).into_iter().find(|address| !address.is_ip()).map(|address| address.host)
 }
 
-impl<'a> View<'a> {
-    /// Checks whether NetworkPolicies block the calls of a pod that looks healthy.
-    pub(super) fn blocked_connections(&self, pod: &Pod) -> Vec<Finding> {
-        if self.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty() {
-            return Vec::new();
-        }
-        self.calls(pod).into_iter().filter_map(|call| self.blocked(pod, call.service, call.port)).collect()
-    }
-
-    /// Explains a line of a pod's log about a failed connection.
+impl View<'_> {
+    /// Explains a line of a pod's log about a failed connection. Each cause is an error, since the pod is known to fail
+    /// because of it.
     pub(super) fn failed_connection(&self, pod: &Pod, line: &str) -> Vec<Finding> {
-        if !mentions(line, FAILED_CONNECTION) {
+        if !is_failed_connection(line) {
             return Vec::new();
         }
-        let mut findings = Vec::new();
-        for call in self.calls(pod) {
-            if call.appears_in(line) {
-                findings.extend(self.obstacles(pod, call));
-            }
+        let logged = evident_addresses(line);
+        let mut calls = self.calls(pod, &self.configured_addresses(pod));
+        calls.retain(|call| appears_in(*call, line));
+        // The address may come from a Secret, or from the program itself.
+        calls.extend(self.calls(pod, &logged));
+        let obstacles = calls.into_iter().flat_map(|call| self.obstacles(pod, call));
+        let mut findings: Vec<Finding> = obstacles.map(Finding::into_error).collect();
+        if findings.is_empty() && mentions(line, &["refused"]) {
+            findings.extend(logged.into_iter().find_map(|address| self.calls_itself(pod, address)));
         }
         findings
     }
 
-    /// Explains a line of a pod's log about a name that does not resolve. Either the name means a Service that does
-    /// not exist, or the pod cannot reach the name server.
+    /// Explains a pod that looks on localhost for a program which runs behind a Service.
+    fn calls_itself(&self, pod: &Pod, address: Address<'_>) -> Option<Finding> {
+        let port = address.port?;
+        // With several containers, the program may be one of them that has not started yet.
+        let is_alone = pod.spec.containers.len() == 1 && !pod.spec.host_network();
+        if !is_loopback(address) || !is_alone || declares(pod, port) {
+            return None;
+        }
+        let mut services = self.all::<Service>(&pod.metadata.namespace);
+        services.retain(|service| service.spec.ports.iter().any(|offered| offered.port == i32::from(port)));
+        let [service] = services[..] else { return None };
+        if has_labels(&pod.metadata.labels, &service.spec.selector) {
+            return None;
+        }
+        let cause = format!(
+            "it is refused at {}:{port}, which is its own pod; {} has that port",
+            address.host,
+            named(&service.key())
+        );
+        let finding = self.of_pod(pod, "CallsLocalhost", cause, ADDRESS_FIELDS);
+        Some(finding.remedy(format!("Did you mean {}:{port}?", service.metadata.name)))
+    }
+
+    /// Explains a line of a pod's log about a name that does not resolve. The name means a Service that does not exist
+    /// or has no address, or the pod cannot reach the name server.
     pub(super) fn failed_lookup(&self, pod: &Pod, line: &str) -> Vec<Finding> {
-        if !mentions(line, FAILED_LOOKUP) {
+        if !is_failed_lookup(line) {
             return Vec::new();
         }
-        let Some(host) = unknown_host(pod, line) else { return Vec::new() };
-        if let Some(finding) = self.missing_service(pod, host) {
+        let mut calls = Vec::new();
+        if let Some(host) = unknown_host(&self.configured_addresses(pod), line) {
+            if let Some(finding) = self.missing_service(pod, host) {
+                return vec![finding];
+            }
+            calls = self.calls(pod, &[Address { host, port: None }]);
+        }
+        if !calls.is_empty()
+            && let Some(finding) = self.foreign_resolver(pod)
+        {
             return vec![finding];
         }
-        match self.get::<Service>("kube-system", "kube-dns") {
-            Some(service) => self.obstacles(pod, Call { service, port: Some(DNS_PORT) }),
-            None => Vec::new(),
-        }
+        // The name of a headless Service exists only while it has a ready pod.
+        calls.retain(|call| call.service.is_headless() && !self.has_ready_pod(call.service));
+        calls.extend(self.name_server());
+        calls.into_iter().flat_map(|call| self.obstacles(pod, call)).map(Finding::into_error).collect()
+    }
+
+    /// Explains a pod that cannot resolve the name of a Service because it asks another name server.
+    fn foreign_resolver(&self, pod: &Pod) -> Option<Finding> {
+        let on_host = pod.spec.host_network();
+        let setting = match pod.spec.dns_policy.as_str() {
+            policy @ ("Default" | "None") => format!("its dnsPolicy is {policy}"),
+            "" | "ClusterFirst" if on_host => "it has hostNetwork, and so asks the name server of its node".to_owned(),
+            _ => return None,
+        };
+        let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
+        let cause = format!("it cannot resolve the names of Services: {setting}");
+        let finding = self.of_pod(pod, "DNSPolicy", cause, &["dns", "hostNetwork"]);
+        Some(finding.remedy(format!("Set dnsPolicy: {policy}.")))
     }
 
     fn missing_service(&self, pod: &Pod, host: &str) -> Option<Finding> {
         let need = format!("{} looks up {host}", named(&self.workload(pod)));
         let key = self.service_key(&pod.metadata.namespace, host)?;
-        let finding = self.blame_template(self.missing(&key, &need)?, pod, ADDRESS_FIELDS);
-        match self.all::<Service>("").into_iter().find(|service| service.metadata.name == key.name) {
-            Some(elsewhere) => {
-                let namespace = &elsewhere.metadata.namespace;
-                Some(finding.remedy(format!("It is in another namespace: use {}.{namespace}.", key.name)))
-            }
-            None => Some(finding),
-        }
-    }
-
-    /// Returns the Service that a host name means to the pods of a namespace, or `None` for a host outside the cluster.
-    fn service_key(&self, own_namespace: &str, host: &str) -> Option<Key> {
-        let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
-        match labels[..] {
-            ["localhost"] => None,
-            [name] => Some(Key::new(Kind::Service, own_namespace, name)),
-            // The second form is the name of one pod of a headless Service.
-            [name, namespace, "svc", ..] | [_, name, namespace, "svc", ..] => {
-                Some(Key::new(Kind::Service, namespace, name))
-            }
-            // Only the existence of the namespace tells db.shop from example.com.
-            [name, namespace] if self.get::<Namespace>("", namespace).is_some() => {
-                Some(Key::new(Kind::Service, namespace, name))
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the existing Services that the configuration of a pod names.
-    fn calls(&self, pod: &Pod) -> Vec<Call<'a>> {
-        let mut calls = Vec::new();
-        for address in configured_addresses(pod) {
-            if let Some(key) = self.service_key(&pod.metadata.namespace, address.host)
-                && let Some(service) = self.get::<Service>(&key.namespace, &key.name)
-            {
-                calls.push(Call { service, port: address.port });
-            }
-        }
-        calls
-    }
-
-    /// Returns what keeps a pod from a Service. Each cause is an error, since the pod is known to fail because of it.
-    fn obstacles(&self, pod: &Pod, call: Call<'_>) -> Vec<Finding> {
-        if let Some(finding) = self.calls_absent_port(pod, call) {
-            return vec![finding];
-        }
-        if let Some(finding) = self.blocked(pod, call.service, call.port) {
-            return vec![finding.into_error()];
-        }
-        if self.has_ready_pod(call.service) {
-            return Vec::new();
-        }
-        self.backend(call.service).into_iter().map(Finding::into_error).collect()
-    }
-
-    fn calls_absent_port(&self, pod: &Pod, call: Call<'_>) -> Option<Finding> {
-        let called = call.port?;
-        let ports = &call.service.spec.ports;
-        // The name of a headless Service leads directly to its pods, on any port.
-        if call.service.is_headless() || ports.is_empty() || ports.iter().any(|port| port.port == i32::from(called)) {
-            return None;
-        }
-        let service = named(&call.service.key());
-        let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
-        let cause = format!("it calls port {called} of {service}, which has only {}", numbers.join(", "));
-        let finding = self.of_pod(pod, "PortNotFound", cause, ADDRESS_FIELDS);
-        Some(finding.remedy("Use the port of the Service, not that of its pods."))
+        let finding = self.blame_addresses(self.missing(&key, &need)?, pod);
+        let Some(elsewhere) = self.all::<Service>("").into_iter().find(|service| service.metadata.name == key.name)
+        else {
+            return Some(finding);
+        };
+        let other = format!("{}.{}", key.name, elsewhere.metadata.namespace);
+        let remedy = if host.contains('.') {
+            format!("Create it in the namespace {}. Or did you mean {other}?", key.namespace)
+        } else {
+            format!("It is in another namespace: use {other}.")
+        };
+        Some(finding.remedy(remedy))
     }
 }

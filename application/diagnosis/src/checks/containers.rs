@@ -20,7 +20,7 @@ pub(super) struct Observed<'a> {
 
 impl<'a> Observed<'a> {
     /// Returns the containers of a pod that have a status, in the order of their start.
-    fn all(pod: &'a Pod) -> Vec<Self> {
+    pub(super) fn all(pod: &'a Pod) -> Vec<Self> {
         let mut containers = Vec::new();
         for spec in &pod.spec.init_containers {
             let is_sidecar = spec.restart_policy.as_deref() == Some("Always");

@@ -2,11 +2,12 @@
 
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
+use std::collections::BTreeMap;
 use steersman_application::claims::source::being_copied_to;
 use steersman_domain::volume_copies::{COPIES, Copies};
-use steersman_domain::{CLAIM_PROTECTION, Kind, Namespace, Object, Resource as _, VOLUME_PROTECTION};
+use steersman_domain::{CLAIM_PROTECTION, Key, Kind, Namespace, Object, Pod, Resource as _, VOLUME_PROTECTION};
 
-/// The start of the cause of each finding in this file.
+/// The start of the cause of each finding about the object that is being deleted.
 const PENDING: &str = "its deletion has been pending";
 
 /// Says what remains in a namespace, in the words of its conditions.
@@ -16,7 +17,7 @@ fn remains(namespace: &Namespace) -> String {
     if messages.is_empty() { "its objects are still being deleted".to_owned() } else { messages.join("; ") }
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
     pub(super) fn deletion(&self, object: &Object) -> Vec<Finding> {
         // The deletion timestamp lies at the end of the object's own grace period, so this time comes on top of that.
         let patience = if self.is_subject(&object.key()) { GRACE / 10 } else { GRACE * 2 };
@@ -39,16 +40,41 @@ impl View<'_> {
         match object {
             Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => {
                 let lost = self.lost_node(pod);
-                if lost.is_empty() && pod.is_terminal() { self.departures(pod) } else { lost }
+                if !lost.is_empty() {
+                    return lost;
+                }
+                let departures = if pod.is_terminal() { self.departures(pod) } else { Vec::new() };
+                if departures.is_empty() { Vec::from_iter(self.node_ends_no_pods(pod)) } else { departures }
             }
             Object::Namespace(_) => {
                 let mut findings = self.check_all(&meta.name);
-                findings.retain(|finding| finding.cause.starts_with(PENDING));
+                findings.retain(|finding| finding.cause.starts_with(PENDING) || finding.object.kind == "Node");
                 findings
             }
             _ if meta.has_finalizer("foregroundDeletion") => self.dependents(object),
             _ => Vec::new(),
         }
+    }
+
+    /// Blames a ready node if the deletion of several of its pods is overdue.
+    fn node_ends_no_pods(&self, pod: &Pod) -> Option<Finding> {
+        self.load(Kind::Pod, &pod.metadata.namespace);
+        let node = pod.spec.node_name.as_str();
+        let count = self.overdue.get_or_init(|| self.count_overdue_pods()).get(node).filter(|count| **count > 1)?;
+        let cause = format!("it has not ended {count} deleted pods, although their grace periods are over");
+        let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
+            .remedy("See the log of its agent, or of the kubelet and the container runtime, and check its load.");
+        Some(finding.since(pod.metadata.deletion_timestamp))
+    }
+
+    fn count_overdue_pods(&self) -> BTreeMap<&'a str, usize> {
+        let mut counts = BTreeMap::new();
+        for pod in self.scene.snapshot.all::<Pod>() {
+            if pod.metadata.finalizers.is_empty() && self.is_older(pod.metadata.deletion_timestamp, GRACE) {
+                *counts.entry(pod.spec.node_name.as_str()).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// Explains a claim or a volume that is protected for as long as something uses it.

@@ -1,19 +1,25 @@
 //! Containers that end although they should not.
 
+use super::configuration::ROOT_CERTIFICATE;
 use super::containers::Observed;
-use super::logs::{FATAL_WORDS, telling_line, with_log};
+use super::log_lines::{is_error, last_lines, telling_line};
+use super::logs::{PROGRAM_FIELDS, with_log};
 use super::messages::mentions;
-use crate::finding::{Fields, Finding, argument};
+use super::probe_kills::Verdict;
+use crate::finding::{Finding, shortened};
 use crate::view::{Run, View};
 use std::time::Duration;
 use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
-use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, Pod, ProbeKind, Resource as _, RestartPolicy};
+use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, Pod, Resource as _, RestartPolicy};
 
 /// The time after which a crash no longer matters, however long the container had run before it.
 const MAX_RECOVERY: Duration = Duration::from_secs(3600);
 /// The time that is added to a recovery, so that a container that crashes at once does not seem to have recovered.
 const MIN_RECOVERY: Duration = Duration::from_secs(5);
+
+/// The length of a run whose end is no part of a loop, whatever its code. The restart of a node ends such runs.
+const LONG_RUN: Duration = Duration::from_secs(24 * 3600);
 
 /// A process that a signal has killed has the number of the signal plus this as its exit code.
 const SIGNAL_BASE: i32 = 128;
@@ -32,8 +38,8 @@ const ENDED_BY_NODE: &[&str] = &["Unknown", "ContainerStatusUnknown", "AgentStop
 const FAILED_USER_CHANGE: &[&str] =
     &["chown", "setuid", "setgid", "setgroups", "setresuid", "ownership", "invalid argument"];
 
-/// The fields of a workload whose change can make a program crash.
-const CRASH_FIELDS: Fields = &["containers", "Containers", "volumes", "securityContext"];
+/// The number of characters of each line, where a cause quotes several.
+const QUOTED_LINE: usize = 80;
 
 /// An end of a container that counts as a failure.
 struct Exit<'a> {
@@ -60,17 +66,50 @@ fn is_repeated_fault(end: &ContainerStateTerminated, restarts: i32) -> bool {
     if ENDED_BY_NODE.contains(&end.reason.as_str()) {
         return false;
     }
-    let tolerated_restarts = if end.exit_code.0 == 0 { 2 } else { 1 };
-    end.reason == "OOMKilled" || restarts > tolerated_restarts
+    if end.reason == "OOMKilled" {
+        true
+    } else if end.exit_code.0 == 0 {
+        restarts > 2 && length_of_run(end) < MAX_RECOVERY
+    } else {
+        restarts > 1 && length_of_run(end) < LONG_RUN
+    }
+}
+
+/// Returns whether an exit code is that of a program which was told to stop, or was killed because it did not.
+pub(super) fn looks_stopped(code: i32) -> bool {
+    code == 0 || matches!(signal_of(code), Some(SIGKILL | SIGTERM))
+}
+
+pub(super) fn length_of_run(end: &ContainerStateTerminated) -> Duration {
+    match (end.started_at, end.finished_at) {
+        // containerd dates the start of a container that could not start at the epoch.
+        (Some(started), Some(finished)) if end.reason != "StartError" => finished.since(started),
+        _ => Duration::ZERO,
+    }
 }
 
 /// Returns how long a container must run after an end to count as recovered: clearly longer than it ran before.
 fn recovery_time(end: &ContainerStateTerminated) -> Duration {
-    let lasted = match (end.started_at, end.finished_at) {
-        (Some(started), Some(finished)) => finished.since(started),
-        _ => Duration::ZERO,
-    };
-    MAX_RECOVERY.min(lasted * 2 + MIN_RECOVERY)
+    MAX_RECOVERY.min(length_of_run(end) * 2 + MIN_RECOVERY)
+}
+
+/// Returns the words that say most about an end: its message, a line of the log, or else the last lines.
+fn last_words(end: &ContainerStateTerminated, log: &[&str]) -> String {
+    if end.exit_code.0 == 0 {
+        return last_lines(log).iter().rev().copied().find(|line| is_error(line)).unwrap_or_default().to_owned();
+    }
+    // With the policy FallbackToLogsOnError, the message is itself the end of the log.
+    let message: Vec<&str> = end.message.lines().filter(|line| !line.trim().is_empty()).collect();
+    let lines = if message.is_empty() { log } else { &message };
+    match (telling_line(lines), lines) {
+        (Some(line), _) | (None, &[line]) => line.to_owned(),
+        (None, []) => String::new(),
+        (None, _) => {
+            let last = &lines[lines.len().saturating_sub(3)..];
+            let quoted: Vec<String> = last.iter().map(|&line| shortened(line.to_owned(), QUOTED_LINE)).collect();
+            format!("its log ends with: {}", quoted.join(" | "))
+        }
+    }
 }
 
 /// Explains an exit whose code or message has a fixed meaning. `detail` is the message, or a line of the log.
@@ -92,7 +131,7 @@ fn known_crash(end: &ContainerStateTerminated, detail: &str) -> Option<Crash> {
             remedy: "Check that the program of `command` is in the image and is executable.".into(),
         });
     }
-    if code == 0 {
+    if code == 0 && detail.is_empty() {
         return Some(Crash {
             reason: "Completed",
             what: "ends without an error, and is started again and again".into(),
@@ -108,12 +147,19 @@ fn known_crash(end: &ContainerStateTerminated, detail: &str) -> Option<Crash> {
     })
 }
 
+fn remedy_for_crash(log: &[&str]) -> &'static str {
+    if log.is_empty() {
+        "Check its command, its arguments and its configuration."
+    } else {
+        "Correct what its log reports."
+    }
+}
+
 /// Returns the ConfigMaps and Secrets whose content a container gets.
 fn configuration_of(container: Observed<'_>) -> Vec<Key> {
     let mut keys = container.spec.env_references(&container.pod.metadata.namespace);
     keys.extend(container.pod.volume_references());
-    // The cluster mounts its own certificate into every pod, and no user edits that.
-    keys.retain(|key| key.kind != Kind::PersistentVolumeClaim && key.name != "kube-root-ca.crt");
+    keys.retain(|key| key.kind != Kind::PersistentVolumeClaim && key.name != ROOT_CERTIFICATE);
     keys
 }
 
@@ -155,8 +201,12 @@ impl View<'_> {
         if end.reason == "OOMKilled" {
             return vec![self.out_of_memory(container)];
         }
-        if let Some(finding) = self.killed_by_probe(container, end, log) {
-            return vec![finding];
+        let by_probe = self.killed_by_probe(container, end, log);
+        if let Some(Verdict::Certain(finding)) = by_probe {
+            // The probe of a program that waits for something else is right to fail.
+            let mut findings = self.cause_in_log(container.pod, log);
+            findings.push(finding);
+            return findings;
         }
         if let Some(finding) = self.single_user(container.pod, log) {
             return vec![finding];
@@ -165,7 +215,20 @@ impl View<'_> {
         if !in_log.is_empty() {
             return in_log;
         }
-        vec![self.crash(container, end, log)]
+        match by_probe {
+            Some(Verdict::Possible(finding)) => vec![finding],
+            _ => vec![self.crash(container, end, log)],
+        }
+    }
+
+    /// Reports a container that runs well now, but has exceeded its memory within the last day.
+    pub(super) fn earlier_lack_of_memory(&self, container: Observed<'_>) -> Option<Finding> {
+        let end = container.status.last_state.terminated.as_ref()?;
+        if end.reason != "OOMKilled" || self.is_older(end.finished_at, LONG_RUN) {
+            return None;
+        }
+        let finding = self.out_of_memory(container).into_warning().since(end.finished_at);
+        Some(finding.evidence(format!("that was {} ago, and it has run since", self.age(end.finished_at))))
     }
 
     fn out_of_memory(&self, container: Observed<'_>) -> Finding {
@@ -184,33 +247,6 @@ impl View<'_> {
             .warning_if(has_recovered)
     }
 
-    /// Explains a container that its node has stopped because its liveness probe or its startup probe has failed.
-    fn killed_by_probe(
-        &self,
-        container: Observed<'_>,
-        end: &ContainerStateTerminated,
-        log: &[&str],
-    ) -> Option<Finding> {
-        let code = end.exit_code.0;
-        // A program that is told to stop may end with any code. Only a fatal line shows that it gave up by itself.
-        let looks_stopped = code == 0 || matches!(signal_of(code), Some(SIGKILL | SIGTERM));
-        if !looks_stopped && telling_line(log).is_some_and(|line| mentions(line, FATAL_WORDS)) {
-            return None;
-        }
-        let started = end.started_at?;
-        for kind in [ProbeKind::Liveness, ProbeKind::Startup] {
-            let Some(probe) = container.spec.probe(kind) else { continue };
-            // If the run ended before the probe could have failed often enough, the probe has not ended it.
-            let earliest_kill = started.after(probe.initial_delay() + probe.period() * (probe.failures() - 1));
-            if let Some(finding) = self.failed_probe(container, kind, Some(started))
-                && end.finished_at >= Some(earliest_kill.truncated())
-            {
-                return Some(finding);
-            }
-        }
-        None
-    }
-
     /// Explains a failed change of the user on a node that can give its containers only one user.
     fn single_user(&self, pod: &Pod, log: &[&str]) -> Option<Finding> {
         if !log.iter().any(|line| mentions(line, FAILED_USER_CHANGE)) {
@@ -227,32 +263,24 @@ impl View<'_> {
     /// Reports an exit for which no deeper cause was found, with the message or the line of the log that says most.
     fn crash(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
         let code = end.exit_code.0;
-        let message = end.message.trim();
-        let detail = if message.is_empty() { telling_line(log).unwrap_or_default() } else { message };
-        let crash = known_crash(end, detail).unwrap_or_else(|| Crash {
-            reason: "Crashed",
+        let detail = last_words(end, log);
+        let mut crash = known_crash(end, &detail).unwrap_or_else(|| Crash {
+            reason: if code == 0 { "Completed" } else { "Crashed" },
             what: format!("exits with code {code}"),
-            remedy: self.remedy_for_crash(container.pod, log),
+            remedy: remedy_for_crash(log).to_owned(),
         });
-        let cause = if detail.is_empty() || code == 0 { crash.what } else { format!("{}: {detail}", crash.what) };
+        let mut cause = if detail.is_empty() { crash.what } else { format!("{}: {detail}", crash.what) };
+        if let Some(file) = self.file_trouble(container, &detail) {
+            cause = format!("{cause}; {}", file.why);
+            crash.remedy = file.remedy;
+        }
         let mut finding = self
-            .of_container(container, crash.reason, &cause, CRASH_FIELDS)
-            .remedy(crash.remedy)
+            .of_container(container, crash.reason, &cause, PROGRAM_FIELDS)
+            .remedy(self.with_undo(container.pod, &crash.remedy))
             .since(end.finished_at);
         for key in configuration_of(container) {
             finding = finding.suspect(&key, &["data"]);
         }
         finding
-    }
-
-    fn remedy_for_crash(&self, pod: &Pod, log: &[&str]) -> String {
-        let workload = self.workload(pod);
-        if self.can_roll_back(&workload) {
-            format!("Correct what its log reports, or return with `kubectl rollout undo {}`.", argument(&workload))
-        } else if log.is_empty() {
-            "Check its command, its arguments and its configuration.".to_owned()
-        } else {
-            "Correct what its log reports.".to_owned()
-        }
     }
 }

@@ -145,6 +145,9 @@ impl View<'_> {
         {
             remedy = format!("{remedy} {advice}");
         }
+        if [ACCESS_DENIED, NOT_FOUND, "ImagePlatform"].contains(&failure.reason) {
+            remedy = self.with_undo(container.pod, &remedy);
+        }
         self.of_container(container, failure.reason, &cause, &["image"]).remedy(remedy).evidence(error)
     }
 

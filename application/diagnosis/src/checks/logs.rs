@@ -1,34 +1,59 @@
-//! What the log of a failing container says about the cause.
+//! Follows the failures in the log of a container to their causes.
 
-use super::messages::mentions;
-use crate::finding::Finding;
-use crate::view::View;
+use super::access::is_forbidden;
+use super::connections::{is_failed_connection, is_failed_lookup};
+use super::containers::Observed;
+use super::log_lines::{is_error, is_warning, last_lines, pattern, since_recovery, telling_line};
+use crate::finding::{Fields, Finding, named};
+use crate::view::{RECENT, View};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use steersman_domain::Pod;
 
-/// The number of lines at the end of a log that are searched for a cause, and shown as evidence.
-const LAST_LINES: usize = 5;
+/// The fields of a workload whose change can make a program fail.
+pub(super) const PROGRAM_FIELDS: Fields = &["containers", "Containers", "volumes", "securityContext"];
 
-/// The words of a line with which a program gives up.
-pub(super) const FATAL_WORDS: &[&str] = &["fatal", "panic", "emerg", "critical"];
+/// The number of different failures that are followed in the log of a ready container.
+const MAX_FAILURES: usize = 10;
+/// The number of repetitions from which an error is more than an accident.
+const REPEATED_ERROR: usize = 3;
+/// The same for a warning. Programs print a few warnings at each start.
+const REPEATED_WARNING: usize = 10;
 
-/// The words of a line that reports a failure, which the program may have survived.
-const ERROR_WORDS: &[&str] = &["error", "exception", "fail", "cannot", "can't", "unable", "denied", "not found"];
-
-/// Returns the line that most likely names the cause: the last fatal one, else the last error, else the last of all.
-pub(super) fn telling_line<'l>(log: &[&'l str]) -> Option<&'l str> {
-    for words in [FATAL_WORDS, ERROR_WORDS] {
-        for &line in log.iter().rev() {
-            // The frames of a stack trace are indented, and often have such words in the names of functions.
-            if !line.starts_with([' ', '\t']) && mentions(line, words) {
-                return Some(line);
-            }
-        }
-    }
-    log.last().copied()
+/// Lines of a log that differ only in their numbers.
+struct Repeated<'l> {
+    newest: &'l str,
+    /// The number of lines that follow the newest one.
+    distance: usize,
+    count: usize,
 }
 
-fn last_lines<'s, 'l>(log: &'s [&'l str]) -> &'s [&'l str] {
-    &log[log.len().saturating_sub(LAST_LINES)..]
+/// Returns the failures and warnings in a log: errors first, and of those the most frequent one.
+fn failures<'l>(log: &[&'l str]) -> Vec<Repeated<'l>> {
+    let mut by_pattern = BTreeMap::new();
+    for (distance, &line) in log.iter().rev().enumerate() {
+        if is_error(line)
+            || is_warning(line)
+            || is_failed_lookup(line)
+            || is_failed_connection(line)
+            || is_forbidden(line)
+        {
+            by_pattern.entry(pattern(line)).or_insert(Repeated { newest: line, distance, count: 0 }).count += 1;
+        }
+    }
+    let mut failures: Vec<_> = by_pattern.into_values().collect();
+    failures.sort_by_cached_key(|failure| (!is_error(failure.newest), Reverse(failure.count), failure.distance));
+    failures.truncate(MAX_FAILURES);
+    failures
+}
+
+/// Returns whether a failure without a known cause is worth a finding: it recurs, or is among the program's last words.
+fn stands_out(failure: &Repeated<'_>, log: &[&str]) -> bool {
+    if is_error(failure.newest) || is_failed_lookup(failure.newest) {
+        failure.count >= REPEATED_ERROR || failure.distance < last_lines(log).len()
+    } else {
+        is_warning(failure.newest) && failure.count >= REPEATED_WARNING
+    }
 }
 
 /// Adds the last lines of a log to the evidence of a finding.
@@ -43,16 +68,62 @@ impl View<'_> {
     /// Follows a failed request in a log to its cause. It tries the telling line, and then the last lines, newest
     /// first.
     pub(super) fn cause_in_log(&self, pod: &Pod, log: &[&str]) -> Vec<Finding> {
-        let Some(telling) = telling_line(log) else { return Vec::new() };
-        let mut lines = vec![telling];
+        let mut lines = Vec::from_iter(telling_line(log));
         lines.extend(last_lines(log).iter().rev());
         for line in lines {
-            let findings = self.cause_in_line(pod, line);
+            let findings = self.once_per_controller(pod, line, || self.cause_in_line(pod, line));
             if !findings.is_empty() {
                 return findings;
             }
         }
         Vec::new()
+    }
+
+    /// Reads the log of a ready container. Failures whose cause the objects do not show are quoted in a warning.
+    pub(super) fn logged_failures(&self, container: Observed<'_>) -> Vec<Finding> {
+        let pod = container.pod;
+        let Some(log) = self.recent_log(pod, &container.spec.name) else {
+            self.skip(format!("the logs of {}", named(&self.workload(pod))), "they are not available");
+            return Vec::new();
+        };
+        let log = since_recovery(&log);
+        let mut findings = Vec::new();
+        let mut unexplained = Vec::new();
+        for failure in failures(log) {
+            if self.is_granted_by_now(failure.newest) {
+                continue;
+            }
+            let causes = self.cause_in_line(pod, failure.newest);
+            let quote = format!("log of {}: {}", container.title(), failure.newest);
+            // A program may try something once, and do without it.
+            let is_past = failure.count == 1 && failure.distance >= last_lines(log).len();
+            findings.extend(causes.into_iter().map(|cause| cause.evidence(&quote).warning_if(is_past)));
+            if stands_out(&failure, log) {
+                unexplained.push(failure);
+            }
+        }
+        // Beside a known cause, the other errors are mostly its consequences.
+        if findings.is_empty() {
+            findings.extend(self.logs_errors(container, &unexplained));
+        }
+        findings
+    }
+
+    fn logs_errors(&self, container: Observed<'_>, failures: &[Repeated<'_>]) -> Option<Finding> {
+        let (first, others) = failures.split_first()?;
+        let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
+        let mut cause = format!("is ready, but has logged{times}: {}", first.newest);
+        let mut remedy =
+            format!("See whether that goes on: the line may be up to {} minutes old.", RECENT.as_secs() / 60);
+        if let Some(file) = self.file_trouble(container, first.newest) {
+            cause = format!("{cause}; {}", file.why);
+            remedy = file.remedy;
+        }
+        let mut finding = self.of_container(container, "LogErrors", &cause, PROGRAM_FIELDS).remedy(remedy);
+        for other in others {
+            finding = finding.evidence(format!("log: {}", other.newest));
+        }
+        Some(finding.into_warning())
     }
 
     fn cause_in_line(&self, pod: &Pod, line: &str) -> Vec<Finding> {

@@ -9,6 +9,7 @@ mod addresses;
 mod batch;
 mod blame;
 mod budgets;
+mod calls;
 mod capacity;
 mod certificates;
 mod claim_usage;
@@ -22,17 +23,24 @@ mod deletion;
 mod dependencies;
 mod exits;
 mod extensions;
+mod files;
 mod images;
 mod ingresses;
 mod limits;
+mod log_lines;
 mod logs;
 mod lost_data;
 mod messages;
+mod neighbours;
 mod network_policies;
+mod node_selection;
 mod nodes;
+mod pending;
 mod placement;
 mod pods;
+mod probe_kills;
 mod probes;
+mod ready;
 mod requirements;
 mod routes;
 mod scaling;
@@ -43,9 +51,11 @@ mod standbys;
 mod storage;
 mod target_ports;
 mod unkept_volumes;
+mod usage;
+mod vocabulary;
 mod workloads;
 
-use crate::finding::{Finding, ObjectRef, merge};
+use crate::finding::{Finding, merge};
 use crate::view::View;
 pub use servers::{server_not_live, server_trouble};
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
@@ -135,13 +145,7 @@ impl View<'_> {
         if findings.is_empty() {
             return findings;
         }
-        let mut findings = merge(findings);
-        let own = ObjectRef::from(&key);
-        for finding in &mut findings {
-            if finding.object != own {
-                finding.affected.insert(own.clone());
-            }
-        }
+        let findings: Vec<Finding> = merge(findings).into_iter().map(|finding| finding.affecting(&key)).collect();
         self.checked.borrow_mut().insert(key, findings.clone());
         findings
     }

@@ -74,6 +74,11 @@ impl View<'_> {
         if let Some(lost) = self.waits_for_lost_directory(pod) {
             return vec![lost];
         }
+        if !pod.is_ready()
+            && let Some(finding) = self.mistyped_memory_limit(pod)
+        {
+            return vec![finding];
+        }
         let configuration = self.configuration(pod);
         if !configuration.is_empty() {
             return configuration;

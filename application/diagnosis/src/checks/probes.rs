@@ -11,20 +11,20 @@ use steersman_domain::meta::condition;
 use steersman_domain::{Container, IntOrString, Probe, ProbeKind, Time};
 
 /// The fields of a workload whose change can make a probe fail.
-const PROBE_FIELDS: Fields = &["Probe", "image", "command", "args", "env", "ports"];
+pub(super) const PROBE_FIELDS: Fields = &["Probe", "image", "command", "args", "env", "ports"];
 
 /// The HTTP responses that show a wrong probe. A program that is merely still starting does not respond like this.
 const WRONG_REQUEST: &[&str] = &[": 404", "status 404", ": 401", ": 403", ": 405"];
 
 /// What a probe does.
-struct Action {
+pub(super) struct Action {
     /// The action in words, such as `GET /healthz on port 8080`.
-    description: String,
+    pub(super) description: String,
     port: Option<IntOrString>,
 }
 
 impl Action {
-    fn of(probe: &Probe) -> Self {
+    pub(super) fn of(probe: &Probe) -> Self {
         if let Some(get) = &probe.http_get {
             Action { description: format!("GET {} on port {}", get.path, get.port), port: Some(get.port.clone()) }
         } else if let Some(tcp) = &probe.tcp_socket {
@@ -106,6 +106,30 @@ impl View<'_> {
         let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
         let finding = self.of_container(container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS);
         Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp))
+    }
+
+    /// Reports a probe of a ready container that keeps failing, but has not reached its threshold.
+    pub(super) fn faltering_probe(&self, container: Observed<'_>, kind: ProbeKind) -> Option<Finding> {
+        let probe = container.spec.probe(kind)?;
+        let last = *self.warnings_about(container, &format!("{} probe ", kind.name())).first()?;
+        let ready = condition(&container.pod.status.conditions, "ContainersReady")?;
+        let seen = Some(last_seen(last));
+        // Failures before the pod became ready belong to its start. A kubelet repeats an Event only every few minutes.
+        let is_current = seen > ready.last_transition_time.map(|time| time.after(probe.period()));
+        if last.count < 3 || !is_current || self.is_older(seen, LONG_GRACE * 2) {
+            return None;
+        }
+        let error = after(&last.message, ": ");
+        let cause = format!(
+            "is ready, but its {} probe, {}, has failed {} times, last {} ago: {error}",
+            kind.name().to_lowercase(),
+            Action::of(probe).description,
+            last.count,
+            self.age(seen),
+        );
+        let reason = format!("{}Probe", kind.name());
+        let finding = self.of_container(container, &reason, cause.trim_end_matches([':', ' ']), PROBE_FIELDS);
+        Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp).into_warning())
     }
 
     /// Explains a container that runs but is not ready, or an init container that does not complete.

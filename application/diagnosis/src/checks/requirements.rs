@@ -6,14 +6,12 @@
 
 use super::capacity::Room;
 use super::messages::{KnownFailure, mentions, recognize};
+use super::node_selection::{is_selected, unselected};
 use super::nodes::{ROUTER_REMEDY, cordoned};
 use crate::finding::{Fields, Finding, named};
-use crate::near::{self, Candidate};
-use crate::view::{View, has_labels};
+use crate::view::View;
 use steersman_application::network::policy::missing_router;
-use steersman_domain::{
-    Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, Resource as _, Taint, untolerated,
-};
+use steersman_domain::{Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Taint, untolerated};
 
 /// The rules that only the scheduler evaluates.
 const SCHEDULER_RULES: &[KnownFailure] = &[
@@ -64,28 +62,6 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
 /// The fields of a workload that those rules depend on.
 const SCHEDULER_FIELDS: Fields =
     &["affinity", "Affinity", "topologySpread", "ports", "resources", "replicas", "runtimeClass"];
-
-/// Returns whether a node meets the nodeSelector and the required nodeAffinity of a pod.
-pub(super) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
-    let labels = &node.metadata.labels;
-    let required = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref()?.required.as_ref());
-    has_labels(labels, &spec.node_selector)
-        && required.is_none_or(|required| required.matches(&node.metadata.name, labels))
-}
-
-/// Says why a pod selects none of the nodes.
-pub(super) fn unselected(spec: &PodSpec, nodes: &[&Node]) -> String {
-    let selector = &spec.node_selector;
-    if nodes.iter().any(|node| has_labels(&node.metadata.labels, selector)) {
-        return "no node matches its required nodeAffinity".to_owned();
-    }
-    let why = format!("no node has the labels {} of its nodeSelector", near::text(selector));
-    let candidates = nodes.iter().map(|node| Candidate { owner: &node.metadata.name, labels: &node.metadata.labels });
-    match near::labels(selector, candidates) {
-        Some(near) => format!("{why}; node {} has {}", near.owner, near.has),
-        None => why,
-    }
-}
 
 /// Returns a taint that keeps a pod off a node. The taints that Kubernetes sets itself do not count here: they mirror
 /// the state of the node, which has better explanations.

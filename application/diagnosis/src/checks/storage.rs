@@ -105,7 +105,16 @@ impl View<'_> {
         if self.all::<PersistentVolume>("").iter().any(|volume| volume.spec.storage_class_name == class) {
             return None;
         }
-        self.missing(&Key::cluster(Kind::StorageClass, class), &format!("{} asks for it", named(&claim.key())))
+        let need = format!("{} asks for it", named(&claim.key()));
+        let finding = self.missing(&Key::cluster(Kind::StorageClass, class), &need)?;
+        let mut existing = Vec::new();
+        for other in self.all::<StorageClass>("") {
+            let mark = if other.is_default() { " (the default)" } else { "" };
+            existing.push(format!("{}{mark}", other.metadata.name));
+        }
+        let classes = if existing.is_empty() { "no class".to_owned() } else { existing.join(", ") };
+        let remedy = format!("{} The cluster has {classes}.", finding.remedy);
+        Some(finding.remedy(remedy))
     }
 
     /// Explains a claim for which no volume has been created or chosen.

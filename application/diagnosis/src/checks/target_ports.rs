@@ -1,7 +1,6 @@
 //! Ports of a Service that lead to a port on which its pods do not listen.
 
-use crate::finding::Finding;
-use crate::scene::Subject;
+use crate::finding::{Finding, named};
 use crate::view::View;
 use steersman_domain::{ContainerPort, IntOrString, Pod, Protocol, Resource as _, Service, ServicePort};
 
@@ -19,7 +18,7 @@ fn declared_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     pod.spec.containers.iter().chain(&pod.spec.init_containers).flat_map(|container| &container.ports)
 }
 
-fn declares(pod: &Pod, number: u16) -> bool {
+pub(super) fn declares(pod: &Pod, number: u16) -> bool {
     declared_ports(pod).any(|declared| declared.container_port == i32::from(number))
 }
 
@@ -48,10 +47,11 @@ impl View<'_> {
         };
         let is_suspicious = declared_ports(pod).next().is_some() && !pods.iter().any(|pod| declares(pod, number));
         // A connection for every port would be too much for a whole cluster, so there only suspicious ports are tried.
-        let is_worth_trying = is_suspicious || matches!(self.subject, Subject::Object(_));
+        let is_worth_trying = is_suspicious || self.subject.object().is_some();
         let can_be_tried = pod.is_ready() && port.protocol == Protocol::Tcp;
         let is_listening = if is_worth_trying && can_be_tried { self.is_listening(pod, number) } else { None };
         match is_listening {
+            Some(false) if declares(pod, number) => Some(self.not_listening(service, port, pod, number)),
             Some(false) => {
                 let target = format!("port {number}, on which its pods do not listen");
                 Some(self.leads_nowhere(service, port, pod, &target))
@@ -63,6 +63,16 @@ impl View<'_> {
             }
             _ => None,
         }
+    }
+
+    /// Explains a port on which the Service and its pods agree, but not their program.
+    fn not_listening(&self, service: &Service, port: &ServicePort, pod: &Pod, number: u16) -> Finding {
+        let workload = named(&self.workload(pod));
+        let cause = format!("the program of {workload} does not listen on port {number}, which it declares");
+        let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
+            "Make it listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
+        ));
+        self.blame_template(finding, pod, &["ports", "image", "command", "args", "env"])
     }
 
     fn leads_nowhere(&self, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {

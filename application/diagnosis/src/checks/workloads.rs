@@ -1,6 +1,6 @@
 //! Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
-use super::requirements::{is_selected, unselected};
+use super::node_selection::{is_selected, unselected};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
@@ -28,10 +28,16 @@ impl View<'_> {
         self.check_each(self.controlled::<Pod>(owner))
     }
 
-    /// Returns whether a workload is a Deployment with an earlier revision.
-    pub(super) fn can_roll_back(&self, workload: &Key) -> bool {
-        workload.kind == Kind::Deployment
-            && self.object(workload).is_some_and(|object| self.controlled::<ReplicaSet>(object.meta()).len() > 1)
+    /// Adds the way back to a remedy, if the pod belongs to a Deployment with an earlier revision.
+    pub(super) fn with_undo(&self, pod: &Pod, remedy: &str) -> String {
+        let workload = self.workload(pod);
+        if workload.kind == Kind::Deployment
+            && let Some(deployment) = self.object(&workload)
+            && self.controlled::<ReplicaSet>(deployment.meta()).len() > 1
+        {
+            return format!("{remedy} Or return with `kubectl rollout undo {}`.", argument(&workload));
+        }
+        remedy.to_owned()
     }
 
     /// Reports a workload without replicas, but only to a user who has asked for it, since that state is intended.

@@ -7,12 +7,11 @@ mod text;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use steersman_domain::{Key, Time};
-use text::one_line;
 
 pub(crate) use merge::merge;
 pub use object_ref::ObjectRef;
 pub(crate) use object_ref::{argument, named};
-pub(crate) use text::shortened;
+pub(crate) use text::{one_line, shortened};
 
 /// The weight of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -124,6 +123,15 @@ impl Finding {
         Finding { remedy: one_line(remedy.as_ref()), ..self }
     }
 
+    /// Lists an object among those that fail because of it.
+    pub(crate) fn affecting(mut self, key: &Key) -> Self {
+        let object = ObjectRef::from(key);
+        if object != self.object {
+            self.affected.insert(object);
+        }
+        self
+    }
+
     /// Names the part of the object that fails. Findings about different parts are not merged.
     pub(crate) fn part(self, part: impl ToString) -> Self {
         Finding { part: part.to_string(), ..self }
@@ -155,16 +163,37 @@ impl Finding {
 }
 
 /// The problems of an object or a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Diagnosis {
     /// The causes, worst first.
     pub findings: Vec<Finding>,
-    /// The kinds that it needed and could not read, one line for each reason.
+    /// The kinds, logs and measurements that it needed and could not read, one line for each reason.
     pub unseen: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pending: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted: Vec<String>,
+}
+
+/// Compares `findings` and `unseen`. So the diagnosis of a healthy cluster equals the default, also during a rollout.
+impl PartialEq for Diagnosis {
+    fn eq(&self, other: &Self) -> bool {
+        self.findings == other.findings && self.unseen == other.unseen
+    }
 }
 
 impl Diagnosis {
+    /// Returns a line for each workload with pods that are not ready, and too young to count as failed.
+    pub fn pending(&self) -> &[String] {
+        &self.pending
+    }
+
+    /// Returns a line for each finding that the annotation `steersman.io/accepted-findings` keeps out of `findings`.
+    pub fn accepted(&self) -> &[String] {
+        &self.accepted
+    }
+
     /// Returns whether something does not work.
     pub fn has_errors(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity == Severity::Error)

@@ -30,6 +30,16 @@ impl From<&Key> for ObjectRef {
     }
 }
 
+impl ObjectRef {
+    /// Returns the object as `deployment/web in shop`. The default namespace is left out.
+    pub(crate) fn with_namespace(&self) -> String {
+        match self.namespace.as_str() {
+            "" | "default" => self.to_string(),
+            namespace => format!("{self} in {namespace}"),
+        }
+    }
+}
+
 impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.kind.to_lowercase(), self.name)

@@ -16,7 +16,7 @@ pub(crate) fn shortened(text: String, max_characters: usize) -> String {
 }
 
 /// Returns a text as one line of limited length.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     shortened(words.join(" "), MAX_LINE)
 }
@@ -45,11 +45,7 @@ fn summary(affected: &BTreeSet<ObjectRef>) -> String {
 /// The cause, the change, the remedy and the affected objects, in at most four lines. `{:#}` adds the evidence.
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {}", self.severity, self.object)?;
-        if !matches!(self.object.namespace.as_str(), "" | "default") {
-            write!(f, " in {}", self.object.namespace)?;
-        }
-        writeln!(f, ": {}", self.cause)?;
+        writeln!(f, "{:?} {}: {}", self.severity, self.object.with_namespace(), self.cause)?;
         if !self.change.is_empty() {
             writeln!(f, "  Change:  {}", self.change)?;
         }
@@ -77,6 +73,12 @@ impl fmt::Display for Diagnosis {
                 writeln!(f)?;
             }
             finding.fmt(f)?;
+        }
+        for rollout in &self.pending {
+            writeln!(f, "Pending: {rollout}")?;
+        }
+        for finding in &self.accepted {
+            writeln!(f, "Accepted: {finding}")?;
         }
         for kinds in &self.unseen {
             writeln!(f, "Not checked: {kinds}")?;

@@ -2,46 +2,126 @@
 
 use super::{lenient, lenient_list};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use steersman_domain::{Str, Time};
 
+/// A field whose name ends with one of these words sums up a state.
+const STATE_ENDINGS: [&str; 4] = ["phase", "state", "status", "health"];
+/// A field whose name contains one of these words is about the past, or about a wish.
+const NOT_CURRENT: [&str; 6] = ["history", "previous", "transition", "desired", "events", "laststate"];
+/// The levels of parts below a status that are read. Deeper ones are mostly copies of other objects.
+const MAX_DEPTH: usize = 2;
+
+/// The status of an object, or of one of its parts.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Status {
     #[serde(deserialize_with = "lenient_list")]
     pub(crate) conditions: Vec<Condition>,
-    /// The listeners of a Gateway, each of which has its own conditions.
-    #[serde(deserialize_with = "lenient_list")]
-    pub(crate) listeners: Vec<Conditions>,
     #[serde(deserialize_with = "lenient")]
-    phase: Str,
+    message: Str,
     #[serde(deserialize_with = "lenient")]
-    state: Str,
+    error: Str,
     #[serde(deserialize_with = "lenient")]
-    connection_state: ConnectionState,
+    error_message: Str,
     #[serde(deserialize_with = "lenient")]
-    pub(crate) message: Option<Str>,
+    failure_message: Str,
+    #[serde(deserialize_with = "lenient")]
+    reason: Str,
+    #[serde(deserialize_with = "lenient")]
+    pub(crate) healthy: Option<bool>,
 }
 
 impl Status {
-    /// Returns the fields in which operators sum up the state of an object in one word.
-    pub(crate) fn states(&self) -> [&str; 3] {
-        [&self.phase, &self.state, &self.connection_state.last_observed_state]
+    /// Returns the text of a field that operators set only after a failure.
+    pub(crate) fn error(&self) -> Option<&Str> {
+        [&self.error, &self.error_message, &self.failure_message].into_iter().find(|text| !text.is_empty())
+    }
+
+    /// Returns the text that explains the state.
+    pub(crate) fn detail(&self) -> Option<&Str> {
+        self.error().or([&self.message, &self.reason].into_iter().find(|text| !text.is_empty()))
     }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct ConnectionState {
-    #[serde(deserialize_with = "lenient")]
-    last_observed_state: Str,
+/// A field that sums up a state in a word or a few, such as `phase: Failed`.
+pub(crate) struct State {
+    pub(crate) field: String,
+    pub(crate) value: String,
 }
 
-/// A part of a status that has its own conditions.
+/// A status, or a map within it, such as a listener of a Gateway or a member of a database.
+#[derive(Default)]
+pub(crate) struct Part {
+    /// Its path below the status, with a dot at the end. Empty for the status itself.
+    pub(crate) path: String,
+    pub(crate) status: Status,
+    pub(crate) states: Vec<State>,
+    pub(crate) parts: Vec<Part>,
+}
+
+impl Part {
+    /// Sorts the fields of a status. Each operator chooses their names, so no struct can list them.
+    pub(crate) fn of(status: &Map<String, Value>) -> Self {
+        Part::at(String::new(), status, MAX_DEPTH)
+    }
+
+    fn at(path: String, fields: &Map<String, Value>, depth_left: usize) -> Self {
+        let status = super::decode(&serde_json::to_string(fields).unwrap_or_default());
+        let mut part = Part { path, status, ..Part::default() };
+        for (name, value) in fields {
+            let lower = name.to_lowercase();
+            if lower.ends_with("conditions") || NOT_CURRENT.iter().any(|word| lower.contains(word)) {
+                continue;
+            }
+            let field = format!("{}{name}", part.path);
+            match value {
+                Value::String(text) if STATE_ENDINGS.iter().any(|ending| lower.ends_with(ending)) => {
+                    part.states.push(State { field, value: text.clone() });
+                }
+                Value::Object(inner) if depth_left > 0 => {
+                    part.parts.push(Part::at(format!("{field}."), inner, depth_left - 1));
+                }
+                Value::Array(items) if depth_left > 0 => {
+                    for (index, inner) in items.iter().filter_map(Value::as_object).enumerate() {
+                        part.parts.push(Part::at(format!("{field}[{index}]."), inner, depth_left - 1));
+                    }
+                }
+                _ => {}
+            }
+        }
+        part
+    }
+}
+
+/// The fields by which users tell an operator to leave an object alone.
 #[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Conditions {
-    #[serde(deserialize_with = "lenient_list")]
-    pub(crate) conditions: Vec<Condition>,
+#[serde(default)]
+pub(crate) struct Pausable {
+    #[serde(deserialize_with = "lenient")]
+    spec: PausableSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PausableSpec {
+    #[serde(deserialize_with = "lenient")]
+    pause: bool,
+    #[serde(deserialize_with = "lenient")]
+    paused: bool,
+    #[serde(deserialize_with = "lenient")]
+    suspend: bool,
+    #[serde(deserialize_with = "lenient")]
+    suspended: bool,
+}
+
+impl Pausable {
+    /// Returns the name of the field of the spec that pauses the object.
+    pub(crate) fn field(&self) -> Option<&'static str> {
+        let PausableSpec { pause, paused, suspend, suspended } = self.spec;
+        let fields = [("pause", pause), ("paused", paused), ("suspend", suspend), ("suspended", suspended)];
+        fields.into_iter().find(|(_, is_set)| *is_set).map(|(name, _)| name)
+    }
 }
 
 /// A condition of any kind. The domain's struct would refuse the whole condition for one malformed field.
@@ -58,6 +138,9 @@ pub(crate) struct Condition {
     pub(crate) message: Str,
     #[serde(deserialize_with = "lenient")]
     pub(crate) last_transition_time: Option<Time>,
+    /// Knative and Cluster API mark a condition that is false without harm as `Info`.
+    #[serde(deserialize_with = "lenient")]
+    pub(crate) severity: Str,
 }
 
 impl Condition {

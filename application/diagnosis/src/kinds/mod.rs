@@ -51,7 +51,7 @@ fn lenient_list<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(field:
 
 #[cfg(test)]
 mod tests {
-    use super::conventions::Status;
+    use super::conventions::Part;
     use super::decode;
     use super::ingress::Ingress;
     use steersman_domain::IntOrString;
@@ -70,12 +70,13 @@ mod tests {
 
     #[test]
     fn a_field_of_another_type_counts_as_absent() {
-        let status: Status = decode(
+        let fields = decode(
             r#"{"phase": "Failed", "state": {"code": 3}, "message": 7, "listeners": "none", "conditions": [
                 "Ready", {"type": "Synced", "status": "False", "reason": 1, "lastTransitionTime": "yesterday"}]}"#,
         );
-        assert_eq!(status.states(), ["Failed", "", ""]);
-        assert_eq!(status.message, None);
+        let Part { status, states, .. } = Part::of(&fields);
+        assert_eq!(Vec::from_iter(states.iter().map(|state| &state.value)), ["Failed"]);
+        assert_eq!(status.detail(), None);
         let synced = &status.conditions[1];
         assert_eq!([synced.kind.as_str(), synced.status.as_str(), synced.reason()], ["Synced", "False", ""]);
         assert_eq!(synced.last_transition_time, None);

@@ -41,3 +41,38 @@ impl BindingSubject {
         if self.kind == "ServiceAccount" { self.name.as_deref() } else { None }
     }
 }
+
+/// A Role or a ClusterRole.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Role {
+    #[serde(deserialize_with = "lenient_list")]
+    rules: Vec<Rule>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Rule {
+    #[serde(deserialize_with = "lenient_list")]
+    verbs: Vec<Str>,
+    #[serde(deserialize_with = "lenient_list")]
+    api_groups: Vec<Str>,
+    #[serde(deserialize_with = "lenient_list")]
+    resources: Vec<Str>,
+    #[serde(deserialize_with = "lenient_list")]
+    resource_names: Vec<Str>,
+}
+
+impl Role {
+    /// Returns whether a rule allows a verb on all objects of a resource.
+    pub(crate) fn allows(&self, verb: &str, group: &str, resource: &str) -> bool {
+        let mut rules = self.rules.iter().filter(|rule| rule.resource_names.is_empty());
+        rules.any(|rule| {
+            covers(&rule.verbs, verb) && covers(&rule.api_groups, group) && covers(&rule.resources, resource)
+        })
+    }
+}
+
+fn covers(list: &[Str], word: &str) -> bool {
+    list.iter().any(|entry| entry == "*" || entry == word)
+}

@@ -23,7 +23,7 @@ use steersman_domain::{Event, Key, Pod, Time};
 use steersman_kubernetes::human_duration;
 
 pub(crate) use events::last_seen;
-pub(crate) use pods::{Run, has_labels};
+pub(crate) use pods::{RECENT, Run, has_labels};
 
 /// The time that a step of a healthy cluster may take without any sign of progress.
 pub(crate) const GRACE: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ pub(crate) struct View<'a> {
     pub(crate) scene: &'a Scene,
     pub(crate) subject: &'a Subject,
     wants: RefCell<Vec<Want>>,
-    /// The plurals of the kinds that a check has needed and the reader could not list, each with the reason.
+    /// The kinds, logs and measurements that a check has needed and could not get, each with the reason.
     unseen: RefCell<BTreeMap<String, &'a str>>,
     /// The findings of each object that has been checked.
     pub(crate) checked: RefCell<BTreeMap<Key, Vec<Finding>>>,
@@ -55,6 +55,8 @@ pub(crate) struct View<'a> {
     pub(crate) allocated: OnceCell<BTreeMap<&'a str, Resources>>,
     /// The workloads with a pod that is being deleted.
     pub(crate) shrinking: OnceCell<BTreeSet<Key>>,
+    /// The number of pods on each node whose deletion is overdue.
+    pub(crate) overdue: OnceCell<BTreeMap<&'a str, usize>>,
 }
 
 impl<'a> View<'a> {
@@ -73,6 +75,7 @@ impl<'a> View<'a> {
             policies: OnceCell::new(),
             allocated: OnceCell::new(),
             shrinking: OnceCell::new(),
+            overdue: OnceCell::new(),
         }
     }
 
@@ -90,7 +93,12 @@ impl<'a> View<'a> {
         self.wants.into_inner()
     }
 
-    /// Returns the kinds that the checks have needed and could not read, with one line for each reason.
+    /// Notes something that the checks have not looked at.
+    pub(crate) fn skip(&self, what: String, reason: &'a str) {
+        self.unseen.borrow_mut().insert(what, reason);
+    }
+
+    /// Returns all that the checks have needed and could not read, with one line for each reason.
     pub(crate) fn unseen(&self) -> Vec<String> {
         let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (kind, reason) in self.unseen.borrow().iter() {
@@ -101,7 +109,7 @@ impl<'a> View<'a> {
 
     /// Returns whether the user has asked for this very object.
     pub(crate) fn is_subject(&self, key: &Key) -> bool {
-        matches!(self.subject, Subject::Object(object) if object.key() == *key)
+        self.subject.object().is_some_and(|object| object.key() == *key)
     }
 
     /// Returns whether at least `age` has passed since a time. An unknown time counts as recent.

@@ -25,9 +25,7 @@ impl<'a> View<'a> {
         let listed = &self.scene.listed;
         match (listed.get(&everywhere), listed.get(collection)) {
             (Some(Ok(())), _) | (_, Some(Ok(()))) => return true,
-            (_, Some(Err(reason))) => {
-                self.unseen.borrow_mut().insert(everywhere.names().plural.into(), reason);
-            }
+            (_, Some(Err(reason))) => self.skip(everywhere.names().plural.into(), reason),
             (None, None) if self.lists_everywhere(everywhere.key().kind) => self.want(Want::List(everywhere)),
             // A user who may not list a kind in the whole cluster may still be allowed to list it in this namespace.
             (_, None) => self.want(Want::List(collection.clone())),

@@ -1,11 +1,15 @@
-//! Pods by their labels, and what only their nodes can tell: their logs and their open ports.
+//! Pods by their labels, and what only their nodes can tell: their logs, their usage and their open ports.
 
 use super::View;
 use super::index::Index;
-use crate::finding::Finding;
-use crate::reader::Log;
+use crate::finding::{Finding, Severity};
+use crate::reader::{Log, Usage};
 use crate::scene::{PodPort, Want};
-use steersman_domain::{Map, Pod, Resource as _, Str, Uid};
+use std::time::Duration;
+use steersman_domain::{Kind, Map, Pod, Resource as _, Str, Uid};
+
+/// The age up to which the log lines of a ready container count.
+pub(crate) const RECENT: Duration = Duration::from_secs(30 * 60);
 
 /// Identifies the pods of one controller that fail in the same way. One of them is examined in place of all.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -69,13 +73,45 @@ impl<'a> View<'a> {
     pub(crate) fn log(&self, pod: &Pod, container: &Str, run: Run, symptom: &str) -> Vec<&'a str> {
         let owner = pod.metadata.controller().map_or(&pod.metadata.uid, |owner| &owner.uid);
         let symptom = Symptom { owner: owner.clone(), description: format!("{container} {symptom}") };
-        let own = Log { pod: pod.key(), container: container.clone(), previous: run == Run::Previous };
+        let own = Log { pod: pod.key(), container: container.clone(), previous: run == Run::Previous, max_age: None };
         let sample = self.sample_logs.borrow_mut().entry(symptom).or_insert(own).clone();
-        let Some(text) = self.scene.logs.get(&sample) else {
-            self.want(Want::Log(sample));
-            return Vec::new();
+        self.lines(sample).unwrap_or_default()
+    }
+
+    /// Returns the recent lines of a running container, or `None` if they have not been read.
+    pub(crate) fn recent_log(&self, pod: &Pod, container: &Str) -> Option<Vec<&'a str>> {
+        self.lines(Log { pod: pod.key(), container: container.clone(), previous: false, max_age: Some(RECENT) })
+    }
+
+    fn lines(&self, log: Log) -> Option<Vec<&'a str>> {
+        let Some(text) = self.scene.logs.get(&log) else {
+            self.want(Want::Log(log));
+            return None;
         };
-        text.lines().filter(|line| !line.trim().is_empty()).collect()
+        // A kubelet gives this text with the status 200 for a container that it has already removed.
+        let text = text.as_ref().filter(|text| !text.starts_with("unable to retrieve container logs"))?;
+        Some(text.lines().filter(|line| !line.trim().is_empty()).collect())
+    }
+
+    /// Returns the CPU and memory that a pod uses, or `None` if that is not known.
+    pub(crate) fn usage(&self, pod: &Pod) -> Option<&'a Usage> {
+        let Some(usage) = self.scene.usages.get(&pod.key()) else {
+            self.want(Want::Usage(pod.key()));
+            return None;
+        };
+        usage.as_ref()
+    }
+
+    /// Returns the pods that have been checked without an error, and are neither ending nor have ended.
+    pub(crate) fn pods_without_error(&self) -> Vec<&'a Pod> {
+        let mut pods = Vec::new();
+        for (key, findings) in self.checked.borrow().iter() {
+            if key.kind == Kind::Pod && findings.iter().all(|finding| finding.severity != Severity::Error) {
+                pods.extend(self.get::<Pod>(&key.namespace, &key.name));
+            }
+        }
+        pods.retain(|pod| !pod.is_terminal() && !pod.metadata.is_deleting());
+        pods
     }
 
     /// Returns whether a pod accepts TCP connections on a port, or `None` if that is not known.

@@ -1,0 +1,175 @@
+//! Joins an error about a file in a log with the volumes and the security context of the container.
+
+use super::containers::Observed;
+use super::messages::mentions;
+use crate::near;
+use crate::view::View;
+use std::path::Path;
+use steersman_domain::{ConfigMap, Secret, Volume, VolumeMount};
+
+/// The part of a pod's spec that explains an error about a file.
+pub(super) struct FileTrouble {
+    pub(super) why: String,
+    pub(super) remedy: String,
+}
+
+/// A volume at its place in a container.
+#[derive(Clone, Copy)]
+struct Mounted<'p> {
+    mount: &'p VolumeMount,
+    volume: &'p Volume,
+}
+
+impl<'p> Mounted<'p> {
+    fn all(container: Observed<'p>) -> Vec<Self> {
+        let mut all = Vec::new();
+        for mount in &container.spec.volume_mounts {
+            let volume = container.pod.spec.volumes.iter().find(|volume| volume.name == mount.name);
+            all.extend(volume.map(|volume| Mounted { mount, volume }));
+        }
+        all
+    }
+
+    /// Returns the innermost volume that has a path.
+    fn at(container: Observed<'p>, path: &str) -> Option<Self> {
+        let around = Mounted::all(container).into_iter().filter(|it| Path::new(path).starts_with(it.path()));
+        around.max_by_key(|mounted| mounted.path().len())
+    }
+
+    fn path(self) -> &'p str {
+        self.mount.mount_path.trim_end_matches('/')
+    }
+}
+
+/// Returns the last absolute path in a line. An earlier one is mostly the program that reports the error.
+fn path_in(line: &str) -> Option<&str> {
+    let words = line.split(|letter: char| letter.is_whitespace() || "'\"`‘’:,;=()[]\\".contains(letter));
+    words.rev().find(|word| word.starts_with('/') && !word.starts_with("//")).map(|path| path.trim_end_matches('.'))
+}
+
+fn full_volume(container: Observed<'_>, path: &str) -> Option<FileTrouble> {
+    let volume = Mounted::at(container, path)?.volume;
+    if let Some(claim) = &volume.persistent_volume_claim {
+        return Some(FileTrouble {
+            why: format!("{path} is on the claim {}", claim.claim_name),
+            remedy: "Enlarge the claim or its disk, or remove data.".to_owned(),
+        });
+    }
+    // On a disk, the limit leads to an eviction, and a write fails only when the disk of the node is full.
+    let limit = volume.empty_dir.as_ref().filter(|directory| directory.medium == "Memory")?.size_limit.as_ref()?;
+    Some(FileTrouble {
+        why: format!("{path} is on the volume {}, whose sizeLimit is {limit}", volume.name),
+        remedy: "Raise that sizeLimit, or write less.".to_owned(),
+    })
+}
+
+fn read_only(container: Observed<'_>, path: &str) -> Option<FileTrouble> {
+    let Some(Mounted { mount, volume }) = Mounted::at(container, path) else {
+        if container.spec.security_context.as_ref()?.read_only_root_filesystem != Some(true) {
+            return None;
+        }
+        let directory = path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty());
+        return Some(FileTrouble {
+            why: format!("readOnlyRootFilesystem is set, and {path} is on no volume"),
+            remedy: format!("Mount an emptyDir at {}.", directory.unwrap_or(path)),
+        });
+    };
+    let remedy = if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
+        "A volume of this type cannot be written: copy its files to an emptyDir, or write elsewhere."
+    } else if mount.read_only {
+        "Remove readOnly from the mount, or write elsewhere."
+    } else {
+        return None;
+    };
+    Some(FileTrouble { why: format!("{path} is on the read-only volume {}", volume.name), remedy: remedy.to_owned() })
+}
+
+fn other_owner(container: Observed<'_>, path: &str) -> Option<FileTrouble> {
+    let of_container = container.spec.security_context.as_ref().and_then(|context| context.run_as_user);
+    let of_pod = container.pod.spec.security_context.as_ref().and_then(|context| context.run_as_user);
+    let user = of_container.or(of_pod).filter(|user| *user != 0)?;
+    let trouble = match Mounted::at(container, path) {
+        Some(mounted) => FileTrouble {
+            why: format!("it runs as user {user}, and {path} is on the volume {}", mounted.volume.name),
+            remedy: "Set securityContext.fsGroup of the pod, or correct the owner and the mode of the file.".to_owned(),
+        },
+        None => FileTrouble {
+            why: format!("it runs as user {user}, and {path} is on no volume"),
+            remedy: "Run it as the user that the image expects, or mount an emptyDir where it writes.".to_owned(),
+        },
+    };
+    Some(trouble)
+}
+
+impl View<'_> {
+    /// Explains a line of a log about a file that cannot be read or written.
+    pub(super) fn file_trouble(&self, container: Observed<'_>, line: &str) -> Option<FileTrouble> {
+        let path = path_in(line)?;
+        if mentions(line, &["no space left", "enospc"]) {
+            full_volume(container, path)
+        } else if mentions(line, &["read-only file system", "erofs"]) {
+            read_only(container, path)
+        } else if mentions(line, &["permission denied", "eacces"]) {
+            other_owner(container, path)
+        } else if mentions(line, &["no such file", "enoent", "not found", "does not exist", "filenotfound"]) {
+            match Mounted::at(container, path) {
+                Some(mounted) => self.absent_key(container, mounted, path),
+                None => self.mounted_elsewhere(container, path),
+            }
+        } else {
+            None
+        }
+    }
+
+    fn absent_key(&self, container: Observed<'_>, mounted: Mounted<'_>, path: &str) -> Option<FileTrouble> {
+        let wanted = path.strip_prefix(mounted.path())?.strip_prefix('/')?;
+        let files = self.files_of(container, mounted.volume)?;
+        if files.is_empty() || files.contains(&wanted) {
+            return None;
+        }
+        let remedy = match near::name(wanted, files.iter().copied()) {
+            Some(similar) => format!("Did you mean {similar}? Correct the key, or the path."),
+            None => "Add the key. If the volume hides a file of the image, mount its keys by subPath.".to_owned(),
+        };
+        let why = format!("the volume {} at {} has only {}", mounted.volume.name, mounted.path(), files.join(", "));
+        Some(FileTrouble { why, remedy })
+    }
+
+    fn mounted_elsewhere(&self, container: Observed<'_>, path: &str) -> Option<FileTrouble> {
+        let (directory, file) = path.rsplit_once('/')?;
+        for mounted in Mounted::all(container) {
+            let has_file = self.files_of(container, mounted.volume).is_some_and(|files| files.contains(&file));
+            let meant = if near::is_typo(path, mounted.path()) || (has_file && mounted.mount.sub_path == file) {
+                path
+            } else if has_file || near::is_typo(directory, mounted.path()) {
+                directory
+            } else {
+                continue;
+            };
+            return Some(FileTrouble {
+                why: format!("the volume {} is mounted at {}", mounted.volume.name, mounted.path()),
+                remedy: format!(
+                    "Did you mean the mountPath {meant}? Correct that, or the path that the program reads."
+                ),
+            });
+        }
+        None
+    }
+
+    /// Returns the names of the files in the volume of a ConfigMap or a Secret.
+    fn files_of<'v>(&'v self, container: Observed<'_>, volume: &'v Volume) -> Option<Vec<&'v str>> {
+        let namespace = &container.pod.metadata.namespace;
+        let keys: Vec<&str>;
+        let items;
+        if let Some(source) = &volume.config_map {
+            let map = self.get::<ConfigMap>(namespace, &source.name)?;
+            keys = map.data.keys().chain(map.binary_data.keys()).map(|key| key.as_str()).collect();
+            items = &source.items;
+        } else {
+            let source = volume.secret.as_ref()?;
+            keys = self.get::<Secret>(namespace, &source.secret_name)?.data.keys().map(|key| key.as_str()).collect();
+            items = &source.items;
+        }
+        if items.is_empty() { Some(keys) } else { Some(items.iter().map(|item| item.path.as_str()).collect()) }
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides whether a container has ended by itself, or was stopped because its liveness or startup probe failed.
+//!
+//! Its status does not tell, since a program that is told to stop may end with any code. Events do, but a kubelet writes
+//! only 25 of them for a pod, and then one in five minutes. So they are often older than the last run, and the length of
+//! that run has to show whether they still apply.
+
+use super::containers::Observed;
+use super::exits::{length_of_run, looks_stopped};
+use super::log_lines::{FATAL_WORDS, is_error, last_lines, telling_line};
+use super::messages::mentions;
+use super::probes::{Action, PROBE_FIELDS};
+use crate::finding::Finding;
+use crate::view::{View, last_seen};
+use std::time::Duration;
+use steersman_domain::{ContainerStateTerminated, Event, Kind, Probe, ProbeKind};
+
+/// The time for which Kubernetes keeps an Event by default.
+const EVENT_LIFETIME: Duration = Duration::from_secs(3600);
+/// The time that a busy node may take to act on a failed probe.
+const REACTION: Duration = Duration::from_secs(10);
+/// The times of a status are in whole seconds.
+const ROUNDING: Duration = Duration::from_secs(1);
+
+/// A finding that blames a probe.
+pub(super) enum Verdict {
+    Certain(Finding),
+    /// The evidence fits the probe and a fault of the program, and the finding names both.
+    Possible(Finding),
+}
+
+/// Returns the shortest run in which a probe can fail as often as its threshold.
+fn shortest_run(probe: &Probe) -> Duration {
+    probe.initial_delay() + probe.period() * (probe.failures() - 1)
+}
+
+/// Returns the longest time that a probe takes to reach its threshold, if it never succeeds.
+fn time_to_fail(probe: &Probe) -> Duration {
+    probe.initial_delay() + probe.period().max(probe.timeout()) * probe.failures().saturating_add(1)
+}
+
+/// Returns the longest run of a container whose probe never succeeds.
+fn longest_run(container: Observed<'_>, kind: ProbeKind, probe: &Probe) -> Duration {
+    let start = match &container.spec.startup_probe {
+        Some(startup) if kind == ProbeKind::Liveness => time_to_fail(startup),
+        _ => Duration::ZERO,
+    };
+    let grace = container.pod.grace_seconds().unsigned_abs();
+    (start + time_to_fail(probe) + REACTION).saturating_add(Duration::from_secs(grace))
+}
+
+impl View<'_> {
+    pub(super) fn killed_by_probe(
+        &self,
+        container: Observed<'_>,
+        end: &ContainerStateTerminated,
+        log: &[&str],
+    ) -> Option<Verdict> {
+        if !looks_stopped(end.exit_code.0) && telling_line(log).is_some_and(|line| mentions(line, FATAL_WORDS)) {
+            return None;
+        }
+        let kinds = [ProbeKind::Liveness, ProbeKind::Startup];
+        let verdicts = kinds.into_iter().filter_map(|kind| self.verdict(container, kind, end, log));
+        verdicts.min_by_key(|verdict| matches!(verdict, Verdict::Possible(_)))
+    }
+
+    fn verdict(
+        &self,
+        container: Observed<'_>,
+        kind: ProbeKind,
+        end: &ContainerStateTerminated,
+        log: &[&str],
+    ) -> Option<Verdict> {
+        let probe = container.spec.probe(kind)?;
+        let started = end.started_at?;
+        let lasted = length_of_run(end);
+        if lasted + ROUNDING < shortest_run(probe) || end.reason == "StartError" {
+            return None;
+        }
+        let kill = self.last_kill(container, kind);
+        let reported =
+            self.failed_probe(container, kind, None).or_else(|| Some(self.killed(container, kind, probe, kill?)));
+        let is_about_this_run = kill.is_some_and(|kill| last_seen(kill) >= started.truncated())
+            || self.failed_probe(container, kind, Some(started)).is_some();
+        if is_about_this_run {
+            return reported.map(Verdict::Certain);
+        }
+
+        let fits = lasted <= longest_run(container, kind, probe);
+        let is_stopped = looks_stopped(end.exit_code.0);
+        let own_error = last_lines(log).iter().rev().copied().find(|line| is_error(line));
+        let is_possible = match reported {
+            Some(finding) if fits && (is_stopped || own_error.is_none()) => {
+                let evidence = format!("its last run of {}s fits the timing of the probe", lasted.as_secs());
+                return Some(Verdict::Certain(finding.evidence(evidence)));
+            }
+            Some(_) => fits || is_stopped,
+            None => fits && is_stopped && self.may_lack_events(container),
+        };
+        if !is_possible {
+            return None;
+        }
+        let name = kind.name().to_lowercase();
+        let mut cause = format!(
+            "ends with code {} after {}s: either its {name} probe, {}, fails, or the program ends by itself",
+            end.exit_code.0,
+            lasted.as_secs(),
+            Action::of(probe).description,
+        );
+        if let Some(line) = own_error {
+            cause = format!("{cause}: {line}");
+        }
+        let finding = self.of_container(container, "ProbeOrExit", &cause, PROBE_FIELDS).since(end.finished_at);
+        Some(Verdict::Possible(finding.remedy("No Event covers that run. Those of a new pod will tell which it is.")))
+    }
+
+    /// Returns the Event in which a kubelet says that it stops a container for a probe.
+    fn last_kill(&self, container: Observed<'_>, kind: ProbeKind) -> Option<&Event> {
+        let words = format!(" {} failed {} probe", container.spec.name, kind.name().to_lowercase());
+        let mut events = self.events_about("Pod", &container.pod.metadata).into_iter();
+        events.find(|event| event.reason == "Killing" && event.message.contains(&words))
+    }
+
+    /// Reports a probe whose error is no longer known.
+    fn killed(&self, container: Observed<'_>, kind: ProbeKind, probe: &Probe, kill: &Event) -> Finding {
+        let action = Action::of(probe).description;
+        let cause = format!("is restarted because its {} probe, {action}, fails", kind.name().to_lowercase());
+        self.of_container(container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS)
+            .remedy("Check the port and the path of the probe, and that it waits long enough.")
+            .since(kill.first_timestamp)
+    }
+
+    /// Returns whether a probe may have failed although no Event says so.
+    fn may_lack_events(&self, container: Observed<'_>) -> bool {
+        let meta = &container.pod.metadata;
+        !self.knows(Kind::Event, &meta.namespace) || self.is_older(meta.creation_timestamp, EVENT_LIFETIME)
+    }
+}
