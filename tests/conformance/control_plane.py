@@ -1,4 +1,4 @@
-"""Kubernetes' control plane without kubelets, in the network namespace of this process."""
+"""Kubernetes' control plane, in the network namespace of this process."""
 
 import http.client
 import json
@@ -20,7 +20,7 @@ Json = dict[str, Any]
 class ControlPlane:
     """The tokens `admin` and `mirror` may do everything. The audit log has the requests of the second."""
 
-    def __init__(self, stack: ExitStack, directory: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, *, has_kubelets: bool = False) -> None:
         self.stack = stack
         self.directory = directory
         self.connections = threading.local()
@@ -33,9 +33,11 @@ class ControlPlane:
         self.start("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
         self.server = self.start_server()
         self.admin = self.kubeconfig("admin", {"token": "admin"})
+        # A node without a kubelet sends no heartbeats, and would lose its pods.
+        controllers = "*" if has_kubelets else "*,-node-lifecycle-controller"
         self.controllers = self.start(
             "kube-controller-manager",
-            *(f"--kubeconfig={self.admin}", "--leader-elect=false", "--controllers=*,-node-lifecycle-controller"),
+            *(f"--kubeconfig={self.admin}", "--leader-elect=false", f"--controllers={controllers}"),
             *("--service-account-private-key-file=accounts.key", "--kube-api-qps=500"),
         )
 
@@ -58,7 +60,7 @@ class ControlPlane:
             *("--service-account-issuer=https://kubernetes", "--service-cluster-ip-range=10.96.0.0/16"),
             *("--token-auth-file=tokens.csv", "--authorization-mode=RBAC"),
             *("--disable-admission-plugins=TaintNodesByCondition", "--audit-policy-file=audit.json"),
-            "--audit-log-path=audit.log",
+            *("--audit-log-path=audit.log", "--kubelet-preferred-address-types=InternalIP"),
         )
         self.stack.callback(server.kill)
         probe = [
@@ -71,7 +73,7 @@ class ControlPlane:
             f"https://{ADDRESS}:6443/readyz",
         ]
         wait(lambda: subprocess.call(probe) == 0, "kube-apiserver does not start")
-        self.connections = threading.local()
+        self.disconnect()
         return server
 
     def start_scheduler(self, **settings: Any) -> subprocess.Popen[bytes]:
@@ -96,14 +98,23 @@ class ControlPlane:
         }
         return self.write(f"{name}.kubeconfig", config)
 
-    def request(self, method: str, path: str, body: Json | None = None) -> Json:
+    def send(self, method: str, path: str, body: Json | None = None) -> http.client.HTTPResponse:
+        """Returns the response, which the caller must read before its next request."""
         if not hasattr(self.connections, "own"):
             trust = ssl.create_default_context(cafile=self.directory / "certs/apiserver.crt")
             self.connections.own = http.client.HTTPSConnection(ADDRESS, 6443, context=trust)
         media = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": "Bearer admin", "Content-Type": media, "User-Agent": "alice"}
         self.connections.own.request(method, path, body and json.dumps(body), headers)
-        response = self.connections.own.getresponse()
+        response: http.client.HTTPResponse = self.connections.own.getresponse()
+        return response
+
+    def disconnect(self) -> None:
+        """Makes the next request connect again. The server closes a connection that is idle for 90 seconds."""
+        self.connections = threading.local()
+
+    def request(self, method: str, path: str, body: Json | None = None) -> Json:
+        response = self.send(method, path, body)
         result: Json = json.load(response)
         if response.status >= 300:
             raise RuntimeError(f"{method} {path}: {result['message']}")

@@ -40,6 +40,14 @@ pub(crate) fn kubernetes() -> Result<PathBuf> {
         .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")
 }
 
+/// Returns the directory with the kubelet for that control plane.
+///
+/// # Errors
+/// When it is not available.
+pub(crate) fn kubelet() -> Result<PathBuf> {
+    programs("kubelet", &["kubernetes-node=1.34"])
+}
+
 /// Returns the directory with SeaweedFS.
 ///
 /// # Errors

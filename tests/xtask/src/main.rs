@@ -21,6 +21,7 @@ mod copies;
 mod crates;
 mod develop;
 mod dist;
+mod failures;
 mod features;
 mod files;
 mod fuzz;
@@ -114,6 +115,8 @@ usage: cargo xtask TASK
                     as root, run the conformance tests of the Gateway API on two hosts
   kubernetes [--seed N] [--pods N] [--steer FILE]
                     as root, run the mirror and the library against a real Kubernetes, and compare with its scheduler
+  failures [--only NAME]...
+                    as root, record failures of pods and nodes on real kubelets, for the tests of `steer why`
   vm [--short] [--steer FILE] [--runtime-tests FILE]
                     run clusters with and without root, and the tests of the process runtime, on Debian's own kernel in an
                     emulated machine, and load the router's rules on Linux 5.10. --short runs only the cluster without root
@@ -158,6 +161,7 @@ fn main() -> ExitCode {
         ["copies", options @ ..] => copies::copies(options),
         ["gateway", options @ ..] => gateway::gateway(options),
         ["kubernetes", options @ ..] => kubernetes::kubernetes(options),
+        ["failures", options @ ..] => failures::failures(options),
         ["vm", options @ ..] => vm::vm(options),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
