@@ -14,7 +14,7 @@ RESOURCES = {
     "/apis/discovery.k8s.io/v1": ("endpointslices",),
 }
 # As many as a diagnosis reads.
-LOG_LINES = 60
+LOG_LINES = 200
 
 
 def items(plane: ControlPlane, path: str) -> list[Json]:

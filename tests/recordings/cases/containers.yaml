@@ -113,7 +113,7 @@ kind: Namespace
 metadata:
   name: memory-in-thousandths
   annotations:
-    reason: MemoryUnit
+    reason: MemoryLimitTooLow
     cause: 128m
     remedy: 128Mi
 ---

@@ -62,7 +62,7 @@ kind: Namespace
 metadata:
   name: full-volume
   annotations:
-    reason: VolumeFull
+    reason: Crashed
     cause: data, 1Mi
 ---
 apiVersion: v1
@@ -82,8 +82,8 @@ kind: Namespace
 metadata:
   name: read-only-root
   annotations:
-    reason: ReadOnlyRoot
-    cause: /var/run/x
+    reason: Crashed
+    cause: /var/run/x, readOnlyRootFilesystem
 ---
 apiVersion: v1
 kind: Pod

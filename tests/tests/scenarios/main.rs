@@ -28,6 +28,7 @@ mod plugins;
 mod previews;
 mod priorities;
 mod probes;
+mod recordings;
 mod replication;
 mod resize;
 mod retention;
