@@ -26,6 +26,9 @@ mod kinds;
 mod near;
 mod reader;
 mod scene;
+mod survey;
+mod tracker;
+mod traffic;
 mod view;
 
 pub use checks::{server_not_live, server_trouble};
@@ -35,3 +38,6 @@ pub use examine::examine;
 pub use finding::{Diagnosis, Finding, ObjectRef, Severity};
 pub use reader::{Collection, Log, Reader, Usage};
 pub use scene::Subject;
+pub use survey::Survey;
+pub use tracker::{Changes, FindingId, Tracker};
+pub use traffic::{RouteTraffic, Traffic};
