@@ -29,6 +29,7 @@ mod passwords;
 mod pool;
 mod proxy_protocol;
 mod rate_limits;
+mod recent;
 mod record;
 mod request;
 mod sender;

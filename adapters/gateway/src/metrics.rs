@@ -10,6 +10,8 @@ use steersman_domain::ports::{Family, Meter, Page, Value};
 
 const REQUESTS: Family<'_> =
     Family::counter("steersman_gateway_requests", "Requests of a route, by the class of their status.");
+const RECENT: Family<'_> =
+    Family::gauge("steersman_gateway_recent_requests", "Requests of a route in the last two to three minutes.");
 const IN_FLIGHT: Family<'_> =
     Family::gauge("steersman_gateway_requests_in_flight", "Requests of a route that have not ended.");
 const DURATION: Family<'_> =
@@ -29,9 +31,11 @@ impl Gateway {
     }
 
     /// Returns the traffic of those routes since the last call, which was `window` and some `samples` ago.
+    /// That time also ages the recent requests of all routes.
     pub fn take_reports(&self, window: Duration, samples: u32) -> Vec<MetricReport> {
         let mut reports = Vec::new();
         for route in self.table.read().routes().values() {
+            route.data.counters.marks.lock().advance(window, route.data.counters.totals());
             let [requests, in_flight] =
                 route.data.counters.unreported.each_ref().map(|sum| sum.swap(0, Relaxed) as f64);
             let Source { kind, namespace, name } = &route.entry.source;
@@ -62,9 +66,19 @@ impl Meter for Gateway {
             .collect();
         page.family(&REQUESTS, &mut |series| {
             for ([kind, namespace, name], counters) in &used {
-                let counts = CLASSES.into_iter().zip(counters.by_class.iter().map(|count| count.load(Relaxed)));
+                let counts = CLASSES.into_iter().zip(counters.totals());
                 for (class, count) in counts.filter(|(_, count)| *count > 0) {
                     series.put(&[*kind, *namespace, *name, ("code", class)], Value::Count(count));
+                }
+            }
+        });
+        page.family(&RECENT, &mut |series| {
+            // The requests without a route have no marks.
+            for ([kind, namespace, name], counters) in used.iter().filter(|([(_, kind), ..], _)| !kind.is_empty()) {
+                let totals = counters.totals();
+                let recent = counters.marks.lock().recent(totals);
+                for class in (0..CLASSES.len()).filter(|class| totals[*class] > 0) {
+                    series.put(&[*kind, *namespace, *name, ("code", CLASSES[class])], Value::Count(recent[class]));
                 }
             }
         });

@@ -1,7 +1,9 @@
 //! The record of a request, for the metrics, the autoscalers and the access log.
 
 use crate::rate_limits::InFlight;
+use crate::recent::{Counts, Marks};
 use http::Request;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,6 +25,13 @@ pub(crate) struct Counters {
     pub(crate) duration: Histogram,
     /// The requests since the last report, and the sum of the samples of those in flight.
     pub(crate) unreported: [AtomicU64; 2],
+    pub(crate) marks: Mutex<Marks>,
+}
+
+impl Counters {
+    pub(crate) fn totals(&self) -> Counts {
+        self.by_class.each_ref().map(|count| count.load(Relaxed))
+    }
 }
 
 impl Default for Counters {
@@ -34,6 +43,7 @@ impl Default for Counters {
             by_class: Default::default(),
             duration,
             unreported: Default::default(),
+            marks: Mutex::default(),
         }
     }
 }
