@@ -1,8 +1,9 @@
 //! The HTTP API: mounting it in a host program, its users, and a client for remote clusters.
 
 pub use steersman_http::{
-    AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, HttpApi, InvalidAuthentication,
-    InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
+    AlertLabel, AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, FindingsSettings,
+    FindingsWebhook, HttpApi, InvalidAuthentication, InvalidFindingsSetting, InvalidToken, JoinToken, RemoteClient,
+    RemoteConfig, TokenTable, User, pki,
 };
 
 // These names stay reachable for programs written for earlier versions.

@@ -13,6 +13,7 @@ use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
 use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
+use crate::findings::{FindingsSettings, Monitor};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -32,9 +33,9 @@ use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::{Identity, User};
 use steersman_apiserver::status::Failure;
-use steersman_domain::Str;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
+use steersman_domain::{Str, Time};
 use steersman_driver::api::Api;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
@@ -123,6 +124,7 @@ pub(crate) struct Shared {
     webhooks: Webhooks,
     aggregator: Aggregator,
     node_metrics: NodeMetrics,
+    findings: Monitor,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
     local_nodes: OnceLock<Vec<Str>>,
@@ -157,6 +159,7 @@ impl Shared {
             webhooks: Webhooks::default(),
             aggregator: Aggregator::default(),
             node_metrics: NodeMetrics::default(),
+            findings: Monitor::new(FindingsSettings::default()),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
             local_nodes: OnceLock::new(),
@@ -278,6 +281,10 @@ impl ApiService {
         &self.0.webhooks
     }
 
+    pub(crate) fn findings(&self) -> &Monitor {
+        &self.0.findings
+    }
+
     pub(crate) fn node_metrics(&self) -> &NodeMetrics {
         &self.0.node_metrics
     }
@@ -313,6 +320,12 @@ impl ApiService {
 
     pub(crate) fn mirrored(&self) -> Option<&Mirrored> {
         self.0.mirrored.get()
+    }
+
+    /// Returns the time of the last contact, if this is a mirror that has lost its source.
+    pub(crate) fn source_lost_since(&self) -> Option<Time> {
+        let coverage = self.mirrored()?.coverage.borrow();
+        coverage.lost.is_some().then_some(coverage.seen)
     }
 
     /// Sets the receiver of the requests about the repository for backups. Later calls have no effect.

@@ -26,7 +26,7 @@ pub(super) fn build_service(builder: ApiServiceBuilder, options: &ClusterBuilder
     if let Some(requests) = options.max_requests {
         builder = builder.max_requests(requests);
     }
-    let service = builder.supervisor(core.supervisor.clone()).build();
+    let service = builder.findings((*options.findings).clone()).supervisor(core.supervisor.clone()).build();
     if let Some(signer) = core.api.token_signer() {
         core.api_access.set_signer(signer.clone());
     }

@@ -25,7 +25,7 @@ use steersman_domain::Str;
 use steersman_domain::ports::Store;
 #[cfg(feature = "raft")]
 use steersman_http::JoinToken;
-use steersman_http::{AuditLog, TokenTable};
+use steersman_http::{AuditLog, FindingsSettings, TokenTable};
 use steersman_runtime::{DeviceSetting, ImageSettings};
 
 /// Configures and starts a [`Cluster`](super::Cluster).
@@ -90,6 +90,7 @@ pub struct ClusterBuilder {
     pub(super) functions_on: Option<tokio::runtime::Handle>,
     pub(super) tokens: TokenTable,
     pub(super) audit_log: Option<Arc<AuditLog>>,
+    pub(super) findings: Box<FindingsSettings>,
     pub(super) max_requests: Option<usize>,
     pub(super) acme: Option<crate::AcmeSettings>,
     pub(crate) api_server: ApiServerSettings,
@@ -152,6 +153,7 @@ impl ClusterBuilder {
             functions_on: None,
             tokens: TokenTable::default(),
             audit_log: None,
+            findings: Box::default(),
             max_requests: None,
             acme: None,
             api_server: ApiServerSettings::default(),
@@ -271,6 +273,21 @@ impl ClusterBuilder {
     #[must_use]
     pub fn audit_log(mut self, log: AuditLog) -> Self {
         self.audit_log = Some(Arc::new(log));
+        self
+    }
+
+    /// Sets the interval of the diagnosis for `/metrics`, and the webhooks that get its findings as alerts. All servers of
+    /// a cluster need the same.
+    ///
+    /// ```
+    /// let mut findings = steersman::http::FindingsSettings::default();
+    /// findings.webhooks.push("http://127.0.0.1:9093/api/v2/alerts".parse()?);
+    /// let builder = steersman::Cluster::builder().findings(findings);
+    /// # Ok::<(), steersman::http::InvalidFindingsSetting>(())
+    /// ```
+    #[must_use]
+    pub fn findings(mut self, settings: FindingsSettings) -> Self {
+        *self.findings = settings;
         self
     }
 

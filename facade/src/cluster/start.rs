@@ -185,6 +185,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     cluster.loops.extend(volumes.map(|restore| spawn(core.supervisor.once("restore", Box::pin(restore.run())))));
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
+    send_findings(&mut cluster, &core, &options);
     start_repository(&mut cluster, &core, &options, restores)?;
     start_backups(cluster, &core, &options, &server)
 }
@@ -208,6 +209,16 @@ async fn bind_api(address: Option<SocketAddr>, is_routed: bool) -> Result<Option
 /// Starts to publish the addresses of the servers.
 fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiService) -> JoinHandle<()> {
     tokio::spawn(core.supervised("endpoints", move |core| access.clone().run(core, service.clone())))
+}
+
+/// Starts to send findings to the webhooks, if there are any.
+fn send_findings(cluster: &mut Cluster, core: &Arc<Core>, options: &ClusterBuilder) {
+    if !options.findings.webhooks.is_empty() {
+        let service = cluster.service.clone();
+        cluster
+            .loops
+            .push(spawn(core.supervised("findings", move |core| service.send_findings(core.consensus.clone()))));
+    }
 }
 
 /// Reports the state of the servers in the log and in `/readyz`.

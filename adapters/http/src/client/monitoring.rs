@@ -1,13 +1,26 @@
-//! The agent's side of its pages for monitoring.
+//! Requests for monitoring: of an agent for its pages, and of a server for the counts of another one.
 
 use super::{RemoteClient, connection};
 use crate::handlers::node_proxy::{Access, AccessRequest};
+use crate::node::request_counts::RequestCounts;
+use crate::wire::body::Body;
 use http::Method;
 use serde_json::json;
+use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::{Key, Kind};
 
+/// The wait for the counts of a server, without which a diagnosis goes on.
+const COUNTS_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl RemoteClient {
+    /// Returns the recent requests of the gateways that report to this server, or `None` if it does not tell.
+    pub(crate) async fn request_counts(&self) -> Option<RequestCounts> {
+        let request = self.request(Method::GET, "/apis/steersman.io/v1/traffic?local=true", Body::empty()).ok()?;
+        let (code, body) = self.round_trip(request, COUNTS_TIMEOUT).await.ok()?;
+        if code.is_success() { serde_json::from_slice(&body).ok() } else { None }
+    }
+
     /// Asks a server whether a client may read a page of this node.
     pub(crate) async fn node_access(&self, node: &str, request: &AccessRequest) -> Result<Access, ApiError> {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/access");

@@ -1,7 +1,7 @@
 //! `/apis/steersman.io/v1/diagnosis`: what is wrong in the cluster, or in each `namespace`, now or `at` a revision. It
 //! reads only what the user may read.
 
-use crate::service::{Call, Mirrored};
+use crate::service::{ApiService, Call, Mirrored};
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -35,6 +35,11 @@ struct Permitted {
 /// Returns the reader of a host program, with history and logs.
 pub fn reader(server: ApiServer) -> Arc<dyn Reader + Send> {
     Arc::new(Permitted { server, user: None, at: None, mirror: None })
+}
+
+/// Returns a reader of all that a server or a mirror has.
+pub(crate) fn reader_of(service: &ApiService) -> impl Reader + use<> {
+    Permitted { server: service.server().clone(), user: None, at: None, mirror: service.mirrored().cloned() }
 }
 
 impl Permitted {

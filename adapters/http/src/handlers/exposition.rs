@@ -43,12 +43,21 @@ impl TextFormat {
     }
 }
 
+/// The costly parts of a response, which a scrape can leave out.
+struct Parts {
+    has_pods: bool,
+    has_findings: bool,
+}
+
 impl Call<'_> {
-    /// Responds to a scrape. `pods=false` in the query omits the series of pods.
+    /// Responds to a scrape. `pods=false` in the query omits the series of pods, and `findings=false` the diagnosis.
     pub(crate) async fn exposition(&self) -> Result<Response<Body>, Failure> {
-        let with_pods = self.query.optional_flag("pods")?.unwrap_or(true);
+        let parts = Parts {
+            has_pods: self.query.optional_flag("pods")?.unwrap_or(true),
+            has_findings: self.query.optional_flag("findings")?.unwrap_or(true),
+        };
         let format = TextFormat::negotiate(self.headers);
-        Ok(bytes_response(StatusCode::OK, format.content_type(), self.service.render_metrics(format, with_pods).await?))
+        Ok(bytes_response(StatusCode::OK, format.content_type(), self.service.render_metrics(format, parts).await?))
     }
 }
 
@@ -64,13 +73,17 @@ impl ApiService {
     /// # Errors
     /// If nodes or pods cannot be listed.
     pub async fn metrics_text(&self) -> Result<String, ApiError> {
-        self.render_metrics(TextFormat::Plain, true).await
+        self.render_metrics(TextFormat::Plain, Parts { has_pods: true, has_findings: true }).await
     }
 
-    async fn render_metrics(&self, format: TextFormat, with_pods: bool) -> Result<String, ApiError> {
-        let state = self.api().state_metrics(with_pods).await?;
+    async fn render_metrics(&self, format: TextFormat, parts: Parts) -> Result<String, ApiError> {
+        let state = self.api().state_metrics(parts.has_pods).await?;
         let standbys = self.api().standby_metrics().await?;
-        let snapshot = self.metrics_snapshot();
+        let mut snapshot = self.metrics_snapshot();
+        if parts.has_findings {
+            self.refresh_findings().await;
+            self.findings().read(&mut snapshot);
+        }
         // Runs on a blocking thread: encoding tens of thousands of pods takes tens of milliseconds.
         let output = tokio::task::spawn_blocking(move || {
             encode_meters(format, [Box::new(snapshot) as Box<dyn Meter>, Box::new(state), standbys])

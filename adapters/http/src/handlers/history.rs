@@ -51,6 +51,9 @@ impl Call<'_> {
         if let Some(revision) = self.revision_param("at").await? {
             response["at"] = point_json(self.api().point(revision).await?);
         }
+        if let Some(time) = self.service.source_lost_since() {
+            response["sourceLostSince"] = json!(time);
+        }
         Ok(self.json(StatusCode::OK, &response))
     }
 

@@ -32,5 +32,6 @@ pub(crate) mod review;
 pub(crate) mod subresource;
 mod token;
 mod trace;
+mod traffic;
 pub(crate) mod watch;
 pub(crate) mod write;

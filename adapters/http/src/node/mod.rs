@@ -3,6 +3,7 @@
 pub(crate) mod links;
 pub(crate) mod log_relay;
 pub(crate) mod node_metrics;
+pub(crate) mod request_counts;
 pub(crate) mod stream_link;
 pub(crate) mod stream_relay;
 pub(crate) mod trials;

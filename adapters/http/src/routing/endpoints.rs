@@ -253,6 +253,13 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, _| Box::pin(call.trace()),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/traffic"],
+        methods: READ,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "traffic", ""],
+        handler: |call, _, _| Box::pin(call.traffic()),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/trials"],
         methods: POST,
         access: Access::HANDLER,

@@ -3,6 +3,7 @@
 use super::{ApiService, Mirrored, ServiceConfig, Shared, api_server};
 use crate::audit::AuditLog;
 use crate::auth::settings::Authentication;
+use crate::findings::{FindingsSettings, Monitor};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use std::sync::{Arc, OnceLock};
@@ -68,6 +69,13 @@ impl ApiServiceBuilder {
     #[doc(hidden)]
     pub fn supervisor(mut self, supervisor: Supervisor) -> Self {
         self.shared.supervisor = Some(supervisor);
+        self
+    }
+
+    /// Sets how findings are reported. Webhooks also need [`ApiService::send_findings`].
+    #[doc(hidden)]
+    pub fn findings(mut self, settings: FindingsSettings) -> Self {
+        self.shared.findings = Monitor::new(settings);
         self
     }
 

@@ -57,7 +57,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 ];
 
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
-const OPTIONS: [(&str, &str); 10] = [
+const OPTIONS: [(&str, &str); 11] = [
     ("Compose", "profile env-file no-compose watch"),
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
@@ -67,6 +67,7 @@ const OPTIONS: [(&str, &str); 10] = [
     ("Storage", "store encryption history event continue backup restore"),
     ("Sign-in", "token-auth authentication oidc service-account"),
     ("Admission and audit", "admission allowed-unsafe no-host audit max-requests"),
+    ("Findings", "findings"),
     ("Failures of nodes", "node-restarts node-monitor default-not-ready default-unreachable"),
 ];
 

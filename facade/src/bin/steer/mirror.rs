@@ -2,8 +2,10 @@
 
 use crate::config::DashboardAddress;
 use crate::dashboard;
+use crate::server::findings_flags::FindingsFlags;
 use crate::server::settings::size;
 use crate::server::stop::{self, StopSignals};
+use crate::server::token_file;
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
@@ -44,6 +46,14 @@ pub(crate) struct Mirror {
     /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port
     #[arg(long, value_name = "ADDR|off")]
     dashboard: Option<DashboardAddress>,
+    /// Address of the mirror's API and its /metrics, as IP:PORT. Default: a free port of 127.0.0.1
+    #[arg(long, value_name = "ADDR", value_parser = crate::config::listen_address)]
+    listen: Option<SocketAddr>,
+    /// File with static bearer tokens for that address, as for `steer up`
+    #[arg(long, value_name = "FILE")]
+    token_auth_file: Option<PathBuf>,
+    #[command(flatten)]
+    findings: FindingsFlags,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -149,7 +159,9 @@ impl Mirror {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         // With any port but 0, the dashboard prefers its usual one.
         let listener = dashboard::bind(self.dashboard, SocketAddr::new(listen.ip(), 1)).await?;
-        let builder = Cluster::builder().store(store).listen(listen);
+        let builder = Cluster::builder().store(store).listen(self.listen.unwrap_or(listen));
+        let tokens = self.token_auth_file.as_deref().map(token_file::read).transpose()?.unwrap_or_default();
+        let builder = builder.tokens(tokens).findings(self.findings.settings()?);
         let builder = builder.retention(Retention { time: self.history_retention, revisions: u64::MAX });
         let cluster =
             builder.mirror(Mirrored { source: ForeignClient(source), coverage }, self.history_size).start().await?;

@@ -9,6 +9,7 @@ mod data_removal;
 mod device_flags;
 pub(crate) mod down;
 mod eviction_flags;
+pub(crate) mod findings_flags;
 pub(crate) mod host_check;
 pub(crate) mod image_flags;
 mod log_file;

@@ -3,6 +3,7 @@
 use crate::config::{DashboardAddress, REBALANCE_AFTER};
 use crate::server::acme_flags::AcmeFlags;
 use crate::server::authentication_flags::AuthenticationFlags;
+use crate::server::findings_flags::FindingsFlags;
 use crate::server::repository_flags::RepositoryFlags;
 use crate::server::{admission_file, token_file};
 use clap::Args;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use steersman::domain::Quantity;
 use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
-use steersman::http::{AuditOptions, InvalidToken, JoinToken};
+use steersman::http::{AuditOptions, FindingsSettings, InvalidToken, JoinToken};
 use steersman::{
     Autoscaling, BackupRepository, BackupRetention, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics,
     Rebalancing, Retention, Settings, Storage, TlsSan,
@@ -109,6 +110,8 @@ pub(crate) struct Serve {
     continue_token_lifetime: u64,
     #[command(flatten)]
     acme: AcmeFlags,
+    #[command(flatten)]
+    findings: FindingsFlags,
     /// Move pods to balance the load of the nodes, a few at a time and within disruption budgets
     #[arg(long)]
     rebalance: bool,
@@ -254,6 +257,7 @@ pub(crate) struct ServeOptions {
     admission: Option<PathBuf>,
     host_loopback: bool,
     acme: AcmeFlags,
+    findings: FindingsSettings,
     /// The audit log; `None` disables it.
     pub(crate) audit: Option<AuditOptions>,
     /// Maximum requests that run at once.
@@ -317,6 +321,7 @@ impl ServeOptions {
             .functions(functions)
             .pod_security(admission_file::read(self.admission.as_deref())?)
             .authentication(self.authentication.settings()?)
+            .findings(self.findings.clone())
             .host_loopback(self.host_loopback)
             .max_requests(self.max_requests.into())
             .continue_token_lifetime(self.continue_token_lifetime)
@@ -432,6 +437,7 @@ impl Serve {
             admission,
             host_loopback: !self.no_host_loopback,
             acme: self.acme,
+            findings: self.findings.settings()?,
             audit,
             max_requests: self.max_requests_inflight,
             continue_token_lifetime: Duration::from_secs(self.continue_token_lifetime),

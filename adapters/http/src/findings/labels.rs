@@ -1,0 +1,26 @@
+//! What metrics and alerts have in common.
+
+use steersman_diagnosis::{Finding, Severity};
+
+/// The findings that get a series and an alert of their own. Errors come first.
+pub(super) const MAX_FINDINGS: usize = 1000;
+
+/// The labels that tell findings apart, in metrics and in alerts.
+pub(super) const LABELS: [&str; 6] = ["severity", "reason", "group", "kind", "namespace", "name"];
+
+pub(super) fn severity_label(severity: Severity) -> &'static str {
+    if severity == Severity::Error { "error" } else { "warning" }
+}
+
+pub(super) fn labels(finding: &Finding) -> Vec<(&str, &str)> {
+    let object = &finding.object;
+    let values: [&str; 6] = [
+        severity_label(finding.severity),
+        &finding.reason,
+        &object.group,
+        &object.kind,
+        &object.namespace,
+        &object.name,
+    ];
+    LABELS.into_iter().zip(values).collect()
+}

@@ -1,0 +1,20 @@
+//! The findings of a server or a mirror, as metrics and as alerts.
+//!
+//! ```text
+//! scrape ──┐                                   ┌─► metrics
+//!          ├─► refresh: a diagnosis, if due ───┤
+//! sender ──┘                                   └─► outbox ─► webhook
+//! ```
+//!
+//! Only a scrape or the sender of a webhook starts a diagnosis, so a server with neither does no work here.
+
+mod labels;
+mod metrics;
+mod monitor;
+mod outbox;
+mod refresh;
+mod sender;
+mod settings;
+
+pub(crate) use monitor::Monitor;
+pub use settings::{AlertLabel, FindingsSettings, FindingsWebhook, InvalidFindingsSetting};
