@@ -309,6 +309,12 @@ impl Running {
         self.stdout.text()
     }
 
+    /// Returns its standard error so far.
+    #[must_use]
+    pub fn stderr(&self) -> String {
+        self.stderr.text()
+    }
+
     /// Waits until its standard output contains `words`.
     ///
     /// # Panics

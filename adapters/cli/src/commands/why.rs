@@ -2,9 +2,12 @@
 
 mod connection;
 mod details;
+mod outage;
 mod route;
 mod servers;
+mod traffic;
 mod verdict;
+mod watch;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
 use crate::commands::logs;
@@ -42,6 +45,9 @@ pub struct Why {
     /// Exit with 1 if the object has an error. Without an object, that is the default
     #[arg(long)]
     exit_code: bool,
+    /// Keep running, and print each finding when it is new and when it is resolved
+    #[arg(short, long, conflicts_with_all = ["at", "files", "to", "scores", "exit_code"])]
+    watch: bool,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     output: Option<String>,
@@ -59,6 +65,9 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
     if !args.files.is_empty() {
         return args.of_dump().await;
     }
+    if args.watch {
+        return Box::pin(watch::run(&args)).await;
+    }
     let flags = &args.target.client;
     let mirror = Api::mirror(flags).await;
     let is_wide = args.what.is_empty() && !args.connection.is_set();
@@ -67,47 +76,21 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
         return args.of_mirror(mirror).await;
     }
     let api = if args.at.is_some() { Api::with_history(flags).await? } else { Api::new(flags)? };
-    if let [url] = &args.what[..]
-        && url.contains("://")
-    {
+    if let Some(url) = args.url() {
         ensure!(
             args.at.is_none() && !args.connection.is_set() && !args.scores,
             "a URL takes neither --at, --to nor --scores"
         );
-        return route::explain_url(&api, url, args.output.is_some()).await;
+        return args.exit_status(&route::explain_url(&api, url, args.output.is_some()).await?);
+    }
+    if let Some(mirror) = &mirror
+        && args.at.is_none()
+        && outage::is_away(&api).await
+    {
+        return args.of_cluster(mirror, &outage::last_state(mirror).await?).await;
     }
     let reader = ApiReader::at(&api, mirror.as_ref().unwrap_or(&api), args.at.as_ref()).await?;
-    if !args.what.is_empty() {
-        return args.of_object(&api, &reader).await;
-    }
-    ensure!(!args.connection.is_set(), "a connection starts at a pod: write `steer why pod/NAME --to …`");
-    let mut namespace = args.target.namespace.clone();
-    match api.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await {
-        Err(error) if has_status(&error, 403) && namespace.is_none() => {
-            out::eprintln(format!("note: you may not list all pods, so this is the namespace {} only", api.namespace));
-            namespace = Some(api.namespace.clone());
-        }
-        Err(error) if !has_status(&error, 403) => {
-            // A server that returns no objects may still tell why.
-            let mut diagnosis = Diagnosis::default();
-            diagnosis.findings = servers::findings(&api).await;
-            if diagnosis.findings.is_empty() {
-                return Err(error);
-            }
-            out::eprintln(format!("note: no object was examined: {error:#}"));
-            return args.report(&diagnosis, "");
-        }
-        _ => {}
-    }
-    if let Some(name) = &namespace {
-        let found = api.json(ApiRequest::get(format!("/api/v1/namespaces/{name}")).at(&reader.revision)).await;
-        found.err().filter(|error| has_status(error, 404)).map_or(Ok(()), Err)?;
-    }
-    let mut diagnosis = examine(&reader, &scope(namespace.as_deref()), reader.now).await;
-    if namespace.is_none() && args.at.is_none() {
-        diagnosis.findings.splice(0..0, servers::findings(&api).await);
-    }
-    args.report(&diagnosis, "")
+    args.of_cluster(&api, &reader).await
 }
 
 fn scope(namespace: Option<&str>) -> Subject {
@@ -115,20 +98,82 @@ fn scope(namespace: Option<&str>) -> Subject {
 }
 
 impl Why {
+    fn url(&self) -> Option<&str> {
+        match &self.what[..] {
+            [url] if url.contains("://") => Some(url),
+            _ => None,
+        }
+    }
+
     fn report(&self, diagnosis: &Diagnosis, details: &str) -> anyhow::Result<()> {
         let is_named = !self.what.is_empty();
         match () {
             () if self.output.is_some() => out::println(serde_json::to_string_pretty(diagnosis)?)?,
             () if diagnosis.findings.is_empty() => {
-                out::print_escaped(&format!("No problems found.\n{diagnosis}{details}"))?
+                out::print_escaped(&format!("{}\n{diagnosis}{details}", verdict::without_findings(diagnosis)))?;
+                // The past has no logs, also for a named object.
+                if !is_named && self.at.is_none() {
+                    out::eprintln("note: the logs of Ready pods are read only for a named object: steer why TYPE/NAME");
+                }
             }
             () if is_named => out::print_escaped(&format!("{diagnosis:#}{details}"))?,
             () => out::print_escaped(&diagnosis.to_string())?,
         }
-        match diagnosis.has_errors() && (self.exit_code || !is_named) {
+        self.exit_status(diagnosis)
+    }
+
+    fn exit_status(&self, diagnosis: &Diagnosis) -> anyhow::Result<()> {
+        match diagnosis.has_errors() && (self.exit_code || self.what.is_empty()) {
             true => Err(AlreadyPrinted(diagnosis.findings.len()).into()),
             false => Ok(()),
         }
+    }
+
+    /// Returns the namespace of the flags if it exists. Without one, returns as much as the user may list.
+    async fn readable_scope(&self, api: &Api, revision: &str) -> anyhow::Result<Subject> {
+        let mut namespace = self.target.namespace.clone();
+        match api.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await {
+            Err(error) if !has_status(&error, 403) => return Err(error),
+            Err(_) if namespace.is_none() => {
+                out::eprintln(format!(
+                    "note: you may not list all pods, so this is the namespace {} only",
+                    api.namespace
+                ));
+                namespace = Some(api.namespace.clone());
+            }
+            _ => {}
+        }
+        if let Some(name) = &namespace {
+            let found = api.json(ApiRequest::get(format!("/api/v1/namespaces/{name}")).at(revision)).await;
+            found.err().filter(|error| has_status(error, 404)).map_or(Ok(()), Err)?;
+        }
+        Ok(scope(namespace.as_deref()))
+    }
+
+    async fn of_cluster(&self, api: &Api, reader: &ApiReader<'_>) -> anyhow::Result<()> {
+        if !self.what.is_empty() {
+            return self.of_object(api, reader).await;
+        }
+        ensure!(!self.connection.is_set(), "a connection starts at a pod: write `steer why pod/NAME --to …`");
+        let subject = match self.readable_scope(api, &reader.revision).await {
+            Ok(subject) => subject,
+            Err(error) if has_status(&error, 404) => return Err(error),
+            Err(error) => {
+                // A server that returns no objects may still tell why.
+                let mut diagnosis = Diagnosis::default();
+                diagnosis.findings = servers::findings(api).await;
+                if diagnosis.findings.is_empty() {
+                    return Err(error);
+                }
+                out::eprintln(format!("note: no object was examined: {error:#}"));
+                return self.report(&diagnosis, "");
+            }
+        };
+        let mut diagnosis = examine(reader, &subject, reader.now).await;
+        if subject == Subject::Cluster && self.at.is_none() {
+            diagnosis.findings.splice(0..0, servers::findings(api).await);
+        }
+        self.report(&diagnosis, "")
     }
 
     /// A mirror has all objects in memory, which saves the lists.
@@ -147,7 +192,9 @@ impl Why {
             None if self.what.is_empty() => scope(namespace),
             None => anyhow::bail!("name the object as TYPE/NAME"),
         };
-        self.report(&examine(&dump, &subject, dump.time).await, "")
+        let mut diagnosis = examine(&dump, &subject, dump.time).await;
+        traffic::unrecorded(&dump, &subject).await.add_to(&mut diagnosis);
+        self.report(&diagnosis, "")
     }
 
     async fn of_object(&self, api: &Api, reader: &ApiReader<'_>) -> anyhow::Result<()> {
@@ -168,7 +215,8 @@ impl Why {
             object => object?,
         };
         let subject = reader.subject(&resource, &object).await.context("the server's response is malformed")?;
-        let diagnosis = examine(reader, &subject, reader.now).await;
+        let mut diagnosis = examine(reader, &subject, reader.now).await;
+        traffic::read(api, reader, &subject).await.add_to(&mut diagnosis);
         let details = match pod {
             _ if self.output.is_some() => String::new(),
             Some(_) => details::explain_pod(api, &object, self.scores, point).await,

@@ -8,7 +8,7 @@ use crate::client::{Api, ApiRequest};
 use crate::out;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_diagnosis::{Collection, Diagnosis, Subject, examine};
+use steersman_diagnosis::{Collection, Diagnosis, FindingId, Subject, examine};
 use steersman_domain::Key;
 use tokio::time::Instant;
 
@@ -24,7 +24,7 @@ const MAX_WORKLOADS: usize = 5;
 /// Words each finding of some workloads once.
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    reported: BTreeSet<String>,
+    reported: BTreeSet<FindingId>,
     /// The position of the workload with which the next diagnosis begins.
     turn: usize,
     /// The earliest time of the next diagnosis.
@@ -55,7 +55,7 @@ impl Reporter {
             self.turn += 1;
             with_errors += usize::from(diagnosis.has_errors());
             for finding in diagnosis.findings {
-                if self.reported.insert(format!("{:?} {:?} {}", finding.severity, finding.object, finding.reason)) {
+                if self.reported.insert(FindingId::from(&finding)) {
                     text.extend(finding.to_string().lines().map(|line| format!("{}\n", out::escaped(line))));
                 }
             }

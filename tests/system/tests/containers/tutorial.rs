@@ -155,7 +155,9 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
                 open_in_a_browser(url, "Welcome to nginx!");
                 has_opened_the_page = true;
                 shell.run_until("curl -sk https://shop.localhost:10443", "shop-api-");
-                has(&shell.run("steer why http://hello.localhost"), &format!("nothing listens on port 80: use {url}"));
+                let refused = shell.run("steer why http://hello.localhost; echo code $?");
+                has(&refused, &format!("http://hello.localhost: fails: nothing listens on port 80: use {url}"));
+                has(&refused, "code 1");
             }
         }
         assert!(has_opened_the_page);

@@ -31,6 +31,7 @@ fn running(purpose: &str) -> (Kubectl, Kubectl) {
 fn why_begins_with_the_cause_the_change_and_a_remedy() {
     let (k, steer) = running("why-crash");
     assert_eq!(steer.ok(&["why"]), "No problems found.\n");
+    has(&steer.run(&["why"]).stderr, "the logs of Ready pods are read only for a named object");
     let creation = steer.ok(&["diff", "--at", "1", "deployments"]);
     assert!(creation.contains("kubectl") && !creation.contains("controllers"), "{creation}");
     apply(&k, &web("fast"));

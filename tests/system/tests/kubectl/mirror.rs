@@ -1,5 +1,6 @@
 //! `steer mirror` of a Steersman cluster and of a dump. `cargo xtask kubernetes` has the same for Kubernetes.
 
+mod findings;
 mod renewal;
 
 use crate::{TIMEOUT, apply, has};
@@ -86,6 +87,9 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     let data = Some(up.data());
     up.stop(Signal::TERM);
     has(&user.sees("why", "Warning: this is the state of"), "fits on no node");
+    for line in ["why -n default", "why -n default pod/large"] {
+        has(&user.sees(line, "the last state in its mirror"), "Error pod/large: a pod fits on no node");
+    }
     drop(mirror);
     user.sees("mirror -n default", "the recording is of other namespaces");
     let (_mirror, _) = user.mirror("");
@@ -132,6 +136,7 @@ fn a_dump_is_served_with_its_logs() {
     let log = "logs for container main of pod default/web ====";
     let dump = user.1.path().join("dump.txt");
     std::fs::write(&dump, format!("{pod}\n==== START {log}\nlistening\n==== END {log}\n")).expect("written");
+    user.sees(&format!("why -f {}", dump.display()), "No problems found in what was checked.\nNot checked: ");
     let (_mirror, own) = user.mirror(&format!("-f {}", dump.display()));
     let copy = kubectl(&own);
     has(&copy.ok(&["get", "pods"]), "web");

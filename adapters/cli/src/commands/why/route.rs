@@ -1,8 +1,9 @@
 //! `steer why URL`, and the steps of the requests of an Ingress or a route.
 
+use super::traffic;
 use super::verdict::{NO_TRIALS, basis, untried_lines, without_failure};
 use crate::client::{Api, ApiRequest, has_status};
-use crate::diagnosis::Reporter;
+use crate::diagnosis::ApiReader;
 use crate::files::Document;
 use crate::out;
 use anyhow::ensure;
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use steersman_application::gateway::{Source, Step, Trace};
+use steersman_diagnosis::{Collection, Diagnosis, Subject, examine};
+use steersman_domain::Key;
 
 const PATH: &str = "/apis/steersman.io/v1/trace";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +23,7 @@ const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The causes that no trial of a URL shows.
 const NOT_CHECKED: &str =
-    "Not checked: the host name in DNS, the way from clients to the nodes, and what the pods respond\n";
+    "Not checked: the host name in DNS, the way from clients to the nodes, and the content of responses\n";
 
 /// The trace of a URL.
 #[derive(Deserialize)]
@@ -52,31 +55,51 @@ fn lines<'a>(steps: impl Iterator<Item = &'a Step>) -> String {
     steps.map(|step| line(step) + "\n").collect()
 }
 
-/// Prints the steps of a request, and fails if one does.
-pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::Result<()> {
+/// Returns the diagnosis of an Ingress or a route, with the gateway's errors.
+async fn diagnose(api: &Api, route: &Key) -> anyhow::Result<Diagnosis> {
+    let reader = ApiReader::at(api, api, None).await?;
+    let object = api.json(ApiRequest::get(reader.path(route).await?)).await?;
+    let subject = Subject::Object(Collection::of(route).decode(object)?);
+    let mut diagnosis = examine(&reader, &subject, reader.now).await;
+    traffic::read(api, &reader, &subject).await.add_to(&mut diagnosis);
+    Ok(diagnosis)
+}
+
+/// Prints the steps of a request, and fails if one does. Also prints the diagnosis of its route, and returns that.
+pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::Result<Diagnosis> {
     let response = api.json(ApiRequest::get(PATH).query("url", url)).await?;
     let UrlTrace { source, steps, untried } = serde_json::from_value(response)?;
     let untried = untried.unwrap_or_else(|| vec![format!("all ways: {NO_TRIALS}")]);
     let failure = steps.iter().map(|checked| &checked.step).find(|step| !step.works);
+    let mut diagnosis = Diagnosis::default();
+    if let Some(source) = source {
+        match diagnose(api, &source.key()).await {
+            Ok(of_route) => diagnosis = of_route,
+            Err(error) => diagnosis.unseen.push(format!("{source}: {error:#}")),
+        }
+    }
     if is_json {
-        let result = json!({"works": failure.is_none(), "steps": steps, "untried": untried});
+        let result = json!({"works": failure.is_none(), "steps": steps, "untried": untried,
+            "findings": diagnosis.findings, "unseen": diagnosis.unseen});
         out::println(serde_json::to_string_pretty(&result)?)?;
     } else {
         let mut text = match failure {
             Some(step) => format!("{url}: fails: {}\n", step.message),
+            None if !diagnosis.findings.is_empty() => {
+                format!("{url}: no obstacle found on its way, but its route has findings\n")
+            }
             None => format!("{url}: {}\n", without_failure(&untried)),
         };
         text.extend(steps.iter().map(|checked| format!("{} {}\n", line(&checked.step), basis(checked.tried))));
+        text += &format!("{diagnosis:#}");
         if failure.is_none() {
             text += &untried_lines(&untried);
             text += NOT_CHECKED;
         }
         out::print_escaped(&text)?;
-        let route: Vec<_> = source.iter().filter(|_| failure.is_some()).map(|source| source.key()).collect();
-        out::print(Reporter::default().news(api, &route).await)?;
     }
     ensure!(failure.is_none(), "the request can fail");
-    Ok(())
+    Ok(diagnosis)
 }
 
 /// Returns the steps of the requests of an object below a title; empty if the gateway does not serve it.

@@ -1,5 +1,7 @@
 //! The words by which `why` tells what it has tried from what it has only derived.
 
+use steersman_diagnosis::Diagnosis;
+
 /// The reason why nothing was tried, if the server has no trials.
 pub(super) const NO_TRIALS: &str = "the server cannot ask nodes: it is Kubernetes, or an earlier release of steer";
 
@@ -11,6 +13,11 @@ pub(super) fn basis(is_tried: bool) -> &'static str {
 /// Returns the verdict if no step has failed.
 pub(super) fn without_failure(untried: &[String]) -> &'static str {
     if untried.is_empty() { "works" } else { "no obstacle found, but not every way was tried" }
+}
+
+/// Returns the verdict of a diagnosis that has no findings.
+pub(super) fn without_findings(diagnosis: &Diagnosis) -> &'static str {
+    if diagnosis.unseen.is_empty() { "No problems found." } else { "No problems found in what was checked." }
 }
 
 /// Returns a line for each way that was not tried.

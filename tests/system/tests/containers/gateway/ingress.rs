@@ -9,6 +9,7 @@ use steersman_tests::manifests::Web;
 use steersman_tests::wait::until;
 
 /// Returns a Service whose endpoint responds with the head of each request. At `/auth` it needs the header `token`.
+/// At `/broken` it fails.
 fn echo_service(name: &'static str) -> [Value; 2] {
     let listener = TcpListener::bind("127.200.0.1:0").unwrap();
     let ports = json!([{"name": "http", "port": listener.local_addr().unwrap().port()}]);
@@ -17,7 +18,13 @@ fn echo_service(name: &'static str) -> [Value; 2] {
             let head: Vec<String> =
                 BufReader::new(&stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
             let head = head.join("\n");
-            let status = if head.starts_with("GET /auth") && !head.contains("token:") { 401 } else { 200 };
+            let status = if head.starts_with("GET /broken") {
+                500
+            } else if head.starts_with("GET /auth") && !head.contains("token:") {
+                401
+            } else {
+                200
+            };
             let _gone =
                 write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\nx-user: ann\r\n\r\n{name} got {head}\n");
         }
@@ -77,6 +84,37 @@ fn the_shop_is_served_by_https_and_explained() {
         k.ok(&["delete", "ingress", "shop"]);
         curl_until(&["http://127.0.0.1"], "connect to");
         TcpListener::bind("0.0.0.0:80").unwrap();
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn why_names_a_route_whose_requests_fail() {
+    on_a_host("gateway-errors", &[], |up| {
+        let k = up.kubectl();
+        apply(&k, &[echo_service("web"), echo_service("other")].concat());
+        apply(&k, &[ingress("shop", "shop.localhost/", "web", &[])]);
+        curl_until(&["http://shop.localhost"], "web got");
+        for _ in 0..3 {
+            has(&curl(&["http://shop.localhost/broken"]), "HTTP/1.1 500");
+        }
+        let cause = "requests of the last minutes got a status 5xx";
+        for subject in ["http://shop.localhost", "ingress/shop", "service/web"] {
+            let text = || why(up.kubeconfig(), subject).1;
+            until(TIMEOUT, subject, || text().contains(cause), text);
+        }
+        has(&why(up.kubeconfig(), "service/other").1, "No problems found");
+
+        let as_guest = ["get", "--raw", "/apis/steersman.io/v1/traffic?object=Service/default/web", "--as=guest"];
+        k.fails(&as_guest, &["Forbidden"]);
+        k.ok(&["create", "role", "services", "--verb=get", "--resource=services"]);
+        k.ok(&["create", "rolebinding", "services", "--role=services", "--user=guest"]);
+        assert!(!k.wait_for_output(TIMEOUT, &as_guest, &["you may not read all of its routes"]).contains("shop"));
+
+        k.ok(&["create", "deployment", "web", "--image=localhost/web", "--replicas=0"]);
+        k.ok(&["set", "selector", "service", "web", "app=web"]);
+        let text = || why(up.kubeconfig(), "deployment/web").1;
+        until(TIMEOUT, "the workload has the finding", || text().contains(cause), text);
     });
 }
 
