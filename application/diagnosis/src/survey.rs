@@ -4,14 +4,14 @@
 use crate::edit::Edit;
 use crate::examine::examine;
 use crate::finding::Diagnosis;
-use crate::reader::{Collection, Log, Reader};
+use crate::reader::{Collection, Log, Reader, Usage};
 use crate::scene::{Subject, Want};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use steersman_domain::{Key, Object, Time};
 
-/// The lists and logs that a diagnosis has asked for.
+/// The lists, logs and measurements that a diagnosis has asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     pub(crate) succeeded: BTreeSet<Want>,
@@ -70,10 +70,16 @@ impl Reader for NotingReader<'_> {
         self.reader.history(key).await
     }
 
-    async fn log(&self, log: &Log) -> String {
+    async fn log(&self, log: &Log) -> Option<String> {
         let text = self.reader.log(log).await;
-        self.note(Want::Log(log.clone()), !text.is_empty());
+        self.note(Want::Log(log.clone()), text.is_some());
         text
+    }
+
+    async fn usage(&self, pod: &Key) -> Option<Usage> {
+        let usage = self.reader.usage(pod).await;
+        self.note(Want::Usage(pod.clone()), usage.is_some());
+        usage
     }
 
     async fn is_listening(&self, pod: &Key, port: u16) -> Option<bool> {

@@ -17,7 +17,13 @@ pub(super) fn without_failure(untried: &[String]) -> &'static str {
 
 /// Returns the verdict of a diagnosis that has no findings.
 pub(super) fn without_findings(diagnosis: &Diagnosis) -> &'static str {
-    if diagnosis.unseen.is_empty() { "No problems found." } else { "No problems found in what was checked." }
+    if !diagnosis.pending().is_empty() {
+        "It is too early to tell."
+    } else if diagnosis.unseen.is_empty() {
+        "No problems found."
+    } else {
+        "No problems found in what was checked."
+    }
 }
 
 /// Returns a line for each way that was not tried.
