@@ -1,7 +1,8 @@
 """Copies the volumes of PostgreSQL, SQLite and a mapped file under load, while parts are killed and disks are full.
 
 Each copy is one `steer backup save --volumes` under one fault. It may fail, and is then repeated without the fault. But
-every archive that it leaves must show one moment, and no container may stay frozen.
+every archive that it leaves must show one moment, and no container may stay frozen. Each disk that is filled must
+make at least one backup fail.
 """
 
 import argparse
@@ -9,6 +10,7 @@ import itertools
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -17,7 +19,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import writers
@@ -32,6 +34,11 @@ FAULTS = [
     *(f"kill {victim} {step}" for victim, step in itertools.product(VICTIMS, STEPS)),
     *(f"fill {disk}" for disk in DISKS),
 ]
+# Three times the part of a capture that stays in memory.
+BALLAST_BYTES = 24 << 20
+# The messages about a full disk, and the outcome of a copy that has met one.
+NO_ROOM = re.compile(rb"No space left on device|MiB free")
+WAS_FULL = "failed for lack of room, and was repeated"
 # Set in the process that has namespaces of its own.
 INSIDE = "STEERSMAN_COPIES_INSIDE"
 
@@ -270,8 +277,20 @@ class Run:
         # The directory itself may be a mount point, and then stays.
         shutil.rmtree(self.backups, ignore_errors=True)
 
+    @contextmanager
+    def large_captures(self) -> Iterator[None]:
+        """Lets the writer of the mapped file change so many pages that a capture needs the disk of the spool."""
+        directory = self.volumes / self.names["mapped"]
+        ballast = directory / writers.BALLAST
+        ballast.touch()
+        os.truncate(ballast, BALLAST_BYTES)
+        wait(lambda: all(writers.counters(directory, writers.BALLAST)), f"nothing writes to {ballast}")
+        yield
+        ballast.unlink()
+
     def copy(self, fault: str) -> str:
         """Makes one right copy, and returns what has become of the attempt under the fault."""
+        failure = "failed, and was repeated"
         match fault.split():
             case ["kill", victim, step]:
                 has_succeeded, is_killed = self.save(victim, step)
@@ -287,9 +306,13 @@ class Run:
                     "spool": self.volumes / ".rounds",
                     "backup": self.backups,
                 }
+                log = self.output / "client.log"
+                former = log.stat().st_size if log.exists() else 0
                 # Too small for the tables, and at times for any volume.
                 with tmpfs(paths[disk], f"{random.randint(64, 4096)}k"):
                     has_succeeded, _ = self.save()
+                if NO_ROOM.search(log.read_bytes(), former):
+                    failure = WAS_FULL
             case _:
                 has_succeeded, _ = self.save()
                 if not has_succeeded:
@@ -298,7 +321,7 @@ class Run:
             # The agent may not be connected yet.
             wait(lambda: self.save()[0], f"no backup succeeds after the fault: see {self.output / 'client.log'}")
         wait(lambda: not any((self.volumes / ".standbys").glob("*")), "a temporary standby stays")
-        return "succeeded" if has_succeeded else "failed, and was repeated"
+        return "succeeded" if has_succeeded else failure
 
 
 def main() -> None:
@@ -320,12 +343,16 @@ def main() -> None:
         isolate(scratch)
         cluster = Run(stack, options, scratch)
         for number, fault in zip(range(1, options.copies + 1), itertools.cycle(options.fault or FAULTS)):
-            outcome = cluster.copy(fault)
+            with cluster.large_captures() if fault == "fill spool" else nullcontext():
+                outcome = cluster.copy(fault)
             outcomes[fault, outcome] += 1
             print(f"copy {number}, {fault}: {outcome}", flush=True)
     for (fault, outcome), count in sorted(outcomes.items()):
         print(f"{count:5}  {fault}: {outcome}")
     print(f"{outcomes.total()} of {options.copies} copies are right")
+    harmless = {fault for fault, _ in outcomes if fault.startswith("fill ") and not outcomes[fault, WAS_FULL]}
+    if harmless:
+        sys.exit(f"no backup has failed for lack of room, so these faults test nothing: {', '.join(sorted(harmless))}")
 
 
 if __name__ == "__main__":

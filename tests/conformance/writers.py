@@ -11,7 +11,7 @@ import sqlite3
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 NOBODY = 65534
@@ -19,6 +19,8 @@ ACCOUNTS = 20_000
 PAGES = 256
 # Distance between the counters of the mapped file, in words of eight bytes.
 STRIDE = mmap.PAGESIZE // 8
+# A file that continues the counters of the mapped file for as long as it exists.
+BALLAST = "ballast"
 
 # pgbench with a checkpoint each second, and the log in a claim of its own. The arguments are the directories of
 # the tables and of the log.
@@ -37,7 +39,11 @@ if [ ! -e $1/filled ]; then
 fi
 sync $1 && touch $1/filled
 while psql --quiet --command=checkpoint; do sleep 1; done &
-exec pgbench --no-vacuum --client=2 --rate=200 --time=1000000
+# The history is replaced by its sum once a minute. Otherwise each copy would be larger than the one before.
+while psql --quiet --command='with old as (delete from pgbench_history returning delta)
+    insert into pgbench_history (delta) select sum(delta) from old' --command='vacuum full pgbench_history'
+do sleep 60; done &
+exec pgbench --no-vacuum --protocol=prepared --client=2 --rate=200 --time=1000000
 """
 
 # Each transaction of pgbench adds the same amount to all four tables.
@@ -89,18 +95,27 @@ def write_mapped(directory: Path) -> None:
     for count in itertools.count(words[0]):
         for page in range(PAGES):
             words[page * STRIDE] = count
-            if page % 16 == 0:
-                time.sleep(0.0005)
+            if page % 64 == 0:
+                time.sleep(0.002)
+        with suppress(FileNotFoundError):
+            write_ballast(directory / BALLAST, count)
 
 
-def counters(directory: Path) -> list[int]:
-    return list(memoryview((directory / "counters").read_bytes()).cast("Q")[::STRIDE])
+def write_ballast(path: Path, count: int) -> None:
+    with path.open("r+b") as file:
+        for offset in range(0, os.fstat(file.fileno()).st_size, mmap.PAGESIZE):
+            os.pwrite(file.fileno(), count.to_bytes(8, sys.byteorder), offset)
+
+
+def counters(directory: Path, name: str = "counters") -> list[int]:
+    return list(memoryview((directory / name).read_bytes()).cast("Q")[::STRIDE])
 
 
 def check_mapped(directory: Path, at_least: int) -> None:
     found = counters(directory)
-    if len(found) != PAGES or found != sorted(found, reverse=True) or found[0] - found[-1] > 1:
-        raise WrongCopy(f"the mapped file has the counters {[count for count, _ in itertools.groupby(found)]}")
+    both = found + counters(directory, BALLAST) if (directory / BALLAST).exists() else found
+    if len(found) != PAGES or both != sorted(both, reverse=True) or both[0] - both[-1] > 1:
+        raise WrongCopy(f"the mapped file has the counters {[count for count, _ in itertools.groupby(both)]}")
     if found[-1] < at_least:
         raise WrongCopy(f"the mapped file has the counter {found[-1]}, but had {at_least} before the copy")
 
