@@ -4,6 +4,7 @@
 use crate::oracle::Oracle;
 use crate::plan::Bug;
 use crate::sim::lock;
+use crate::volumes::bugs::{MOVE_CONTROLLER, plant};
 use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::{Moment, Outcome, Reconciler};
@@ -37,6 +38,9 @@ impl Reconciler for ObservedReconciler {
 
     fn reconcile(&mut self, cluster: &Cluster, key: &Key, now: Moment) -> Outcome {
         let mut outcome = self.reconciler.reconcile(cluster, key, now);
+        if self.reconciler.name() == MOVE_CONTROLLER {
+            plant(self.bug, cluster, &mut outcome);
+        }
         for write in &mut outcome.writes {
             let (Write::Delete(pod, _) | Write::Evict(pod, _)) = &*write else { continue };
             if pod.kind == Kind::Pod

@@ -1,9 +1,9 @@
 //! Types and times of failures. Each seed has its own mixture: some failures are frequent, some
 //! never occur, and some runs have time to recover in between.
 
-use crate::machines::{COUNT, FIRST_ADDRESS, Machines};
+use crate::machines::{COUNT, FIRST_ADDRESS, GRACE_PERIOD, Machines, name};
 use crate::partitions::{bridge, partition};
-use crate::plan::Bug;
+use crate::plan::{Bug, Plan, Workload};
 use crate::servers::Servers;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,6 +45,8 @@ enum FaultKind {
     Node,
     /// The agent of a node crashes; its pods keep running.
     Agent,
+    /// The node of a database is cut off until about the time of its promotion, at times with a server.
+    Isolation,
 }
 
 /// Maximum relative frequency of each failure.
@@ -85,14 +87,17 @@ pub(crate) struct FaultMix {
 
 impl FaultMix {
     /// Creates a random mixture. Repairs are as likely as failures.
-    pub(crate) fn new(rng: &SeededRng, bug: Option<Bug>) -> Self {
-        let mut weighted = bug.map_or_else(Vec::new, exposing_faults);
+    pub(crate) fn new(rng: &SeededRng, plan: &Plan) -> Self {
+        let mut weighted = plan.bug.map_or_else(Vec::new, exposing_faults);
         for (kind, max) in MAX_WEIGHTS {
             weighted.extend(std::iter::repeat_n(kind, rng.below(max + 1)));
         }
         let repairs = weighted.len().div_ceil(2).max(1);
         weighted.extend(std::iter::repeat_n(FaultKind::PowerOn, repairs));
         weighted.extend(std::iter::repeat_n(FaultKind::Reconnect, repairs.div_ceil(2)));
+        if plan.workload == Workload::Volumes {
+            weighted.extend(std::iter::repeat_n(FaultKind::Isolation, repairs.div_ceil(3)));
+        }
         let max_interval = [1, 2, 4, 8][rng.below(4)];
         FaultMix { weighted, max_interval: Duration::from_secs(max_interval) }
     }
@@ -100,7 +105,7 @@ impl FaultMix {
 
 /// Injects failures for the duration in the plan.
 pub(crate) async fn inject_faults(servers: &mut Servers) {
-    let mix = FaultMix::new(&servers.rng, servers.plan.bug);
+    let mix = FaultMix::new(&servers.rng, &servers.plan);
     let clock = servers.sim.clock.clone();
     let end = clock.monotonic() + servers.plan.fault_period;
     while clock.monotonic() < end && servers.sim.oracle().violations.is_empty() {
@@ -158,5 +163,20 @@ async fn inject(servers: &mut Servers, kind: FaultKind) {
         FaultKind::Replacement => servers.replace_server().await,
         FaultKind::Node => servers.machines.crash(machine),
         FaultKind::Agent => servers.machines.kill_agent(machine),
+        FaultKind::Isolation => isolate_database(servers, id).await,
     }
+}
+
+/// Cuts off the node of a database, so that the next failures meet the steps of a promotion.
+async fn isolate_database(servers: &mut Servers, server: usize) {
+    // A promotion needs a leader.
+    servers.start_all().await;
+    let rng = &servers.rng;
+    let Some(node) = servers.sim.oracle().databases.random_node(rng) else { return };
+    let mut side: BTreeSet<usize> = Machines::addresses().filter(|address| name(*address) == node).collect();
+    if rng.below(2) == 0 {
+        side.insert(server);
+    }
+    servers.sim.servers.cut_links(partition(&servers.addresses(), &side, rng.below(3) > 0));
+    servers.sim.clock.sleep(2 * GRACE_PERIOD + rng.duration(GRACE_PERIOD)).await;
 }

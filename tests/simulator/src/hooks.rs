@@ -2,14 +2,16 @@
 
 use crate::deletions::ObservedReconciler;
 use crate::oracle::Oracle;
-use crate::plan::Bug;
+use crate::plan::{Bug, Workload};
 use crate::trace::Trace;
+use crate::volumes::links::Agents;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fmt::Arguments;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use steersman::simulation::hooks::Hooks;
+use steersman::simulation::hooks::{Hooks, Network};
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_application::controllers::Reconciler;
 use steersman_domain::ports::{
@@ -17,6 +19,7 @@ use steersman_domain::ports::{
     ListQuery, LogEntry, Precondition, Rejected, Scope, Store, StoreError, Txn, WatchStream,
 };
 use steersman_domain::{Key, Kind, Revision, Stored, Time};
+use steersman_driver::api::logs::LogSource;
 use steersman_driver::virtual_time::SeededRng;
 use steersman_raft::testing::{Fault, SimulatedDisk};
 use steersman_raft::{Member, Timing};
@@ -32,6 +35,8 @@ pub(crate) struct SimulatorHooks {
     pub(crate) trace: Trace,
     pub(crate) oracle: Arc<Mutex<Oracle>>,
     pub(crate) bug: Option<Bug>,
+    pub(crate) workload: Workload,
+    pub(crate) agents: Arc<Agents>,
     pub(crate) rng: SeededRng,
 }
 
@@ -78,6 +83,13 @@ impl Hooks for SimulatorHooks {
 
     fn reconciler(&self, reconciler: Box<dyn Reconciler>) -> Box<dyn Reconciler> {
         Box::new(ObservedReconciler { reconciler, oracle: self.oracle.clone(), bug: self.bug })
+    }
+
+    fn agent_links(&self, server: usize, network: &Arc<Network>) -> BTreeMap<String, Arc<dyn LogSource>> {
+        match self.workload {
+            Workload::General => BTreeMap::new(),
+            Workload::Volumes => self.agents.links(server, network),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use steersman_domain::Str;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Runtime as _, SpawnHandle, Spawner as _};
 use steersman_driver::node_agent::{
@@ -32,6 +33,15 @@ pub(crate) fn name(address: usize) -> String {
     format!("node-{}", address - FIRST_ADDRESS)
 }
 
+/// The directories of volumes and standbys, by node. They survive power failures.
+pub(crate) type Disks = BTreeMap<String, Arc<SimulatedDirectories>>;
+
+/// A sandbox of a pod in which a container runs.
+pub(crate) struct Instance {
+    pub(crate) node: String,
+    pub(crate) is_paused: bool,
+}
+
 /// A machine with power.
 struct Machine {
     runtime: SimulatedRuntime,
@@ -45,6 +55,7 @@ pub(crate) struct Machines {
     sim: Arc<Sim>,
     spawner: TaskSpawner,
     seed: u64,
+    pub(crate) disks: Disks,
     running: Mutex<BTreeMap<usize, Machine>>,
     /// Number of agents so far; each has its own random sequence.
     agents: Mutex<u64>,
@@ -62,7 +73,10 @@ impl Machines {
     pub(crate) fn new(sim: Arc<Sim>, spawner: TaskSpawner, seed: u64) -> Arc<Self> {
         let running = Mutex::default();
         let agents = Mutex::default();
-        Arc::new(Machines { sim, spawner, seed, running, agents })
+        let disks = Machines::addresses()
+            .map(|address| (name(address), Arc::new(SimulatedDirectories::new("/simulated"))))
+            .collect();
+        Arc::new(Machines { sim, spawner, seed, disks, running, agents })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Machine>> {
@@ -115,9 +129,10 @@ impl Machines {
             entropy: Arc::new(self.next_rng()),
             spawner: Arc::new(machine.tasks.clone()),
             traffic: Arc::new(NoTraffic),
-            directories: Some(Arc::new(SimulatedDirectories::new("/simulated").assume_existing())),
+            directories: Some(self.disks[&name(address)].clone()),
         };
         let agent = Agent::new(config, ports);
+        self.sim.agents.connect(address, agent.logs(), TaskGroup::new(machine.tasks.clone()));
         let (stop, stopped) = watch::channel(Stop::Run);
         let run = Box::pin(async move {
             let _ended = agent.run(stopped).await;
@@ -130,6 +145,7 @@ impl Machines {
         let removed = self.lock().remove(&address);
         let Some(machine) = removed else { return };
         self.sim.trace.record(format_args!("{} loses its power", name(address)));
+        self.sim.agents.disconnect(address);
         machine.tasks.kill();
     }
 
@@ -137,19 +153,23 @@ impl Machines {
     pub(crate) fn kill_agent(&self, address: usize) {
         self.sim.trace.record(format_args!("the agent of {} dies", name(address)));
         let agent = self.lock().get_mut(&address).and_then(|machine| machine.agent.take());
+        self.sim.agents.disconnect(address);
         drop(agent);
     }
 
-    /// Returns the names of unique pods that run on several machines.
-    pub(crate) async fn duplicate_pods(&self) -> Vec<String> {
-        let runtimes: Vec<_> = self.lock().values().map(|machine| machine.runtime.clone()).collect();
-        let mut running = BTreeMap::<String, usize>::new();
-        for runtime in runtimes {
-            let sandboxes = runtime.sandboxes().await.unwrap_or_default();
-            let unique = sandboxes.iter().filter(|sandbox| sandbox.spec.name.starts_with("db-"));
-            let alive = unique.filter(|sandbox| sandbox.containers.iter().any(|container| container.exit.is_none()));
-            alive.for_each(|sandbox| *running.entry(sandbox.spec.name.to_string()).or_default() += 1);
+    /// Returns the places where pods run, by their names.
+    pub(crate) async fn running_pods(&self) -> BTreeMap<Str, Vec<Instance>> {
+        let runtimes: Vec<_> =
+            self.lock().iter().map(|(address, machine)| (*address, machine.runtime.clone())).collect();
+        let mut running = BTreeMap::<Str, Vec<Instance>>::new();
+        for (address, runtime) in runtimes {
+            for sandbox in runtime.sandboxes().await.unwrap_or_default() {
+                if sandbox.containers.iter().any(|container| container.exit.is_none()) {
+                    let instance = Instance { node: name(address), is_paused: runtime.is_paused(&sandbox.spec.uid) };
+                    running.entry(sandbox.spec.name).or_default().push(instance);
+                }
+            }
         }
-        running.into_iter().filter(|(_, count)| *count > 1).map(|(name, _)| name).collect()
+        running
     }
 }

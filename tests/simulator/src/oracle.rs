@@ -5,6 +5,7 @@ use crate::clients::NAMESPACE;
 use crate::invariants::Invariants;
 use crate::register::Record;
 use crate::sim::Server;
+use crate::volumes::databases::Databases;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -41,6 +42,8 @@ pub(crate) struct Oracle {
     client_objects: BTreeMap<String, Vec<Revision>>,
     /// Invariants of the cluster.
     invariants: Invariants,
+    /// The databases whose volumes move.
+    pub(crate) databases: Databases,
     /// Responses to clients about shared objects.
     pub(crate) record: Record,
     /// Latest revision known to any client.
@@ -68,7 +71,7 @@ fn digest(change: &Change) -> u64 {
 }
 
 /// Returns the output of a future that is immediately ready.
-fn now_or_never<T>(future: impl Future<Output = T>) -> Option<T> {
+pub(crate) fn now_or_never<T>(future: impl Future<Output = T>) -> Option<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => None,
@@ -160,6 +163,7 @@ impl Oracle {
         if *change.key().namespace == *NAMESPACE {
             self.client_objects.entry(change.key().name.to_string()).or_default().push(revision);
         }
+        self.databases.record(change);
         self.violations.extend(self.invariants.check(change));
     }
 

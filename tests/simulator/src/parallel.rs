@@ -1,7 +1,7 @@
 //! Runs seeds in parallel, each in its own process, so that crashes and memory problems stay
 //! isolated.
 
-use crate::plan::{Bug, Report};
+use crate::plan::{Bug, Report, Workload};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -20,6 +20,7 @@ pub const REPORT_FLAG: &str = "--report";
 pub fn run_parallel(
     program: &Path,
     seeds: impl Iterator<Item = u64> + Send,
+    workload: Workload,
     bug: Option<Bug>,
     mut on_report: impl FnMut(u64, Report),
 ) {
@@ -36,7 +37,7 @@ pub fn run_parallel(
                     let taken = next.lock().unwrap_or_else(PoisonError::into_inner).next();
                     let Some((index, seed)) = taken else { return };
                     sender
-                        .send((index, (seed, run_in_subprocess(program, seed, bug))))
+                        .send((index, (seed, run_in_subprocess(program, seed, workload, bug))))
                         .expect("the receiver outlives the workers");
                 }
             });
@@ -55,10 +56,13 @@ pub fn run_parallel(
 }
 
 /// Runs a seed in a separate process.
-fn run_in_subprocess(program: &Path, seed: u64, bug: Option<Bug>) -> Report {
+fn run_in_subprocess(program: &Path, seed: u64, workload: Workload, bug: Option<Bug>) -> Report {
     let failed = |reason: String| Report { violations: vec![reason], ..Report::default() };
     let mut command = Command::new(program);
     command.args([REPORT_FLAG, "--seed", &seed.to_string()]);
+    if workload == Workload::Volumes {
+        command.arg("--volumes");
+    }
     if let Some((name, _)) = Bug::ALL.iter().find(|(_, known)| Some(*known) == bug) {
         command.args(["--bug", name]);
     }

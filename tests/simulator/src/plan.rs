@@ -23,11 +23,17 @@ pub enum Bug {
     MissedFence,
     /// Node drains ignore disruption budgets.
     UncheckedBudgets,
+    /// A promotion deletes the pods of the lost node by force, and does not wait for their fence.
+    UnfencedPromotions,
+    /// A move activates the standby without a last round.
+    SkippedLastRounds,
+    /// Standbys have no lock, so a slow round can end after a later one.
+    UnlockedStandbys,
 }
 
 impl Bug {
     /// All bugs with their command-line names.
-    pub const ALL: [(&'static str, Bug); 8] = [
+    pub const ALL: [(&'static str, Bug); 11] = [
         ("early-answers", Bug::EarlyAcks),
         ("early-syncs", Bug::EarlySyncs),
         ("lost-votes", Bug::LostVotes),
@@ -36,7 +42,27 @@ impl Bug {
         ("unchecked-binds", Bug::UncheckedBinds),
         ("missed-fence", Bug::MissedFence),
         ("unchecked-budgets", Bug::UncheckedBudgets),
+        ("unfenced-promotions", Bug::UnfencedPromotions),
+        ("skipped-last-rounds", Bug::SkippedLastRounds),
+        ("unlocked-standbys", Bug::UnlockedStandbys),
     ];
+
+    /// Returns the workload that shows the bug.
+    pub fn workload(self) -> Workload {
+        match self {
+            Bug::UnfencedPromotions | Bug::SkippedLastRounds | Bug::UnlockedStandbys => Workload::Volumes,
+            _ => Workload::General,
+        }
+    }
+}
+
+/// The work of the cluster during the failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Clients of the store, rollouts, evictions and StatefulSets.
+    General,
+    /// Databases whose volumes are moved and promoted.
+    Volumes,
 }
 
 /// Input of a simulation.
@@ -44,6 +70,8 @@ impl Bug {
 pub struct Plan {
     /// Random seed.
     pub seed: u64,
+    /// The work of the cluster.
+    pub workload: Workload,
     /// Number of servers.
     pub servers: u64,
     /// Duration of the failures, in virtual time.
@@ -55,10 +83,15 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Creates a plan with three or five servers, depending on the seed, and a minute of failures.
-    pub fn new(seed: u64) -> Self {
+    /// Creates a plan with three or five servers, depending on the seed.
+    pub fn new(seed: u64, workload: Workload) -> Self {
         let servers = if seed % 3 == 2 { 5 } else { 3 };
-        Plan { seed, servers, fault_period: Duration::from_secs(60), bug: None, trace: false }
+        let fault_period = match workload {
+            Workload::General => Duration::from_secs(60),
+            // Each promotion waits for a fence of almost half a minute.
+            Workload::Volumes => Duration::from_secs(180),
+        };
+        Plan { seed, workload, servers, fault_period, bug: None, trace: false }
     }
 }
 
@@ -83,6 +116,12 @@ pub struct Report {
     pub revisions: u64,
     /// Number of server power failures.
     pub crashes: usize,
+    /// Number of commits of the databases.
+    pub commits: u64,
+    /// Number of times that the volumes of a database have moved during the failures.
+    pub moves: usize,
+    /// Number of times that the standbys of a database were promoted during the failures.
+    pub promotions: usize,
     /// Violations.
     #[serde(rename = "wrong")]
     pub violations: Vec<String>,
@@ -91,7 +130,11 @@ pub struct Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { hash, writes, reads, ordered, watched, revisions, terms, crashes, .. } = self;
-        write!(f, "{writes} writes, {reads} reads, {ordered} linearized, {watched} changes watched, ")?;
+        if self.commits > 0 {
+            write!(f, "{} commits, {} moves, {} promotions, ", self.commits, self.moves, self.promotions)?;
+        } else {
+            write!(f, "{writes} writes, {reads} reads, {ordered} linearized, {watched} changes watched, ")?;
+        }
         write!(f, "{revisions} revisions, {terms} leaders, {crashes} crashes, trace {hash:016x}")
     }
 }

@@ -1,8 +1,9 @@
 //! Passes every revision to the oracle once, as soon as any server has it.
 
 use crate::sim::{Server, Sim};
-use steersman_domain::Pod;
 use steersman_domain::ports::{Change, Scope, Store as _};
+use steersman_domain::volume_copies::COPIES;
+use steersman_domain::{PersistentVolume, Pod};
 
 /// Reads new revisions from the most advanced server.
 pub(crate) async fn catch_up(sim: &Sim, running: &[Server]) {
@@ -47,5 +48,10 @@ fn describe(change: &Change) -> String {
         let ending = pod.metadata.is_deleting();
         format!(": on {node:?} {:?} ready={} ending={ending}", pod.status.phase, pod.is_ready())
     });
-    format!("revision {}: {:?} {verb} {}{}", stored.revision, stored.by, stored.key, pod.unwrap_or_default())
+    let details = pod.or_else(|| describe_copies(stored.typed::<PersistentVolume>()?));
+    format!("revision {}: {:?} {verb} {}{}", stored.revision, stored.by, stored.key, details.unwrap_or_default())
+}
+
+fn describe_copies(volume: &PersistentVolume) -> Option<String> {
+    Some(format!(": on {} {}", volume.made_by()?, volume.metadata.annotations.get(COPIES)?))
 }

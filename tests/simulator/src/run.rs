@@ -6,11 +6,13 @@ use crate::connection::Connection;
 use crate::faults::inject_faults;
 use crate::hooks::SimulatorHooks;
 use crate::machines::{GRACE_PERIOD, Machines};
-use crate::plan::{Plan, Report};
+use crate::plan::{Plan, Report, Workload};
 use crate::servers::Servers;
 use crate::shared_clients::{read_and_record, shared_client};
 use crate::sim::{Server, Sim, timeout};
 use crate::trace::Trace;
+use crate::volumes::administrator::Administrator;
+use crate::volumes::links::Agents;
 use crate::watchers::{compactor, watcher};
 use crate::workloads::User;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,6 +33,8 @@ async fn heal(servers: &mut Servers) {
     let sim = servers.sim.clone();
     sim.trace.record(format_args!("all faults are repaired"));
     sim.servers.repair_network();
+    sim.agents.end_stalls();
+    sim.oracle().databases.stop_counting();
     for id in servers.ids.clone() {
         // A server with a failed disk keeps running without doing anything.
         servers.crash(id);
@@ -64,7 +68,10 @@ async fn heal(servers: &mut Servers) {
             sim.violation(format!("the members are {:?}, and server {id} knows {known:?}", servers.ids));
         }
     }
-    user(servers, 51).check_recovery().await;
+    match servers.plan.workload {
+        Workload::General => user(servers, 51).check_recovery().await,
+        Workload::Volumes => administrator(servers, 51).check_recovery().await,
+    }
     compare(servers, &running).await;
     sim.check().await;
     sim.oracle().check_history();
@@ -104,15 +111,24 @@ pub fn simulate(plan: Plan) -> Report {
     let spawner = executor.spawner();
     let trace = Trace::new(clock.clone(), plan.trace);
     let rng = SeededRng::of(plan.seed, 1001);
-    let hooks = Arc::new(SimulatorHooks { trace: trace.clone(), oracle: Arc::default(), bug: plan.bug, rng });
+    let agents = Agents::new(clock.clone(), SeededRng::of(plan.seed, 1003), plan.bug);
+    let hooks = Arc::new(SimulatorHooks {
+        trace: trace.clone(),
+        oracle: Arc::default(),
+        bug: plan.bug,
+        workload: plan.workload,
+        agents,
+        rng,
+    });
     let healing = Healing::default().node_grace(GRACE_PERIOD).evacuate_after(GRACE_PERIOD);
     let options = Cluster::builder().nodes(0).default_runtime("simulated").healing(healing);
     let mut simulation = hooks::simulation(options, plan.seed, executor, hooks.clone());
     let sim = Sim::new(clock, &hooks, simulation.servers().clone());
     let mut servers = Servers::new(plan, sim.clone(), spawner);
     let result = catch_unwind(AssertUnwindSafe(|| simulation.run(async |_| run_phases(&mut servers).await)));
-    // Breaks the reference cycle.
+    // Breaks the reference cycles.
     sim.observe(None);
+    Machines::addresses().for_each(|address| sim.agents.disconnect(address));
     let mut violations = std::mem::take(&mut sim.oracle().violations);
     match result {
         Ok(Ok(())) => {}
@@ -132,7 +148,21 @@ pub fn simulate(plan: Plan) -> Report {
     let watched = oracle.watched;
     let ordered = oracle.record.responses();
     let revisions = oracle.checked().0;
-    Report { hash, events, writes, reads, ordered, watched, revisions, terms, crashes: servers.crashes, violations }
+    Report {
+        hash,
+        events,
+        writes,
+        reads,
+        ordered,
+        watched,
+        revisions,
+        terms,
+        crashes: servers.crashes,
+        commits: oracle.databases.commits(),
+        moves: oracle.databases.moves,
+        promotions: oracle.databases.promotions,
+        violations,
+    }
 }
 
 /// Creates a user of the cluster.
@@ -140,6 +170,21 @@ fn user(servers: &Servers, number: u64) -> User {
     let sim = servers.sim.clone();
     let rng = |purpose| SeededRng::of(servers.plan.seed, purpose);
     User::new(sim.clone(), Connection::new(USER_ADDRESS, sim, rng(number)), rng(number + 10))
+}
+
+/// Creates an administrator of the databases.
+fn administrator(servers: &Servers, number: u64) -> Administrator {
+    let sim = servers.sim.clone();
+    let rng = |purpose| SeededRng::of(servers.plan.seed, purpose);
+    Administrator::new(sim.clone(), Connection::new(USER_ADDRESS, sim, rng(number)), rng(number + 10))
+}
+
+/// Starts the nodes, waits until the databases run, and begins to move them.
+async fn start_databases(servers: &Servers) {
+    Machines::addresses().for_each(|address| servers.machines.start(address));
+    let administrator = administrator(servers, 50);
+    administrator.create_databases().await;
+    servers.spawner.spawn("administrator", Box::pin(administrator.run())).detach();
 }
 
 /// Starts all clients of the store.
@@ -165,7 +210,9 @@ async fn run_phases(servers: &mut Servers) {
         let result = first.member.bootstrap(servers.peers()).await;
         result.unwrap_or_else(|error| servers.sim.violation(error.to_string()));
     }
-    start_clients(servers);
+    if servers.plan.workload == Workload::General {
+        start_clients(servers);
+    }
     let sim = servers.sim.clone();
     let checks = async move {
         loop {
@@ -174,6 +221,9 @@ async fn run_phases(servers: &mut Servers) {
         }
     };
     let watched = servers.spawner.spawn("oracle", Box::pin(checks));
+    if servers.plan.workload == Workload::Volumes {
+        start_databases(servers).await;
+    }
     inject_faults(servers).await;
     if servers.sim.oracle().violations.is_empty() {
         heal(servers).await;

@@ -6,6 +6,7 @@ use crate::oracle::Oracle;
 use crate::plan::Bug;
 use crate::revisions;
 use crate::trace::Trace;
+use crate::volumes::links::Agents;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,6 +25,7 @@ pub(crate) struct Sim {
     pub(crate) trace: Trace,
     pub(crate) bug: Option<Bug>,
     pub(crate) servers: SimulatedServers,
+    pub(crate) agents: Arc<Agents>,
     oracle: Arc<Mutex<Oracle>>,
     machines: Mutex<Option<Arc<Machines>>>,
     over: Mutex<bool>,
@@ -37,8 +39,9 @@ impl Sim {
     pub(crate) fn new(clock: VirtualClock, hooks: &SimulatorHooks, servers: SimulatedServers) -> Arc<Self> {
         let trace = hooks.trace.clone();
         let oracle = hooks.oracle.clone();
+        let agents = hooks.agents.clone();
         let machines = Mutex::default();
-        Arc::new(Sim { clock, trace, bug: hooks.bug, servers, oracle, machines, over: Mutex::default() })
+        Arc::new(Sim { clock, trace, bug: hooks.bug, servers, agents, oracle, machines, over: Mutex::default() })
     }
 
     /// Sets the machines that the oracle checks; `None` checks none.
@@ -79,9 +82,14 @@ impl Sim {
         revisions::catch_up(self, &running).await;
         let machines = lock(&self.machines).clone();
         if let Some(machines) = machines {
-            for pod in machines.duplicate_pods().await {
-                self.violation(format!("{pod} is unique, and runs on several nodes"));
+            let pods = machines.running_pods().await;
+            for (pod, instances) in &pods {
+                if pod.starts_with("db-") && instances.len() > 1 {
+                    self.violation(format!("{pod} is unique, and runs on several nodes"));
+                }
             }
+            let violations = self.oracle().databases.check_and_commit(&pods, &machines.disks);
+            violations.into_iter().for_each(|violation| self.violation(violation));
         }
     }
 

@@ -5,6 +5,7 @@
 use crate::connection::Connection;
 use crate::invariants::EVICTOR;
 use crate::machines::{Machines, name};
+use crate::recovery::{retry, wait_until};
 use crate::sim::Sim;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -26,9 +27,6 @@ const UNFENCED: [&str; 2] = ["db-plain", "db-local"];
 
 /// The taint for node maintenance.
 const MAINTENANCE: &str = "example.com/maintenance";
-
-/// Time limit for a healthy cluster to reach its desired state, above the longest back-off.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn template(app: &str, version: &str, cpu: &str) -> Value {
     let ports = json!([{"containerPort": 8080}]);
@@ -210,20 +208,19 @@ impl User {
     pub(crate) async fn check_recovery(mut self) {
         self.reset().await;
         self.versions += 1000;
-        self.retry(async |user: &mut User| user.roll_out().await.map(drop)).await;
+        let sim = self.sim.clone();
+        retry(&sim, async || self.roll_out().await.map(drop)).await;
         let version = format!("v{}", self.versions);
-        self.wait_until("everything serves", |cluster| is_healthy(cluster, &version)).await;
+        wait_until(&self.sim, "everything serves", |cluster| is_healthy(cluster, &version)).await;
         for (kind, manifest) in manifests().into_iter().rev() {
             let name = manifest["metadata"]["name"].as_str().expect("the manifest has a name");
-            self.retry(async |user: &mut User| {
-                match user.client.delete(&key(kind, name), &DeleteOptions::default()).await {
-                    Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
-                    Err(error) => Err(error),
-                }
+            retry(&self.sim, async || match self.client.delete(&key(kind, name), &DeleteOptions::default()).await {
+                Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
+                Err(error) => Err(error),
             })
             .await;
         }
-        self.wait_until("nothing is left", |cluster| {
+        wait_until(&self.sim, "nothing is left", |cluster| {
             let nothing = |ledger: &Arc<NodeLedger>| ledger.allocated.pods == 0 && ledger.allocated.cpu_milli == 0;
             let objects = cluster.all::<Pod>().count() + cluster.all::<ReplicaSet>().count();
             objects == 0 && cluster.all::<NodeLedger>().all(nothing)
@@ -233,12 +230,12 @@ impl User {
 
     /// Creates what could not be created during the failures, deletes the manually bound pod and
     /// ends node maintenance.
-    async fn reset(&mut self) {
+    async fn reset(&self) {
         for (kind, manifest) in manifests() {
             let object = Object::from_value(kind, manifest).expect("the manifest is valid");
-            self.retry(async |user: &mut User| {
-                user.client.bootstrap().await?;
-                match user.client.create(object.clone(), &WriteOptions::default()).await {
+            retry(&self.sim, async || {
+                self.client.bootstrap().await?;
+                match self.client.create(object.clone(), &WriteOptions::default()).await {
                     Ok(_) | Err(ApiError::AlreadyExists(_)) => Ok(()),
                     Err(error) => Err(error),
                 }
@@ -246,7 +243,7 @@ impl User {
             .await;
         }
         for node in Machines::addresses().map(name) {
-            self.retry(async |user: &mut User| match user.taint(&node, |_| false).await {
+            retry(&self.sim, async || match self.taint(&node, |_| false).await {
                 Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             })
@@ -254,42 +251,11 @@ impl User {
         }
         while self.any_pod("by-hand").is_some() && self.sim.oracle().violations.is_empty() {
             // Some pods are already terminating.
-            self.retry(async |user: &mut User| match user.remove("by-hand").await {
+            retry(&self.sim, async || match self.remove("by-hand").await {
                 Ok(_) | Err(ApiError::NotFound(_) | ApiError::BadRequest(_)) => Ok(()),
                 Err(error) => Err(error),
             })
             .await;
-            self.sim.clock.sleep(Duration::from_secs(1)).await;
-        }
-    }
-
-    /// Retries an operation until it succeeds, for at most a minute, since there are no failures
-    /// now.
-    async fn retry(&mut self, work: impl AsyncFn(&mut User) -> Result<(), ApiError>) {
-        let deadline = self.sim.clock.monotonic() + Duration::from_secs(60);
-        while let Err(error) = work(self).await {
-            if self.sim.clock.monotonic() > deadline {
-                return self.sim.violation(format!("after recovery, the API still fails: {error}"));
-            }
-            self.sim.clock.sleep(Duration::from_millis(500)).await;
-        }
-    }
-
-    async fn wait_until(&self, label: &str, condition: impl Fn(&Cluster) -> bool) {
-        let deadline = self.sim.clock.monotonic() + RECOVERY_TIMEOUT;
-        loop {
-            let cluster = self.sim.oracle().cluster();
-            if condition(&cluster) {
-                return self.sim.trace.record(format_args!("{label}"));
-            }
-            if !self.sim.oracle().violations.is_empty() {
-                return;
-            }
-            if self.sim.clock.monotonic() > deadline {
-                return self
-                    .sim
-                    .violation(format!("after recovery, timed out waiting until {label}: {}", describe(&cluster)));
-            }
             self.sim.clock.sleep(Duration::from_secs(1)).await;
         }
     }
@@ -314,21 +280,4 @@ fn is_healthy(cluster: &Cluster, version: &str) -> bool {
         && (web, db, counts) == (true, true, (REPLICAS as usize, DB_REPLICAS as usize + UNFENCED.len()))
         && pods("web-").all(|pod| new(pod) && ready(pod))
         && pods("db-").all(ready)
-}
-
-/// Formats the cluster for messages.
-fn describe(cluster: &Cluster) -> String {
-    let nodes = cluster.all::<Node>().map(|node| format!("{} ready={}", node.metadata.name, node.is_ready()));
-    let pods = cluster.all::<Pod>().map(|pod| {
-        let meta = &pod.metadata;
-        let image = pod.spec.containers.first().map_or("", |container| container.image.as_str());
-        let node = &pod.spec.node_name;
-        let phase = pod.status.phase;
-        let ready = pod.is_ready();
-        let ending = meta.is_deleting();
-        format!("{} {image} on {node:?} {phase:?} ready={ready} ending={ending}", meta.name)
-    });
-    let sets = cluster.all::<ReplicaSet>().map(|set| format!("{} wants {}", set.metadata.name, set.replicas()));
-    let all: Vec<_> = nodes.chain(sets).chain(pods).collect();
-    all.join("; ")
 }

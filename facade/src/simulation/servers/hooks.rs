@@ -5,11 +5,13 @@ pub use super::network::Network;
 pub use super::server::{Server, member_id, peer};
 use super::{RaftSimulation, SimulatedServers};
 use crate::ClusterBuilder;
+use std::collections::BTreeMap;
 use std::fmt::Arguments;
 use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_application::controllers::Reconciler;
 use steersman_domain::ports::{Clock, Consensus, Store};
+use steersman_driver::api::logs::LogSource;
 use steersman_driver::virtual_time::Executor;
 use steersman_raft::testing::SimulatedDisk;
 use steersman_raft::{Member, Timing};
@@ -42,7 +44,7 @@ pub trait Hooks: Send + Sync {
         Arc::new(member)
     }
 
-    /// Wraps the client of the controllers or the scheduler of a term.
+    /// Wraps the client of the controllers, the scheduler or the jobs for volumes of a term.
     fn leader_client(&self, client: Arc<dyn Client>, _term: u64) -> Arc<dyn Client> {
         client
     }
@@ -50,6 +52,11 @@ pub trait Hooks: Send + Sync {
     /// Wraps a controller.
     fn reconciler(&self, reconciler: Box<dyn Reconciler>) -> Box<dyn Reconciler> {
         reconciler
+    }
+
+    /// Returns a server's links to the agents with volumes, by node. Without any, it runs no jobs for volumes.
+    fn agent_links(&self, _server: usize, _network: &Arc<Network>) -> BTreeMap<String, Arc<dyn LogSource>> {
+        BTreeMap::new()
     }
 }
 

@@ -24,6 +24,7 @@ use steersman_driver::node_agent::{
 };
 use steersman_driver::supervision::Supervisor;
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
+use steersman_driver::volume_jobs::VolumeJobs;
 use steersman_raft::testing::{SimulatedDisk, TaskGroup, slow_disk};
 use steersman_raft::{Host, Member, Settings};
 use steersman_store::HeartbeatStore;
@@ -126,13 +127,18 @@ impl SimulatedServers {
         let core = self.options.core(ports, self.options.pod_runtime(), cidr);
         tasks.spawn("heartbeats", Box::pin(leader.poll(heartbeats, core.settings.signs.clone(), clock))).detach();
         tasks.spawn("history", core.limit_history()).detach();
+        let links = self.hooks.agent_links(number, &self.network);
+        for (node, link) in &links {
+            core.logs.register(node, link.clone());
+        }
+        let leading = self.leader_tasks(core.clone(), Arc::new(tasks.clone()), !links.is_empty());
         let gate = core.gate(Arc::new(tasks.clone()));
-        tasks.spawn("leader", Box::pin(gate.run(self.leader_tasks(core.clone())))).detach();
+        tasks.spawn("leader", Box::pin(gate.run(leading))).detach();
         core
     }
 
     /// Returns the tasks of [`Core::leader_tasks`], with the hooks around their parts.
-    fn leader_tasks(&self, core: Arc<Core>) -> Leading {
+    fn leader_tasks(&self, core: Arc<Core>, spawner: Arc<dyn Spawner>, has_volumes: bool) -> Leading {
         let hooks = self.hooks.clone();
         Box::new(move |term| {
             let client = |user| hooks.leader_client(core.control_client(user, Some(term)), term);
@@ -143,6 +149,16 @@ impl SimulatedServers {
             ];
             if !core.is_api_server_only {
                 tasks.push(("scheduler", core.run_scheduler(client(SCHEDULER_USER), core.entropy.clone())));
+            }
+            if has_volumes {
+                let jobs = VolumeJobs {
+                    api: core.api.clone(),
+                    client: client(CONTROLLER_USER),
+                    clock: core.clock.clone(),
+                    spawner: spawner.clone(),
+                    supervisor: core.supervisor.clone(),
+                };
+                tasks.push(("volume-jobs", jobs.run()));
             }
             tasks
         })
