@@ -1,8 +1,14 @@
 //! Dumps of a cluster: the output of `kubectl get -o yaml` or `-o json`, and of `kubectl cluster-info dump`.
 
+mod contents;
+mod definitions;
+
 use crate::files::{self, Document};
+use crate::out;
 use anyhow::{Context as _, bail, ensure};
 use async_trait::async_trait;
+use contents::Contents;
+use definitions::GroupKind;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -50,54 +56,39 @@ fn latest(value: &Value) -> Option<Time> {
     }
 }
 
-/// Removes the logs that `cluster-info dump` writes between the objects.
-fn take_logs(text: &str, logs: &mut BTreeMap<String, String>) -> String {
-    let mut parts = text.split("==== START logs for container ");
-    let mut rest = parts.next().unwrap_or_default().to_owned();
-    for (name, part) in parts.filter_map(|part| part.split_once(" ====")) {
-        let (log, after) = part.split_once(&format!("==== END logs for container {name} ====")).unwrap_or((part, ""));
-        let start = log.rmatch_indices('\n').nth(Log::LINES as usize).map_or(0, |(at, _)| at);
-        // The text of kubectl in place of a log.
-        logs.extend((!log.trim_start().starts_with("Request log error")).then(|| (name.into(), log[start..].into())));
-        rest += after;
-    }
-    rest
-}
-
-fn parse(sources: &[PathBuf], recursive: bool, logs: &mut BTreeMap<String, String>) -> anyhow::Result<Vec<Document>> {
-    let mut documents = Vec::new();
-    for (origin, text) in files::texts(sources, recursive, &["yaml", "yml", "json", "logs.txt"])? {
-        let text = take_logs(&text, logs);
-        // `cluster-info dump` writes one JSON document after the other.
-        match serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>() {
-            Ok(values) if values.len() != 1 => {
-                values.into_iter().try_for_each(|value| files::flatten(origin.clone(), value, &mut documents))?;
-            }
-            _ => documents.extend(files::parse(&origin, &text)?),
-        }
-    }
-    ensure!(
-        !documents.is_empty(),
-        "no objects in {}",
-        sources.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>().join(", ")
-    );
-    Ok(documents)
-}
-
 /// Returns the objects of dumps or manifests.
 ///
 /// # Errors
 /// When one cannot be read, or has something else than objects.
 pub fn documents(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
-    parse(sources, recursive, &mut BTreeMap::new())
+    let contents = Contents::read(sources, recursive)?;
+    let is_dump = contents.documents.iter().any(|it| it.object["metadata"]["resourceVersion"].is_string());
+    if is_dump {
+        contents.print_skipped();
+    } else {
+        // Among manifests, a file without objects is a mistake.
+        crate::errors::combine_errors(contents.skipped)?;
+    }
+    Ok(contents.documents)
 }
 
-/// Refuses a misspelt kind. It would count as a custom resource, and the diagnosis would pass over its content.
-fn check_spelling(group: &str, kind: &str, json: &Value) -> anyhow::Result<()> {
+/// Returns the objects in the text of a dump.
+///
+/// # Errors
+/// When it has something else than objects and logs.
+pub fn objects(origin: &str, text: &str) -> anyhow::Result<Vec<Value>> {
+    let mut contents = Contents::default();
+    contents.add_text(origin, text)?;
+    Ok(contents.documents.into_iter().map(|document| document.object).collect())
+}
+
+/// Refuses a misspelt kind. The diagnosis would pass over its content.
+fn check_spelling(GroupKind { group, kind }: &GroupKind, json: &Value) -> anyhow::Result<()> {
     let is_list = json["items"].is_array() && json["metadata"]["name"].is_null();
     ensure!(!is_list, "the kind {kind} is unknown, so its items are not read: write List");
-    for known in Kind::ALL.iter().map(|known| known.info()) {
-        if known.group == group && known.kind != kind && known.kind.eq_ignore_ascii_case(kind) {
+    let letters = kind.trim_matches(|char: char| !char.is_alphanumeric()).to_lowercase();
+    for known in GroupKind::builtins().filter(|known| known.group == *group) {
+        if known.kind.eq_ignore_ascii_case(&letters) || known.guessed_plural() == letters {
             bail!("the kind {kind} is unknown: write {}", known.kind);
         }
     }
@@ -108,28 +99,44 @@ impl Dump {
     /// Reads files, directories or standard input.
     ///
     /// # Errors
-    /// When one cannot be read, or has something else than objects.
+    /// When one cannot be read, or none has an object of a known kind.
     pub fn read(sources: &[PathBuf]) -> anyhow::Result<Self> {
-        let mut dump = Dump::default();
-        let documents = parse(sources, true, &mut dump.logs)?;
-        let definitions = documents.iter().filter(|it| files::is_definition(it)).map(|it| &it.object["spec"]);
-        let plurals: BTreeMap<_, _> = definitions
-            .map(|it| ([&it["group"], &it["names"]["kind"]].map(Value::as_str), &it["names"]["plural"]))
-            .collect();
-        for document in &documents {
-            let (version, kind) = files::object_kind(&document.object);
-            let group = version.rsplit_once('/').map_or("", |(group, _)| group);
-            let plural = plurals.get(&[Some(group), Some(kind)]).and_then(|plural| plural.as_str());
-            dump.add(group, kind, plural, &document.object).with_context(|| format!("in {}", document.origin))?;
+        let contents = Contents::read(sources, true)?;
+        contents.print_skipped();
+        let Contents { mut documents, logs, .. } = contents;
+        let plurals = definitions::complete(&mut documents);
+        let mut dump = Dump { logs, ..Dump::default() };
+        let mut has_known = false;
+        let mut unknown = BTreeSet::new();
+        for Document { origin, object } in &documents {
+            let names = GroupKind::of(object);
+            let plural = plurals.get(&names).map(String::as_str);
+            let is_known = names.is_builtin() || plural.is_some();
+            has_known |= is_known;
+            if !is_known {
+                check_spelling(&names, object).with_context(|| format!("in {origin}"))?;
+                let (api_version, kind) = files::object_kind(object);
+                unknown.insert(format!("{kind} of {api_version}"));
+            }
+            // An object of an unknown kind can still be examined by its name.
+            if is_known || object["metadata"]["name"].is_string() {
+                dump.add(&names, plural, object).with_context(|| format!("in {origin}"))?;
+            }
+        }
+        let unknown = Vec::from_iter(unknown).join(", ");
+        ensure!(has_known, "no known object was read, only {unknown}: check kind and apiVersion");
+        if !unknown.is_empty() {
+            out::eprintln(format!("note: these kinds are unknown, and not checked: {unknown}"));
         }
         Ok(dump)
     }
 
-    fn add(&mut self, group: &str, kind: &str, plural: Option<&str>, json: &Value) -> anyhow::Result<()> {
-        check_spelling(group, kind, json)?;
+    fn add(&mut self, names: &GroupKind, plural: Option<&str>, json: &Value) -> anyhow::Result<()> {
+        let group = names.group.as_str();
+        let kind = names.kind.as_str();
         let namespace = json["metadata"]["namespace"].as_str().unwrap_or_default();
         let plural = plural.or(builtin::find(group, kind).map(|it| &*it.plural));
-        let plural = plural.map_or_else(|| format!("{}s", kind.to_lowercase()), str::to_owned);
+        let plural = plural.map_or_else(|| names.guessed_plural(), str::to_owned);
         let dynamic = DynamicKind { group: group.into(), kind: kind.into(), plural: plural.into(), namespaced: true };
         let like = |namespace| {
             Collection::of(

@@ -127,7 +127,7 @@ pub fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
     })
 }
 
-fn expand(source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn expand(source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
     let metadata = std::fs::metadata(source).with_context(|| format!("cannot read {}", source.display()))?;
     if !metadata.is_dir() {
         return Ok(vec![source.to_path_buf()]);
@@ -152,11 +152,21 @@ fn expand(source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Ve
 }
 
 pub(crate) fn parse(origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
+    documents(origin, values(origin, text)?)
+}
+
+/// Parses YAML or JSON, and warns of doubled keys.
+pub(crate) fn values(origin: &str, text: &str) -> anyhow::Result<Vec<Value>> {
     let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
         let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
         anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
     })?;
     duplicates.iter().for_each(|key| crate::out::eprintln(format!("Warning: {origin}: {key}")));
+    Ok(values)
+}
+
+/// Returns the objects in the values of a file.
+pub(crate) fn documents(origin: &str, values: impl IntoIterator<Item = Value>) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
     for (number, value) in values.into_iter().enumerate() {
         let origin = if number == 0 { origin.to_owned() } else { format!("{origin}, document {}", number + 1) };
