@@ -13,6 +13,7 @@ use steersman::domain::ledger::Resources;
 use steersman::domain::validate::validate_create;
 use steersman::domain::{Kind, Node, Object, Resource as _};
 use steersman::simulation::SimulatedNode;
+use steersman_cli::dump;
 use steersman_kubernetes::{Gvk, check_fields, flatten_lists, yaml_documents};
 
 /// Default pod capacity of a node, as in Kubernetes.
@@ -35,11 +36,16 @@ pub(super) struct Spec {
     pub(super) labels: steersman::domain::Map<steersman::domain::Str>,
 }
 
-/// Reads nodes from a YAML or JSON file, or from a table if the name ends with `.csv` or `.tsv`.
+/// Reads nodes from a YAML or JSON file, from a dump, or from a table if the name ends with `.csv` or `.tsv`.
 ///
 /// # Errors
 /// When the input is invalid; the error says what is wrong and where.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Spec>> {
+    if path.is_dir() {
+        let objects = dump::documents(&[path.to_owned()], true)?.into_iter().map(|document| document.object);
+        let nodes = objects.filter(|object| object["kind"] == "Node").collect();
+        return to_specs(nodes).with_context(|| format!("in {}", path.display()));
+    }
     let text = csv::read_text(path)?;
     let specs = if csv::is_table(path) { table(&text) } else { documents(&text) };
     specs.with_context(|| format!("in {}", path.display()))
@@ -47,7 +53,9 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Spec>> {
 
 fn documents(text: &str) -> anyhow::Result<Vec<Spec>> {
     let mut nodes = Vec::new();
-    for document in flatten_lists(yaml_documents(text)?) {
+    // The short form has no kind, so it is no dump.
+    let documents = dump::objects("--nodes", text).or_else(|_| yaml_documents(text).map(flatten_lists))?;
+    for document in documents {
         match &document["nodes"] {
             Value::Array(items) => {
                 for (at, item) in items.iter().enumerate() {

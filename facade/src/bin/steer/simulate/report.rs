@@ -4,11 +4,11 @@ use super::jobs::TRACE;
 use super::runner::{Script, SimulationResult, is_drained};
 use super::stats::{self, Counts};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman::domain::ledger::Resources;
 use steersman::domain::meta::condition;
-use steersman::domain::{DaemonSet, Deployment, Job, Pod, ReplicaSet, StatefulSet};
+use steersman::domain::{DaemonSet, Deployment, Job, Node, Pod, PodDisruptionBudget, ReplicaSet, StatefulSet};
 
 /// Maximum points of the timeline.
 const MAX_POINTS: usize = 1000;
@@ -30,6 +30,7 @@ pub(super) struct Report {
     pub(super) fits: bool,
     /// The pods that are still on drained nodes.
     pub(super) undrained: usize,
+    pub(super) undrained_pods: Vec<UndrainedPod>,
     /// Checksum of all bindings with their nodes and times, in order. It is the same in every run
     /// with the same seed.
     pub(super) placement_checksum: String,
@@ -101,6 +102,16 @@ pub(super) struct Waiting {
     pub(super) reason: String,
 }
 
+/// A pod that is still on a drained node at the end.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct UndrainedPod {
+    pub(super) node: String,
+    /// `NAMESPACE/NAME`.
+    pub(super) pod: String,
+    pub(super) reason: String,
+}
+
 /// A node failure.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -125,6 +136,7 @@ pub(super) struct Failure {
 pub(super) struct NodeReport {
     pub(super) name: String,
     pub(super) ready: bool,
+    pub(super) cordoned: bool,
     pub(super) pods: usize,
     /// Requests by resource: CPU and GPUs in thousandths, memory in bytes, others in units.
     pub(super) requested: BTreeMap<String, i64>,
@@ -183,13 +195,14 @@ impl Report {
                 failure.recovered.or((failure.ready_min == failure.ready_before).then_some(failure.at)),
             ),
         });
-        let drained = script.drains.iter().flat_map(|drain| result.snapshot.pods_on(&drain.node));
-        let undrained = drained.filter(|pod| is_drained(pod)).count();
+        let undrained_pods = undrained_pods(script, result);
+        let undrained = undrained_pods.len();
         let workloads = workloads(result);
         let is_short = |it: &Workload| it.done < it.wanted && !matches!(it.kind, "DaemonSet" | "Job");
         Report {
             fits: counts.waiting() == 0 && undrained == 0 && !workloads.iter().any(is_short),
             undrained,
+            undrained_pods,
             left_out: result.left_out.clone(),
             seed: script.seed,
             simulated_seconds: since(end),
@@ -211,7 +224,7 @@ impl Report {
             workloads,
             waiting: waiting(result),
             failures: failures.collect(),
-            nodes: nodes(&counts),
+            nodes: nodes(&counts, result),
             timeline: timeline(&counts, since),
         }
     }
@@ -282,12 +295,40 @@ fn waiting(result: &SimulationResult) -> Vec<Waiting> {
     all
 }
 
-fn nodes(counts: &Counts) -> Vec<NodeReport> {
+fn undrained_pods(script: &Script, result: &SimulationResult) -> Vec<UndrainedPod> {
+    // A node may be drained by its name and by a label.
+    let nodes: BTreeSet<&str> = script.drains.iter().map(|drain| drain.node.as_str()).collect();
+    let mut undrained = Vec::new();
+    for node in nodes {
+        for pod in result.snapshot.pods_on(node).filter(|pod| is_drained(pod)) {
+            let name = format!("{}/{}", pod.metadata.namespace, pod.metadata.name);
+            undrained.push(UndrainedPod { node: node.to_owned(), pod: name, reason: why_undrained(pod, result) });
+        }
+    }
+    undrained
+}
+
+fn why_undrained(pod: &Pod, result: &SimulationResult) -> String {
+    if pod.metadata.deletion_timestamp.is_some() {
+        return "It was evicted, and is still terminating".into();
+    }
+    let budgets = result.snapshot.in_namespace::<PodDisruptionBudget>(&pod.metadata.namespace);
+    let budgets: Vec<_> = budgets.filter(|budget| budget.covers(pod)).collect();
+    if budgets.len() > 1 {
+        let names: Vec<&str> = budgets.iter().map(|budget| budget.metadata.name.as_str()).collect();
+        return format!("A pod with several disruption budgets cannot be evicted: {}", names.join(", "));
+    }
+    let refusal = budgets.first().and_then(|budget| budget.refusal());
+    refusal.unwrap_or_else(|| "The simulation ended before its eviction".into())
+}
+
+fn nodes(counts: &Counts, result: &SimulationResult) -> Vec<NodeReport> {
     let listed =
         |resources: &Resources| stats::amounts(resources).map(|(name, amount)| (name.to_owned(), amount)).collect();
     let report = |(name, load): (&steersman::domain::Str, &stats::NodeLoad)| NodeReport {
         name: name.to_string(),
         ready: load.ready && !load.lost,
+        cordoned: result.snapshot.get::<Node>("", name).is_some_and(|node| node.spec.unschedulable),
         pods: load.pods,
         requested: listed(&load.used),
         allocatable: listed(&load.allocatable),

@@ -56,6 +56,7 @@ pub(super) fn render(report: &Report, colour: bool) -> String {
     table("Failures", failures(&report.failures), 0);
     table("Nodes at the end", nodes(&report.nodes), report.nodes.len().saturating_sub(MAX_NODES));
     table("Pending pods at the end", waiting(report), report.waiting.len().saturating_sub(MAX_ROWS));
+    table("Pods left on drained nodes", undrained(report), report.undrained.saturating_sub(MAX_ROWS));
     parts.join("\n")
 }
 
@@ -84,8 +85,11 @@ fn summary(report: &Report) -> String {
         ]),
         row(["Placement", &format!("checksum {}, seed {}", report.placement_checksum, report.seed)]),
     ];
-    let undrained =
-        if report.undrained > 0 { format!("; {} pods cannot be evicted", report.undrained) } else { String::new() };
+    let undrained = match report.undrained {
+        0 => String::new(),
+        1 => "; 1 pod cannot be evicted".to_owned(),
+        count => format!("; {count} pods cannot be evicted"),
+    };
     lines.push(row(["Fits", &format!("{}{undrained}", if report.fits { "yes" } else { "no" })]));
     lines.extend(report.left_out.iter().map(|what| row(["Left out", what])));
     lines.extend(report.skipped_webhooks.iter().map(|webhook| row(["Skipped", webhook])));
@@ -138,7 +142,8 @@ fn nodes(nodes: &[NodeReport]) -> Vec<Vec<String>> {
     let mut lines = vec![head];
     for node in shown {
         let status = if node.ready { "Ready" } else { "NotReady" };
-        let mut line = row([&node.name, status, &node.pods.to_string()]);
+        let cordon = if node.cordoned { ",SchedulingDisabled" } else { "" };
+        let mut line = row([&node.name, &format!("{status}{cordon}"), &node.pods.to_string()]);
         for name in resources.keys() {
             let of = |amounts: &BTreeMap<String, i64>| amount(name, amounts.get(*name).copied().unwrap_or(0));
             line.push(format!("{}/{}", of(&node.requested), of(&node.allocatable)));
@@ -153,6 +158,14 @@ fn waiting(report: &Report) -> Vec<Vec<String>> {
     let mut lines = vec![row(["PODS", "EXAMPLE POD", "WHY"])];
     for waiting in report.waiting.iter().take(MAX_ROWS) {
         lines.push(row([&waiting.pods.to_string(), &waiting.example, &waiting.reason]));
+    }
+    lines
+}
+
+fn undrained(report: &Report) -> Vec<Vec<String>> {
+    let mut lines = vec![row(["NODE", "POD", "WHY"])];
+    for undrained in report.undrained_pods.iter().take(MAX_ROWS) {
+        lines.push(row([&undrained.node, &undrained.pod, &undrained.reason]));
     }
     lines
 }
