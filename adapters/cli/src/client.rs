@@ -3,6 +3,7 @@
 
 mod connect;
 mod discovery;
+mod fallback;
 mod flags;
 mod impersonation;
 mod kubeconfig;
@@ -18,12 +19,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
 pub use discovery::{Discovery, Resource};
+pub use fallback::{fall_back_to_kubectl_config, prefer_kubectl_config};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
 use hyper::{HeaderMap, Request, Response, StatusCode};
 pub use kubeconfig::ContextId;
+pub(crate) use kubeconfig::user_fingerprint;
 pub(crate) use objects::ResumingWatch;
 pub use request::ApiRequest;
 pub(crate) use request::encode;

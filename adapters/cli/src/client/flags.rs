@@ -7,12 +7,20 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Default, Args)]
 pub struct ClientFlags {
     /// Kubeconfig file. Default: the files in $KUBECONFIG, then
-    /// $XDG_STATE_HOME/steersman/kubeconfig
+    /// $XDG_STATE_HOME/steersman/kubeconfig, then for commands that only read ~/.kube/config
     #[arg(long, value_name = "FILE", help_heading = "Cluster")]
     pub kubeconfig: Option<PathBuf>,
     /// Context in the kubeconfig. Default: its current context
     #[arg(long, value_name = "NAME", help_heading = "Cluster")]
     pub context: Option<String>,
+}
+
+impl ClientFlags {
+    /// Returns whether no kubeconfig is named, so that this process reads `~/.kube/config`.
+    pub fn falls_back(&self) -> bool {
+        let is_named = self.kubeconfig.is_some() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        !is_named && super::fallback::chosen().is_some()
+    }
 }
 
 /// Flag that selects the namespace.

@@ -1,6 +1,9 @@
 //! Kubeconfig files: server, credentials and namespace. Several files in `KUBECONFIG` are merged as
 //! kubectl does: the first entry with a name wins.
 
+mod identity;
+
+use super::fallback;
 use super::flags::ClientFlags;
 use super::impersonation::Impersonation;
 use super::plugin::Plugin;
@@ -101,6 +104,9 @@ struct NamedUser {
     name: String,
     #[serde(default)]
     user: User,
+    /// The kubeconfig that has the entry.
+    #[serde(skip)]
+    file: PathBuf,
     #[serde(skip)]
     dir: PathBuf,
 }
@@ -177,6 +183,13 @@ impl ContextId {
     }
 }
 
+/// Returns a hash of the user of the selected context, which outlasts renewals of the credentials. It runs no plugin.
+pub(crate) fn user_fingerprint(flags: &ClientFlags) -> anyhow::Result<u64> {
+    let (file, source) = merged(flags)?;
+    let (context, _) = file.select(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    Ok(file.users.iter().find(|user| user.name == context.user).map_or(0, NamedUser::fingerprint))
+}
+
 /// Reads the kubeconfig that the flags and `KUBECONFIG` select.
 pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
     let (file, source) = merged(flags)?;
@@ -190,7 +203,7 @@ fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
         Some(path) => vec![path.clone()],
         None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
             Some(list) => std::env::split_paths(&list).filter(|path| path.exists()).collect(),
-            None => vec![crate::local::data_dir(None)?.join("kubeconfig")],
+            None => vec![default_path()?],
         },
     };
     let mut file = File::default();
@@ -205,7 +218,31 @@ fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
             named.display()
         );
     }
+    if flags.falls_back()
+        && let Ok((context, _)) = file.select(flags.context.as_deref())
+    {
+        fallback::announce(&context.name, &context.server, &source);
+    }
     Ok((file, source))
+}
+
+/// Returns the kubeconfig for which neither a flag nor `KUBECONFIG` is needed.
+fn default_path() -> anyhow::Result<PathBuf> {
+    if let Some(path) = fallback::chosen() {
+        return Ok(path.clone());
+    }
+    let path = crate::local::data_dir(None)?.join("kubeconfig");
+    if matches!(path.try_exists(), Ok(false))
+        && let Some(other) = fallback::kubectl_config()
+    {
+        bail!(
+            "no kubeconfig at {}: start a cluster with `steer up`, or set --kubeconfig. This command uses {} only if \
+             you name it",
+            path.display(),
+            other.display()
+        );
+    }
+    Ok(path)
 }
 
 fn read(path: &Path) -> anyhow::Result<File> {
@@ -221,7 +258,10 @@ fn read(path: &Path) -> anyhow::Result<File> {
     let mut file = parse(&text).with_context(|| format!("the kubeconfig {} is malformed", path.display()))?;
     let dir = path.parent().unwrap_or(Path::new(".")).to_path_buf();
     file.clusters.iter_mut().for_each(|cluster| cluster.dir.clone_from(&dir));
-    file.users.iter_mut().for_each(|user| user.dir.clone_from(&dir));
+    for user in &mut file.users {
+        user.file = path.to_owned();
+        user.dir.clone_from(&dir);
+    }
     Ok(file)
 }
 

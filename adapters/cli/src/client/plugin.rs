@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use steersman_domain::Time;
 
@@ -31,6 +31,16 @@ struct Variable {
 }
 
 impl Plugin {
+    /// Returns the settings that decide whose credentials the plugin prints.
+    pub(super) fn identity(&self, dir: &Path) -> Value {
+        let mut program = PathBuf::from(&self.command);
+        if self.command.contains('/') {
+            program = std::path::absolute(dir.join(&program)).unwrap_or(program);
+        }
+        let variables: Vec<_> = self.env.iter().map(|it| [&it.name, &it.value]).collect();
+        json!([program.to_string_lossy(), self.args, variables])
+    }
+
     /// Runs the plugin, and adds its credentials. `dir` is that of the kubeconfig.
     pub(super) fn add_to(&self, access: &mut ResolvedConfig, dir: &Path) -> anyhow::Result<()> {
         let name = &self.command;

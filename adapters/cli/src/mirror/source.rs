@@ -1,7 +1,7 @@
 //! The connection of a mirror to its cluster, with credentials that are read again when they expire or fail.
 
 use super::record::now;
-use crate::client::{Api, ClientFlags, ContextId, has_status};
+use crate::client::{Api, ClientFlags, ContextId, has_status, user_fingerprint};
 use anyhow::ensure;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,6 +35,8 @@ pub struct Source {
     /// The context at the start. `kubectl config use-context` does not move a mirror to another cluster.
     pub context: ContextId,
     flags: ClientFlags,
+    /// The fingerprint of the user at the start, to whom the recording belongs.
+    user: u64,
     current: Mutex<Option<Credentials>>,
 }
 
@@ -46,7 +48,7 @@ impl Source {
     pub fn new(flags: &ClientFlags) -> anyhow::Result<Self> {
         let context = ContextId::of(flags)?;
         let flags = ClientFlags { context: Some(context.name.clone()), ..flags.clone() };
-        Ok(Source { context, flags, current: Mutex::default() })
+        Ok(Source { context, user: user_fingerprint(&flags)?, flags, current: Mutex::default() })
     }
 
     /// Returns the client. `has_failed` asks for fresh credentials.
@@ -86,6 +88,7 @@ impl Source {
         let api = tokio::task::spawn_blocking(move || Api::new(&flags)).await??;
         let ContextId { name, server, .. } = &self.context;
         ensure!(api.server() == server, "the context {name} no longer names {server}");
+        ensure!(user_fingerprint(&self.flags)? == self.user, "the context {name} now has another user");
         Ok(Arc::new(api.without_warnings()))
     }
 }

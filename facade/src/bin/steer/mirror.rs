@@ -12,7 +12,6 @@ use clap::Args;
 use hyper::{Request, Response};
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,9 +138,10 @@ impl Mirror {
 
     async fn of_cluster(&self) -> anyhow::Result<()> {
         let source = Arc::new(Source::new(&self.client)?);
-        let dir = mirror::directory(&source.context)?;
+        let recording = mirror::Recording::of(&self.client)?;
+        let dir = recording.dir.clone();
         let failed = || format!("cannot record {} in {}", source.context.name, dir.display());
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).with_context(failed)?;
+        let _lock = recording.lock().with_context(failed)?;
         let store = Arc::new(SqlStore::sqlite(&dir.join("recording.db")).await.with_context(failed)?);
         let recorder = Recorder::start(source.clone(), store.clone(), self.namespace.clone(), dir.join("times.json"));
         let recorder = recorder.await?;

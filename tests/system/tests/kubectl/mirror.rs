@@ -72,7 +72,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     let user = User::new(up.kubeconfig());
     let (mirror, own) = user.mirror("");
     user.sees("history configmap/settings", "has not changed since");
-    user.sees("mirror", "cannot record");
+    user.sees("mirror", &format!("its mirror already runs as process {}", mirror.pid()));
     k.ok(&["patch", "configmap", "settings", "-p", r#"{"data": {"colour": "green"}}"#]);
     has(&user.sees("history configmap/settings", "data.colour: blue -> green"), "kubectl-patch");
     user.sees("why", "fits on no node");
@@ -92,6 +92,8 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     }
     drop(mirror);
     user.sees("mirror -n default", "the recording is of other namespaces");
+    // A recording of 0.1.2 does not name its user.
+    std::fs::remove_file(own.with_file_name("user")).expect("removed");
     let (_mirror, _) = user.mirror("");
     user.sees("history configmap/settings", "blue -> green");
     let up = SteerUp::start_with(Options { data, listen, ..options() });
@@ -145,4 +147,46 @@ fn a_dump_is_served_with_its_logs() {
     copy.ok(&["get", "--raw", "/apis/steersman.io/v1/diagnosis"]);
     has(&copy.ok(&["get", "--raw", "/apis/steersman.io/v1/revisions"]), r#""newest":{"resourceVersion":"1""#);
     copy.fails(&["get", "nodes"], &["the dump has none"]);
+}
+
+#[test]
+fn a_dump_serves_custom_objects_without_their_definitions() {
+    let user = User::new(Path::new("/absent"));
+    let dump = user.1.path().join("dump.yaml");
+    let widget = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: blue, namespace: default}}";
+    std::fs::write(&dump, widget).expect("written");
+    let (_mirror, own) = user.mirror(&format!("-f {}", dump.display()));
+    User::new(&own).sees("get widgets", "blue");
+}
+
+#[test]
+fn users_with_entries_of_one_name_have_their_own_mirrors() {
+    let up = SteerUp::start_with(options());
+    let k = up.kubectl();
+    let mut user = User::new(up.kubeconfig());
+    let (_first, first) = user.mirror("");
+    let admin = k.ok(&["config", "view", "--raw", "--output=json"]);
+    let mut kubeconfig: serde_json::Value = serde_json::from_str(&admin).expect("JSON");
+    user.0 = user.1.path().join("other");
+    std::fs::write(&user.0, admin).expect("written");
+    user.sees("mirror", "its mirror already runs");
+
+    kubeconfig["users"][0]["user"]["as"] = "ann".into();
+    std::fs::write(&user.0, kubeconfig.to_string()).expect("written");
+    user.sees("get pods -n kube-system --at 0s", "Forbidden");
+
+    k.ok(&["create", "serviceaccount", "ann"]);
+    k.ok(&["create", "rolebinding", "ann", "--clusterrole=view", "--serviceaccount=default:ann"]);
+    let mut sign_in = |duration: &str| {
+        let token = k.ok(&["create", "token", "ann", "--duration", duration]);
+        kubeconfig["users"][0]["user"] = serde_json::json!({"token": token.trim()});
+        std::fs::write(&user.0, kubeconfig.to_string()).expect("written");
+    };
+    sign_in("1h");
+    user.sees("get pods", "No resources found");
+    user.sees("get pods -n kube-system --at 0s", "Forbidden");
+    let (_second, second) = user.mirror("");
+    assert_ne!(first, second);
+    sign_in("2h");
+    user.sees("get pods -A --at 0s", "the mirror has only the namespaces default");
 }

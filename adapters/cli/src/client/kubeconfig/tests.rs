@@ -175,3 +175,19 @@ fn a_plugin_gets_the_settings_of_its_cluster() {
     assert_eq!(info["spec"]["cluster"]["config"], serde_json::json!({"audience": "shop"}));
     assert_eq!(info["spec"]["cluster"]["insecure-skip-tls-verify"], true);
 }
+
+#[test]
+fn opaque_tokens_are_told_apart_by_their_files_and_plugins_by_their_settings() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let fingerprint = |file: &str, user: &str| {
+        let path = dir.path().join(file);
+        let text = GOOD.replace("{client-certificate-data: Y2VydA==, client-key-data: a2V5}", user);
+        std::fs::write(&path, text).expect("written");
+        user_fingerprint(&ClientFlags { kubeconfig: Some(path), context: None }).expect("a good kubeconfig")
+    };
+    assert_ne!(fingerprint("a", "{token: first}"), fingerprint("b", "{token: second}"));
+    assert_eq!(fingerprint("a", "{token: first}"), fingerprint("a", "{token: renewed}"));
+    let admin = "{exec: {command: login, args: [admin]}}";
+    assert_eq!(fingerprint("a", admin), fingerprint("b", admin));
+    assert_ne!(fingerprint("a", admin), fingerprint("a", "{exec: {command: login, args: [guest]}}"));
+}
