@@ -22,6 +22,7 @@ pub mod follow;
 mod lists;
 pub mod local;
 pub mod local_node;
+pub mod mcp;
 pub mod mirror;
 pub mod out;
 mod point_in_time;

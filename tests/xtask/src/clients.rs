@@ -92,6 +92,7 @@ pub(crate) fn libraries() -> Result<Environment> {
     let node = node.context("the operator in JavaScript needs node 18 or newer, with npm")?;
     Ok(vec![
         ("STEERSMAN_KOPF", kopf.into()),
+        ("STEERSMAN_MCP_MODULES", node_libraries("mcp", "tests/system/tests/clients/mcp")?.into()),
         ("STEERSMAN_NODE_MODULES", node.into()),
         ("STEERSMAN_OIDC_MODULES", node_libraries("oidc", "tests/system/tests/clients/oidc")?.into()),
     ])

@@ -20,7 +20,7 @@ pub(crate) enum TestTool {
     /// A name server that takes dynamic updates.
     Bind,
     Chromium,
-    /// The libraries of the example operators, and an OIDC provider.
+    /// The libraries of the example operators, an OIDC provider, and a client of the Model Context Protocol.
     ClientLibraries,
     /// Helm, Kustomize and OpenSSL.
     ClientPrograms,

@@ -19,6 +19,7 @@ use steersman_cli::commands::{
     access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
     past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
+use steersman_cli::mcp;
 
 /// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
 #[derive(Debug, Parser)]
@@ -101,6 +102,8 @@ pub(crate) enum Command {
     Why(Box<why::Why>),
     /// Run manifests, jobs and failures on virtual nodes in virtual time
     Simulate(Box<simulate::Simulate>),
+    /// Let an AI agent read the cluster and its past. It serves the Model Context Protocol on standard input and output
+    Mcp(mcp::Mcp),
     /// Run an isolated cluster in memory for tests, and print its kubeconfig
     TestCluster(test_cluster::TestCluster),
     /// Fill a directory with the etcd, kube-apiserver and kubectl that envtest starts
@@ -142,6 +145,31 @@ pub(crate) enum Command {
     Demo(demo::Demo),
     /// Run kclone commands on a small cluster that is stored in a file
     Kclone(Box<kclone::Kclone>),
+}
+
+impl Command {
+    /// Returns whether the command reads a cluster that may be Kubernetes, and changes nothing there.
+    pub(crate) fn only_reads(&self) -> bool {
+        match self {
+            Command::Rollout(command) => {
+                matches!(**command, rollout::Rollout::Status(_) | rollout::Rollout::History(_))
+            }
+            Command::Dashboard(_)
+            | Command::Describe(_)
+            | Command::Diff(_)
+            | Command::Events(_)
+            | Command::Get(_)
+            | Command::History(_)
+            | Command::Logs(_)
+            | Command::Mcp(_)
+            | Command::Mirror(_)
+            | Command::Simulate(_)
+            | Command::Top(_)
+            | Command::Version(_)
+            | Command::Why(_) => true,
+            _ => false,
+        }
+    }
 }
 
 /// Returns the completion script for a shell.

@@ -46,7 +46,9 @@ impl Dashboard {
         if !api.has_history().await? {
             return Ok(false);
         }
-        let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": self.view}));
+        // A cluster that nobody has named is only read.
+        let view = self.view || self.client.falls_back();
+        let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": view}));
         let response = api.json(request).await?;
         out::println(
             response["url"].as_str().context("the response has no link: does the server run another version?")?,

@@ -32,6 +32,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "diff --at 10m",
             "mirror --kubeconfig ~/.kube/config",
             "simulate --from-cluster --drain node-1@1m",
+            "mcp --context staging",
         ],
     ),
     (

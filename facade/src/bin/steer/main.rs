@@ -26,6 +26,7 @@ use server::node_store::NodeStore;
 use server::{agent, down, restart, test_cluster, up};
 use std::ffi::OsString;
 use std::future::Future;
+use std::path::Path;
 use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
@@ -33,7 +34,7 @@ use steersman_cli::commands::{
     past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
-use steersman_cli::out;
+use steersman_cli::{client, mcp, out};
 
 /// A cluster allocates and frees many small objects on all cores. With the system allocator the
 /// whole takes a third more time. Programs that embed the library choose their own allocator.
@@ -64,7 +65,12 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
     if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
         return server::network::run().map(|()| ExitCode::SUCCESS);
     }
-    let line = kclone::expand_alias(line);
+    let mut line = kclone::expand_alias(line);
+    if line.first().is_some_and(|program| Path::new(program).ends_with("kubectl-why")) {
+        // A plugin reads the cluster that kubectl reads, also on a machine with a cluster of its own.
+        client::prefer_kubectl_config();
+        line.splice(..1, ["kubectl".into(), "why".into()]);
+    }
     if let Some(message) = foreign_commands::explain(line.get(1..).unwrap_or_default()) {
         out::eprintln(format!("error: {message}"));
         // As for every other invalid command line.
@@ -82,6 +88,9 @@ fn check_line(line: &[OsString]) -> anyhow::Result<()> {
 fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCode> {
     if matches!(command, Command::Up(_) | Command::Server(_) | Command::Agent(_)) {
         steersman_runtime::process::protect_from_oom_killer();
+    }
+    if command.only_reads() {
+        client::fall_back_to_kubectl_config();
     }
     match command {
         Command::Example(example) => return example::run(*example),
@@ -139,6 +148,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
             false => mirror::Mirror::of(args.client, args.files)?.run(),
         },
         Command::Mirror(args) => args.run(),
+        Command::Mcp(args) => mcp::run(args),
         Command::Events(events) => run_client(events::run(*events)),
         Command::History(history) => run_client(past::history::run(*history)),
         Command::Diff(diff) => run_client(past::diff::run(*diff)),

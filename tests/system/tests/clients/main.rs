@@ -4,6 +4,7 @@
 mod envtest;
 mod helm;
 mod kustomize;
+mod mcp;
 mod oidc;
 mod operators;
 mod support;

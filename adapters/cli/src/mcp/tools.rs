@@ -1,0 +1,136 @@
+//! The tools. Each is a command of `steer` that only reads, with those of its flags that name no file and no cluster.
+
+use super::arguments::{Form, Parameter};
+use super::secrets::Output;
+use rmcp::model::{JsonObject, ToolAnnotations};
+use serde_json::json;
+
+pub(super) struct Tool {
+    pub(super) name: &'static str,
+    description: &'static str,
+    pub(super) command: &'static [&'static str],
+    pub(super) parameters: &'static [Parameter],
+    pub(super) output: Output,
+}
+
+impl Tool {
+    /// Returns the tool as the protocol lists it.
+    pub(super) fn definition(&self) -> rmcp::model::Tool {
+        let properties: JsonObject = self.parameters.iter().map(|it| (it.name.to_owned(), it.schema())).collect();
+        let required: Vec<&str> = self.parameters.iter().filter(|it| it.is_required).map(|it| it.name).collect();
+        let schema =
+            json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false});
+        rmcp::model::Tool::new(self.name, self.description, rmcp::model::object(schema))
+            .with_annotations(ToolAnnotations::new().read_only(true).destructive(false))
+    }
+}
+
+pub(super) static TOOLS: [Tool; 7] = [WHY, HISTORY, DIFF, LIST, GET, LOGS, SIMULATE];
+
+const OBJECT: Parameter =
+    Parameter::required("resource", Form::Object, "TYPE/NAME, such as deployment/web or pod/db-0");
+const NAMESPACE: Parameter =
+    Parameter::optional("namespace", Form::Name("--namespace"), "Default: the namespace of the context");
+const ANY_NAMESPACE: Parameter =
+    Parameter { description: "Default: all namespaces, or for one object the namespace of the context", ..NAMESPACE };
+const AT: Parameter = Parameter::optional(
+    "at",
+    Form::Text("--at"),
+    "A point in the past: an age (10m), a time (2006-01-02T15:04:05Z) or a revision",
+);
+
+const WHY: Tool = Tool {
+    name: "why",
+    description: "Names the causes of failures, the changes that brought them, and remedies: for the cluster, a \
+        namespace or one object, now or in the past. Also explains why a URL of the cluster fails.",
+    command: &["why"],
+    parameters: &[
+        Parameter::optional(
+            "resource",
+            Form::ObjectOrUrl,
+            "TYPE/NAME, or a URL that an Ingress or a route serves. Default: all objects",
+        ),
+        ANY_NAMESPACE,
+        AT,
+    ],
+    output: Output::Text,
+};
+
+const HISTORY: Tool = Tool {
+    name: "history",
+    description: "Lists the recorded changes of one object, also of a deleted one, with their times, revisions, \
+        authors and fields.",
+    command: &["history", "--output=json"],
+    parameters: &[
+        OBJECT,
+        NAMESPACE,
+        Parameter::optional("limit", Form::Count { flag: "--limit", default: 20 }, "The number of latest changes"),
+    ],
+    output: Output::Changes,
+};
+
+const DIFF: Tool = Tool {
+    name: "diff",
+    description: "Shows which objects were created, changed or deleted between `at` and `to`, by whom, and in which \
+        fields.",
+    command: &["diff", "--output=json"],
+    parameters: &[
+        Parameter { is_required: true, ..AT },
+        Parameter::optional("to", Form::Text("--to"), "The end, in the form of `at`. Default: now"),
+        Parameter::optional("resource", Form::TypeOrObject, "TYPE or TYPE/NAME. Default: all objects"),
+        ANY_NAMESPACE,
+    ],
+    output: Output::Changes,
+};
+
+const LIST: Tool = Tool {
+    name: "list",
+    description: "Lists the objects of a type as a table, now or as they were in the past.",
+    command: &["get", "--output=wide"],
+    parameters: &[
+        Parameter::required("resource", Form::Type, "A type, such as pods, events or certificates.cert-manager.io"),
+        NAMESPACE,
+        Parameter::optional("all_namespaces", Form::Switch("--all-namespaces"), "List in all namespaces"),
+        Parameter::optional("selector", Form::Text("--selector"), "A label selector, such as app=web"),
+        AT,
+    ],
+    output: Output::Text,
+};
+
+const GET: Tool = Tool {
+    name: "get",
+    description: "Shows one object as YAML, now or as it was in the past. A Secret has its keys, but no values.",
+    command: &["get", "--output=json"],
+    parameters: &[OBJECT, NAMESPACE, AT],
+    output: Output::Object,
+};
+
+const LOGS: Tool = Tool {
+    name: "logs",
+    description: "Shows the last lines of the log of a pod, or of one pod of a workload.",
+    command: &["logs"],
+    parameters: &[
+        OBJECT,
+        NAMESPACE,
+        Parameter::optional("container", Form::Name("--container"), "Default: the pod's default container"),
+        Parameter::optional("previous", Form::Switch("--previous"), "Show the run before the last restart"),
+        Parameter::optional("timestamps", Form::Switch("--timestamps"), "Show the time of each line"),
+        Parameter::optional("since", Form::Text("--since"), "Show only lines newer than this, such as 5m"),
+        Parameter::optional("tail", Form::Count { flag: "--tail", default: 200 }, "The number of lines"),
+    ],
+    output: Output::Text,
+};
+
+const SIMULATE: Tool = Tool {
+    name: "simulate",
+    description: "Tells whether all pods would fit after manifests are applied, or nodes are drained or fail. It runs \
+        on a copy of the cluster in virtual time, and changes nothing.",
+    command: &["simulate", "--from-cluster"],
+    parameters: &[
+        Parameter::optional("manifests", Form::Manifests, "YAML to apply at the start: the text, not a path"),
+        Parameter::optional("drain", Form::Texts("--drain"), "NODE@TIME or LABEL=VALUE@TIME, such as node-1@1m"),
+        Parameter::optional("fail", Form::Texts("--fail"), "As `drain`. With node-1@1m+5m, the node returns after 5m"),
+        Parameter::optional("for", Form::Text("--for"), "The simulated time, such as 1h. Default: until all is quiet"),
+    ],
+    output: Output::Text,
+};
