@@ -96,7 +96,16 @@ class ScriptTest(Case):
             self.assertEqual(result.returncode, 0, result.stderr)
             self.assertIn(f"{self.prefix}/bin", result.stdout)
             self.assertEqual((self.prefix / "bin/steer").read_bytes(), program)
-            self.assertEqual(self.installed(), ["bin/steer", "share/man/man1/steer.1.gz"])
+            self.assertEqual(self.installed(), ["bin/kubectl-why", "bin/steer", "share/man/man1/steer.1.gz"])
+            self.assertEqual((self.prefix / "bin/kubectl-why").readlink(), Path("steer"))
+
+    def test_another_plugin_of_the_same_name_stays(self) -> None:
+        plugin = self.prefix / "bin/kubectl-why"
+        plugin.parent.mkdir(parents=True)
+        plugin.write_text("another")
+        self.publish(PROGRAM)
+        self.assertEqual(self.install().returncode, 0)
+        self.assertEqual(plugin.read_text(), "another")
 
     def test_a_damaged_archive_installs_nothing(self) -> None:
         self.publish(PROGRAM)

@@ -111,6 +111,8 @@ main() {
     mkdir -p "$prefix/share"
     cp -R "$work/$name/share/." "$prefix/share/"
     mv -f "$work/$name/bin/steer" "$prefix/bin/steer"
+    # The plugin for `kubectl why`. Another program of that name stays.
+    [ -e "$prefix/bin/kubectl-why" ] || ln -sf steer "$prefix/bin/kubectl-why"
 
     printf 'installed steer %s as %s\n' "$VERSION" "$prefix/bin/steer"
     found=$(command -v steer || true)

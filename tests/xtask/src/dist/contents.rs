@@ -41,6 +41,8 @@ impl Contents {
         let steer = dir.join("bin/steer");
         write(&steer, "")?;
         run(Command::new("install").arg("-m755").arg(&program.path).arg(&steer))?;
+        std::os::unix::fs::symlink("steer", dir.join("bin/kubectl-why"))
+            .context("cannot link the plugin of kubectl")?;
         for (shell, subdir, file) in SHELLS {
             write(&dir.join(subdir).join(file), capture(program.command()?.args(["completion", shell]))?)?;
         }
