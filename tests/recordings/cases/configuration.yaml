@@ -3,7 +3,7 @@ kind: Namespace
 metadata:
   name: misspelt-config-map
   annotations:
-    reason: ConfigMapNotFound
+    reason: NotFound
     cause: configmap/setings
     remedy: settings
 ---
@@ -51,7 +51,7 @@ kind: Namespace
 metadata:
   name: missing-secret-of-a-volume
   annotations:
-    reason: SecretNotFound
+    reason: NotFound
     cause: secret/tls, volume data
 ---
 apiVersion: v1

@@ -53,7 +53,7 @@ metadata:
   name: untrusted-registry
   annotations:
     reason: RegistryCertificate
-    cause: certificate
+    cause: not trusted
 ---
 apiVersion: v1
 kind: Pod
@@ -137,7 +137,7 @@ kind: Namespace
 metadata:
   name: misspelt-pull-secret
   annotations:
-    reason: SecretNotFound
+    reason: NotFound
     cause: secret/regsitry
     remedy: mean registry
 ---

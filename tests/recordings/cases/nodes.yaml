@@ -6,7 +6,6 @@ metadata:
     reason: NodeNotReady
     cause: node/lost, unreachable
     node: lost
-    due: 15m
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -97,7 +96,6 @@ metadata:
     reason: DiskPressure
     cause: node/full
     node: full
-    due: 15m
 ---
 apiVersion: apps/v1
 kind: Deployment

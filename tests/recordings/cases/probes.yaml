@@ -23,7 +23,6 @@ metadata:
   annotations:
     reason: ReadinessProbe
     cause: 8080, refused
-    due: 15m
 ---
 apiVersion: v1
 kind: Pod

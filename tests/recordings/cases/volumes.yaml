@@ -43,7 +43,6 @@ metadata:
   annotations:
     reason: Evicted
     cause: data, 1Mi
-    due: 15m
 ---
 apiVersion: v1
 kind: Pod
