@@ -104,7 +104,8 @@ impl<'a> View<'a> {
             if let Some(kind) = Kind::find(group, kind) {
                 objects.extend(self.object(&Key::new(kind, namespace, name)));
             }
-            objects.extend(finding.suspects.iter().filter_map(|suspect| snapshot.object(&suspect.key)));
+            let own = finding.suspects.iter().filter(|suspect| finding.object == (&suspect.key).into());
+            objects.extend(own.filter_map(|suspect| self.object(&suspect.key)));
         }
         objects.retain(|object| object.meta().annotations.contains_key(ANNOTATION));
         objects.into_iter().map(|object| (object.key(), lines(object))).collect()

@@ -36,7 +36,7 @@ impl Stage {
     fn of(want: &Want) -> Self {
         match want {
             Want::List(_) => Stage::Objects,
-            Want::Log(_) | Want::Port(_) | Want::Usage(_) => Stage::Symptoms,
+            Want::Log(_) | Want::Port(_) | Want::Usage(_) | Want::Traffic(_) => Stage::Symptoms,
             Want::History(_) => Stage::Changes,
         }
     }

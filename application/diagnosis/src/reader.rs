@@ -1,6 +1,7 @@
 //! The source of a diagnosis.
 
 use crate::edit::Edit;
+use crate::traffic::Traffic;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
@@ -173,6 +174,11 @@ pub trait Reader: Sync {
     /// Returns what a pod uses at present, or `None` if that is not measured.
     async fn usage(&self, _pod: &Key) -> Option<Usage> {
         None
+    }
+
+    /// Returns the recent requests of some Ingresses or routes, and of those that lead to some Services.
+    async fn traffic(&self, _entrances: &[Key]) -> Traffic {
+        Traffic::unknown("only `steer why` on a live cluster reads them")
     }
 
     /// Returns whether a pod accepts TCP connections on a port; `None`: unknown.

@@ -2,6 +2,7 @@
 
 use crate::edit::Edit;
 use crate::reader::{Collection, Log, Reader, Usage};
+use crate::traffic::Traffic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::gateway::{ENTRY_TYPE, Entry, Problem};
@@ -43,6 +44,8 @@ pub(crate) enum Want {
     Port(PodPort),
     /// The CPU and memory that a pod uses.
     Usage(Key),
+    /// The recent requests through some Services, Ingresses or routes.
+    Traffic(Vec<Key>),
     /// The recorded changes of an object.
     History(Key),
 }
@@ -67,6 +70,8 @@ pub(crate) struct Scene {
     pub(crate) logs: BTreeMap<Log, Option<String>>,
     /// The usage of each pod, or `None` if it is not measured.
     pub(crate) usages: BTreeMap<Key, Option<Usage>>,
+    /// The requests that reach the subject.
+    pub(crate) traffic: Option<Traffic>,
     /// Whether each port accepts connections, or `None` if the reader cannot tell.
     pub(crate) ports: BTreeMap<PodPort, Option<bool>>,
     /// The changes of each object, oldest first.
@@ -118,6 +123,7 @@ impl Scene {
                 let usage = reader.usage(&pod).await;
                 self.usages.insert(pod, usage);
             }
+            Want::Traffic(entrances) => self.traffic = Some(reader.traffic(&entrances).await),
             Want::History(key) => {
                 let edits = reader.history(&key).await;
                 self.edits.insert(key, edits);

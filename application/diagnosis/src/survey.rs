@@ -6,6 +6,7 @@ use crate::examine::examine;
 use crate::finding::Diagnosis;
 use crate::reader::{Collection, Log, Reader, Usage};
 use crate::scene::{Subject, Want};
+use crate::traffic::Traffic;
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -80,6 +81,12 @@ impl Reader for NotingReader<'_> {
         let usage = self.reader.usage(pod).await;
         self.note(Want::Usage(pod.clone()), usage.is_some());
         usage
+    }
+
+    async fn traffic(&self, entrances: &[Key]) -> Traffic {
+        let traffic = self.reader.traffic(entrances).await;
+        self.note(Want::Traffic(entrances.to_vec()), traffic.gaps.is_empty());
+        traffic
     }
 
     async fn is_listening(&self, pod: &Key, port: u16) -> Option<bool> {

@@ -1,6 +1,6 @@
 //! Routes whose requests fail. Only the gateways know that: all objects and pods may look healthy.
 
-use crate::finding::{Diagnosis, Finding};
+use crate::finding::Finding;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use steersman_application::gateway::{ServiceRef, Source};
@@ -38,12 +38,9 @@ impl Traffic {
         Traffic { routes: Vec::new(), gaps: [reason.into()].into() }
     }
 
-    /// Adds the routes with many failures to a diagnosis, and says what is unknown.
-    pub fn add_to(self, diagnosis: &mut Diagnosis) {
-        diagnosis.findings.extend(self.routes.iter().filter_map(failing_requests));
-        // The sort is stable, so a cause stays ahead of this symptom.
-        diagnosis.findings.sort_by_key(|finding| finding.severity);
-        diagnosis.unseen.extend(self.gaps.iter().map(|gap| format!("the gateway's errors: {gap}")));
+    /// Reports the routes with many failures.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        self.routes.iter().filter_map(failing_requests).collect()
     }
 }
 
@@ -60,7 +57,7 @@ fn failing_requests(traffic: &RouteTraffic) -> Option<Finding> {
         finding = finding.evidence(format!("it leads to service {backend}"));
     }
     // If some requests have succeeded, the failures may be over.
-    Some(finding.warning_if(failures < requests))
+    Some(finding.warning_if(failures < requests).suspect(&route.key(), &["spec"]))
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ use std::time::Duration;
 use steersman::Snapshot;
 use steersman::simulation::{Order, SimulatedCluster, Simulation, size};
 use steersman_application::client::DeleteOptions;
-use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Reader, Subject, Usage, examine};
+use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Reader, Subject, Traffic, Usage, examine};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Kind, Object, Pod, Stored, Time, spans};
@@ -76,6 +76,10 @@ impl Reader for Seen {
 
     async fn usage(&self, _: &Key) -> Option<Usage> {
         self.usage.clone()
+    }
+
+    async fn traffic(&self, _: &[Key]) -> Traffic {
+        Traffic::default()
     }
 
     async fn is_listening(&self, _: &Key, port: u16) -> Option<bool> {

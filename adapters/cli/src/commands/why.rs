@@ -5,7 +5,6 @@ mod details;
 mod outage;
 mod route;
 mod servers;
-mod traffic;
 mod verdict;
 mod watch;
 
@@ -192,9 +191,7 @@ impl Why {
             None if self.what.is_empty() => scope(namespace),
             None => anyhow::bail!("name the object as TYPE/NAME"),
         };
-        let mut diagnosis = examine(&dump, &subject, dump.time).await;
-        traffic::unrecorded(&dump, &subject).await.add_to(&mut diagnosis);
-        self.report(&diagnosis, "")
+        self.report(&examine(&dump, &subject, dump.time).await, "")
     }
 
     async fn of_object(&self, api: &Api, reader: &ApiReader<'_>) -> anyhow::Result<()> {
@@ -215,8 +212,7 @@ impl Why {
             object => object?,
         };
         let subject = reader.subject(&resource, &object).await.context("the server's response is malformed")?;
-        let mut diagnosis = examine(reader, &subject, reader.now).await;
-        traffic::read(api, reader, &subject).await.add_to(&mut diagnosis);
+        let diagnosis = examine(reader, &subject, reader.now).await;
         let details = match pod {
             _ if self.output.is_some() => String::new(),
             Some(_) => details::explain_pod(api, &object, self.scores, point).await,

@@ -1,6 +1,6 @@
 //! Reads a cluster for a diagnosis through the API of Steersman or Kubernetes.
 
-use crate::client::{Api, ApiRequest, Discovery, Resource, StatusError};
+use crate::client::{Api, ApiRequest, Discovery, Resource, StatusError, has_status};
 use crate::out;
 use crate::point_in_time::PointInTime;
 use async_trait::async_trait;
@@ -8,7 +8,7 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use std::time::Duration;
 use steersman_application::claims::usage::RECOVERED;
-use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Usage};
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Traffic, Usage};
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::{Key, Kind, Object, Time};
 use tokio::sync::OnceCell;
@@ -91,9 +91,9 @@ impl<'a> ApiReader<'a> {
         if collection.key().kind != Kind::Event {
             return self.items(collection, request).await;
         }
-        // Most Events are normal ones, and the checks read only two reasons of those.
+        // Most Events are normal ones, and the checks read only a few reasons of those.
         let mut events = Vec::new();
-        for selector in ["type=Warning", "reason=Killing", &format!("reason={RECOVERED}")] {
+        for selector in ["type=Warning", "reason=Killing", "reason=SandboxChanged", &format!("reason={RECOVERED}")] {
             events.extend(self.items(collection, request.clone().query("fieldSelector", selector)).await?);
         }
         Ok(events)
@@ -153,6 +153,28 @@ impl Reader for ApiReader<'_> {
         }
         let metrics = timeout(NODE_TIMEOUT, self.api.json(ApiRequest::get(Usage::path(pod)))).await.ok()?.ok()?;
         serde_json::from_value(metrics).ok()
+    }
+
+    async fn traffic(&self, entrances: &[Key]) -> Traffic {
+        if !self.revision.is_empty() {
+            return Traffic::unknown("past requests are not recorded");
+        }
+        let mut request = ApiRequest::get("/apis/steersman.io/v1/traffic");
+        for key in entrances {
+            let object = [key.kind_names().kind, key.object_namespace(), key.object_name()].join("/");
+            request = request.query("object", object);
+        }
+        match self.api.json(request).await.and_then(|response| Ok(serde_json::from_value(response)?)) {
+            Ok(traffic) => traffic,
+            Err(error) if has_status(&error, 404) => {
+                Traffic::unknown("the server is Kubernetes, or an earlier release of steer")
+            }
+            // Kubernetes checks the permission for a path before it looks for the path.
+            Err(error) if has_status(&error, 403) => {
+                Traffic::unknown("you may not read them, or the server is Kubernetes")
+            }
+            Err(error) => Traffic::unknown(format!("{error:#}")),
+        }
     }
 
     /// Forwards a connection to the port, and sends nothing on it.

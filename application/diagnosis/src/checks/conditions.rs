@@ -1,11 +1,12 @@
 //! Objects of any other kind, such as custom resources. They are judged by the usual names of conditions and phases.
 
 use super::messages::mentions;
-use super::vocabulary::{is_bad, is_failure, is_fine, is_negated, is_paused};
+use super::vocabulary::{is_bad_state, is_failure, is_fine, is_negated, is_paused};
 use crate::finding::Finding;
 use crate::kinds::conventions::{Condition, Part, Pausable, Status};
 use crate::kinds::{content_of, status_of};
 use crate::view::{GRACE, LONG_GRACE, View};
+use steersman_application::gateway::GATEWAY_GROUP;
 use steersman_domain::{Kind, Object, Time};
 
 /// A reason with one of these words names a failure that waiting does not resolve.
@@ -134,7 +135,8 @@ impl View<'_> {
     fn failed_state(&self, object: &Object, part: &Part) -> Option<Finding> {
         // Such fields have no time. Every object is not ready at first, so the age of the object has to do.
         let is_settled = self.is_older(object.meta().creation_timestamp, LONG_GRACE) || self.is_subject(&object.key());
-        let failed = part.states.iter().find(|state| is_bad(&state.value) && (is_settled || !is_negated(&state.value)));
+        let failed =
+            part.states.iter().find(|state| is_bad_state(&state.value) && (is_settled || !is_negated(&state.value)));
         let mut cause = if let Some(state) = failed {
             format!("its {} is {}", state.field, state.value)
         } else if part.status.healthy == Some(false) && is_settled {
@@ -148,7 +150,9 @@ impl View<'_> {
             cause = format!("{cause}: {detail}");
         }
         let key = object.key();
-        Some(Finding::error(&key, "Failed", cause).remedy("See the log of its controller.").suspect(&key, &["spec"]))
+        let is_mild = failed.is_some_and(|state| mentions(&state.value, &["warn"]));
+        let finding = Finding::error(&key, "Failed", cause).warning_if(is_mild);
+        Some(finding.remedy("See the log of its controller.").suspect(&key, &["spec"]))
     }
 
     /// Checks the objects that do the work of an object.
@@ -207,7 +211,8 @@ impl View<'_> {
     fn unattended(&self, object: &Object, status: &Status) -> Option<Finding> {
         let is_waiting =
             status.conditions.iter().any(|condition| condition.reason() == "Pending" && condition.status == "Unknown");
-        if !is_waiting || !self.is_older(object.meta().creation_timestamp, GRACE * 2) {
+        let is_of_gateway_api = object.key().kind_names().group == GATEWAY_GROUP;
+        if !is_waiting || !is_of_gateway_api || !self.is_older(object.meta().creation_timestamp, GRACE * 2) {
             return None;
         }
         let key = object.key();

@@ -133,7 +133,7 @@ impl View<'_> {
                 }
                 _ => "Create the pod again.".to_owned(),
             };
-            let cause = format!("has started before {} was changed, and variables keep their values", named(&key));
+            let cause = format!("started before {} was changed, and variables keep their values", named(&key));
             let finding = self.of_container(container, "OutdatedVariables", &cause, &[]).suspect(&key, &["data"]);
             return Some(finding.remedy(remedy).into_warning());
         }

@@ -64,7 +64,8 @@ impl<'a> View<'a> {
         let cause = format!("it has not ended {count} deleted pods, although their grace periods are over");
         let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
             .remedy("See the log of its agent, or of the kubelet and the container runtime, and check its load.");
-        Some(finding.since(pod.metadata.deletion_timestamp))
+        let failure = self.warnings("Pod", &pod.metadata).into_iter().find(|event| event.reason == "FailedKillPod");
+        Some(finding.evidence(failure.map_or("", |event| &event.message)).since(pod.metadata.deletion_timestamp))
     }
 
     fn count_overdue_pods(&self) -> BTreeMap<&'a str, usize> {

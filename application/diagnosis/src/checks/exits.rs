@@ -7,7 +7,7 @@ use super::logs::{PROGRAM_FIELDS, with_log};
 use super::messages::mentions;
 use super::probe_kills::Verdict;
 use crate::finding::{Finding, shortened};
-use crate::view::{Run, View};
+use crate::view::{Run, View, last_seen};
 use std::time::Duration;
 use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
@@ -191,10 +191,42 @@ impl View<'_> {
             return None;
         }
         let still_matters = match &status.state.running {
-            Some(running) => is_repeated_fault(end, restarts) && !self.is_older(running.started_at, recovery_time(end)),
+            Some(running) => {
+                is_repeated_fault(end, restarts)
+                    && !self.is_older(running.started_at, recovery_time(end))
+                    && !self.ended_with_sandbox(container.pod, end)
+            }
             None => status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff"),
         };
         if still_matters { Some(Exit { end, run: Run::Previous }) } else { None }
+    }
+
+    /// Returns whether the kubelet has replaced the whole sandbox after an end, as it does when its node has restarted.
+    fn ended_with_sandbox(&self, pod: &Pod, end: &ContainerStateTerminated) -> bool {
+        if !looks_stopped(end.exit_code.0) || end.reason == "OOMKilled" {
+            return false;
+        }
+        let mut events = self.events_about("Pod", &pod.metadata).into_iter();
+        events.any(|event| event.reason == "SandboxChanged" && Some(last_seen(event)) >= end.finished_at)
+    }
+
+    /// Explains a container that its node stops right after the start, because its hook fails.
+    fn failed_hook(&self, container: Observed<'_>, end: &ContainerStateTerminated) -> Option<Finding> {
+        let hook = container.spec.lifecycle.as_ref()?.post_start.as_ref()?;
+        // A hook also fails when the program crashes under it.
+        if !looks_stopped(end.exit_code.0) {
+            return None;
+        }
+        let event =
+            self.warnings_about(container, "").into_iter().find(|event| event.reason == "FailedPostStartHook")?;
+        let is_about_this_run = Some(last_seen(event)) >= end.started_at;
+        if !is_about_this_run && event.count < 2 {
+            return None;
+        }
+        let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", exec.command.join(" "))).unwrap_or_default();
+        let cause = format!("is restarted because its postStart hook{command} fails");
+        let finding = self.of_container(container, &event.reason, &cause, &["lifecycle", "image"]);
+        Some(finding.remedy("Correct the hook. It runs beside the start of the program.").evidence(&event.message))
     }
 
     fn causes_of_exit(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Vec<Finding> {
@@ -208,7 +240,7 @@ impl View<'_> {
             findings.push(finding);
             return findings;
         }
-        if let Some(finding) = self.single_user(container.pod, log) {
+        if let Some(finding) = self.failed_hook(container, end).or_else(|| self.single_user(container.pod, log)) {
             return vec![finding];
         }
         let in_log = self.cause_in_log(container.pod, log);

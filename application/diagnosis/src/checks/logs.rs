@@ -113,8 +113,10 @@ impl View<'_> {
         let (first, others) = failures.split_first()?;
         let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
         let mut cause = format!("is ready, but has logged{times}: {}", first.newest);
-        let mut remedy =
-            format!("See whether that goes on: the line may be up to {} minutes old.", RECENT.as_secs() / 60);
+        let mut remedy = format!(
+            "Correct what the line reports, unless that is over: it may be up to {} minutes old.",
+            RECENT.as_secs() / 60
+        );
         if let Some(file) = self.file_trouble(container, first.newest) {
             cause = format!("{cause}; {}", file.why);
             remedy = file.remedy;

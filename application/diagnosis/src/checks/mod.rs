@@ -41,6 +41,7 @@ mod pods;
 mod probe_kills;
 mod probes;
 mod ready;
+mod requests;
 mod requirements;
 mod routes;
 mod scaling;

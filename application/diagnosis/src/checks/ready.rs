@@ -17,6 +17,7 @@ impl<'a> View<'a> {
     pub(crate) fn check_in_depth(&self, object: &Object) -> Vec<Finding> {
         let mut findings = self.check(object);
         findings.extend(self.neighbours(object));
+        findings.extend(self.failing_requests(object));
         let mut examined = BTreeSet::new();
         // Following a call checks the pods of its Service, so each pass finds the next link of the chains.
         loop {

@@ -50,6 +50,7 @@ const BAD: &[&str] = &[
     "aborted",
     "red",
     "noncompliant",
+    "violation",
 ];
 
 const NEGATIONS: &[&str] = &["no", "not", "non", "without"];
@@ -85,13 +86,18 @@ fn ends_well(words: &[String]) -> bool {
 
 /// Returns whether a name speaks of a failure, as `UpdateFailed` and `NotReady` do. `NoErrors` and
 /// `FailureDomainsReady` do not.
-pub(super) fn is_bad(name: &str) -> bool {
+fn is_bad(name: &str) -> bool {
     let words = words(name);
     if has_any(&words, NEGATIONS) {
         ends_well(&words) || has_any(&words[..1], BAD)
     } else {
         has_any(&words, BAD) && !ends_well(&words)
     }
+}
+
+/// Works like [`is_bad`], and also counts a state such as `HEALTH_WARN`. As a condition, a warning is mostly a hint.
+pub(super) fn is_bad_state(state: &str) -> bool {
+    is_bad(state) || has_any(&words(state), &["warn", "warning"])
 }
 
 /// Returns whether a name says only that something good has not happened yet, as `NotReady` does.

@@ -86,3 +86,20 @@ fn why_finds_a_closed_port_and_shows_users_only_their_objects() {
     assert!(limited.contains("services") && limited.contains("may not list") && !limited.contains("wbe"), "{limited}");
     k.ok(&["delete", "namespace", k.namespace(), "--wait=false"]);
 }
+
+#[test]
+fn why_follows_the_log_of_a_ready_pod_until_the_finding_is_accepted() {
+    let k = cluster().kubectl().in_new_namespace("why-ready");
+    let steer = k.with_program(binary());
+    k.ok(&["create", "service", "externalname", "orders-db", "--external-name", "db.example"]);
+    let quiet = json!({"name": "main", "command": ["sleep", "1000"]});
+    let failing = json!({"name": "sync", "command": ["sh", "-c", "echo \"bad address 'ordersdb'\"; exec sleep 1000"]});
+    let spec = json!({"containers": [quiet, failing], "terminationGracePeriodSeconds": 0});
+    apply(&k, &json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}).to_string());
+    let output = steer.wait_for_output(TIMEOUT, &["why", "pod/web"], &["Did you mean orders-db?"]);
+    has(&output, "log of container sync: bad address");
+
+    k.ok(&["annotate", "pod", "web", "steersman.io/accepted-findings=NotFound until 2999-01-01: known"]);
+    steer.wait_for_output(TIMEOUT, &["why", "pod/web", "--exit-code"], &["Accepted: NotFound of service/ordersdb"]);
+    k.ok(&["delete", "namespace", k.namespace(), "--wait=false"]);
+}

@@ -1,6 +1,5 @@
 //! `steer why URL`, and the steps of the requests of an Ingress or a route.
 
-use super::traffic;
 use super::verdict::{NO_TRIALS, basis, untried_lines, without_failure};
 use crate::client::{Api, ApiRequest, has_status};
 use crate::diagnosis::ApiReader;
@@ -60,9 +59,7 @@ async fn diagnose(api: &Api, route: &Key) -> anyhow::Result<Diagnosis> {
     let reader = ApiReader::at(api, api, None).await?;
     let object = api.json(ApiRequest::get(reader.path(route).await?)).await?;
     let subject = Subject::Object(Collection::of(route).decode(object)?);
-    let mut diagnosis = examine(&reader, &subject, reader.now).await;
-    traffic::read(api, &reader, &subject).await.add_to(&mut diagnosis);
-    Ok(diagnosis)
+    Ok(examine(&reader, &subject, reader.now).await)
 }
 
 /// Prints the steps of a request, and fails if one does. Also prints the diagnosis of its route, and returns that.

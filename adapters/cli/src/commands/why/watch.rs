@@ -1,6 +1,6 @@
 //! `steer why --watch`: repeats the diagnosis, and prints each finding when it begins and when it ends.
 
-use super::{Why, servers, traffic, verdict};
+use super::{Why, servers, verdict};
 use crate::client::{self, Api, ApiRequest, Discovery, Resource};
 use crate::diagnosis::ApiReader;
 use crate::mirror::Source;
@@ -69,9 +69,7 @@ impl Watched {
                     return Ok(survey);
                 };
                 let subject = reader.subject(resource, &object).await?;
-                let mut survey = Survey::of(&reader, &subject, reader.now).await;
-                traffic::read(api, &reader, &subject).await.add_to(&mut survey.diagnosis);
-                Ok(survey)
+                Ok(Survey::of(&reader, &subject, reader.now).await)
             }
         }
     }
