@@ -16,8 +16,8 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-/// Timeout for operations that are immediate on an idle machine.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for operations that are immediate on an idle machine. Three browsers share each core.
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Attempts to hit an element that moves.
 const MAX_CLICKS: usize = 10;
 
