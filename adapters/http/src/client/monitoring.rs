@@ -1,13 +1,15 @@
-//! Requests for monitoring: of an agent for its pages, and of a server for the counts of another one.
+//! Requests for monitoring: of an agent for its pages, and of a server for the counts and logs of another one.
 
 use super::{RemoteClient, connection};
 use crate::handlers::node_proxy::{Access, AccessRequest};
 use crate::node::request_counts::RequestCounts;
 use crate::wire::body::Body;
+use bytes::Bytes;
 use http::Method;
 use serde_json::json;
 use std::time::Duration;
 use steersman_application::client::ApiError;
+use steersman_diagnosis::Log;
 use steersman_domain::{Key, Kind};
 
 /// The wait for the counts of a server, without which a diagnosis goes on.
@@ -19,6 +21,11 @@ impl RemoteClient {
         let request = self.request(Method::GET, "/apis/steersman.io/v1/traffic?local=true", Body::empty()).ok()?;
         let (code, body) = self.round_trip(request, COUNTS_TIMEOUT).await.ok()?;
         if code.is_success() { serde_json::from_slice(&body).ok() } else { None }
+    }
+
+    /// Returns the end of a container's log, or `None` if this server cannot get it.
+    pub(crate) async fn last_lines(&self, log: &Log) -> Option<Bytes> {
+        self.exchange(Method::GET, &log.path(), Bytes::new(), &log.pod).await.ok()
     }
 
     /// Asks a server whether a client may read a page of this node.

@@ -1,8 +1,10 @@
 //! `/apis/steersman.io/v1/diagnosis`: what is wrong in the cluster, or in each `namespace`, now or `at` a revision. It
 //! reads only what the user may read.
 
+use crate::client::peers::Peers;
 use crate::service::{ApiService, Call, Mirrored};
 use crate::wire::body::Body;
+use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::status::Failure;
-use steersman_application::client::Client as _;
+use steersman_application::client::{ApiError, Client as _};
 use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Usage, examine};
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Key, Kind, Lease, Object, Pod, Revision, Str, Time};
@@ -30,19 +32,40 @@ struct Permitted {
     user: Option<User>,
     at: Option<Revision>,
     mirror: Option<Mirrored>,
+    peers: Option<Arc<Peers>>,
 }
 
 /// Returns the reader of a host program, with history and logs.
 pub fn reader(server: ApiServer) -> Arc<dyn Reader + Send> {
-    Arc::new(Permitted { server, user: None, at: None, mirror: None })
+    Arc::new(Permitted { server, user: None, at: None, mirror: None, peers: None })
 }
 
 /// Returns a reader of all that a server or a mirror has.
 pub(crate) fn reader_of(service: &ApiService) -> impl Reader + use<> {
-    Permitted { server: service.server().clone(), user: None, at: None, mirror: service.mirrored().cloned() }
+    Permitted::everything(service)
 }
 
 impl Permitted {
+    fn everything(service: &ApiService) -> Self {
+        Permitted {
+            server: service.server().clone(),
+            user: None,
+            at: None,
+            mirror: service.mirrored().cloned(),
+            peers: service.config().peers.clone(),
+        }
+    }
+
+    /// Reads the log of a pod whose node is connected to another server.
+    async fn log_of_peer(&self, log: &Log) -> Option<Bytes> {
+        for other in self.peers.as_ref()?.others().await {
+            if let Some(bytes) = other.last_lines(log).await {
+                return Some(bytes);
+            }
+        }
+        None
+    }
+
     async fn may(&self, verb: &str, key: &Key, subresource: &str) -> Result<(), String> {
         let Some(user) = &self.user else { return Ok(()) };
         let names = key.kind_names();
@@ -97,7 +120,13 @@ impl Reader for Permitted {
             return mirror.source.log(log).await;
         }
         let read = async {
-            let mut stream = self.server.api().logs(&log.pod, &request).await.ok()?;
+            let mut stream = match self.server.api().logs(&log.pod, &request).await {
+                Err(ApiError::Unavailable(_)) => {
+                    bytes.extend(self.log_of_peer(log).await?);
+                    return Some(());
+                }
+                opened => opened.ok()?,
+            };
             while let Some(chunk) = stream.next().await.ok()? {
                 bytes.extend(chunk);
             }
@@ -131,8 +160,7 @@ impl Call<'_> {
         if namespaces.len() > MAX_NAMESPACES {
             return Err(Failure::invalid_parameter("namespace", format!("Too many: at most {MAX_NAMESPACES}")));
         }
-        let mirror = self.service.mirrored().cloned();
-        let coverage = mirror.as_ref().map(|mirror| mirror.coverage.borrow().clone()).unwrap_or_default();
+        let coverage = self.service.mirrored().map(|mirror| mirror.coverage.borrow().clone()).unwrap_or_default();
         let is_confined = namespaces.is_empty() && !coverage.namespaces.is_empty();
         let others =
             is_confined.then(|| format!("all but the mirror's namespaces, {}", coverage.namespaces.join(", ")));
@@ -147,7 +175,7 @@ impl Call<'_> {
             None if coverage.lost.is_some() => coverage.seen,
             None => self.api().now(),
         };
-        let reader = Permitted { server: self.server().clone(), user: Some(self.user.clone()), at, mirror };
+        let reader = Permitted { user: Some(self.user.clone()), at, ..Permitted::everything(self.service) };
         let mut diagnosis = examine(&reader, &subject, now).await;
         diagnosis
             .unseen

@@ -274,6 +274,10 @@ fn a_node_fails_over_and_its_pods_are_reached_through_any_server() {
         until(TIMEOUT, "its log is read", || log() == "hello\n", log);
         assert_eq!(kubectl.ok_with(&["exec", "--stdin", "talker", "--", "cat"], "again"), "again");
     }
+    b.ok_with(&["apply", "-f", "-"], &pod.replace("talker", "quitter").replace("exec sleep 600", "exit 3"));
+    for kubectl in [&a, &b] {
+        kubectl.wait_for_output(TIMEOUT, &["get", "--raw", "/apis/steersman.io/v1/diagnosis"], &["code 3: hello"]);
+    }
     first.stop(Signal::KILL);
     b.ok(&["delete", "pod", "talker", "--grace-period=1", "--timeout=60s"]);
 }
