@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What stays the same while a finding lasts. Its sentences change, since they have counts and ages.
+/// The identity of a finding. Its sentences change, since they have counts and ages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FindingId {
     severity: Severity,

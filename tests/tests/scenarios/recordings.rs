@@ -10,7 +10,7 @@ use steersman_kubernetes::yaml_documents;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/recordings");
 
-/// What Kubernetes showed of one case at one time.
+/// The objects and logs of one case at one time.
 struct Recording {
     time: Time,
     items: Vec<Value>,

@@ -47,7 +47,7 @@ impl GroupKind {
     }
 }
 
-/// What the objects of a kind tell about its definition.
+/// The parts of a definition that follow from the objects of its kind.
 #[derive(Default)]
 struct Usage {
     versions: BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! What metrics and alerts have in common.
+//! The labels and the limit that metrics and alerts share.
 
 use steersman_diagnosis::{Finding, Severity};
 

@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// How a server reports its findings.
+/// The settings by which a server reports its findings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FindingsSettings {

@@ -75,7 +75,7 @@ fn is_repeated_fault(end: &ContainerStateTerminated, restarts: i32) -> bool {
     }
 }
 
-/// Returns whether an exit code is that of a program which was told to stop, or was killed because it did not.
+/// Returns whether an exit code is that of a program which has obeyed its stop signal, or was killed after it.
 pub(super) fn looks_stopped(code: i32) -> bool {
     code == 0 || matches!(signal_of(code), Some(SIGKILL | SIGTERM))
 }

@@ -5,7 +5,7 @@ use super::connections::{is_failed_connection, is_failed_lookup};
 use super::containers::Observed;
 use super::log_lines::{is_error, is_warning, last_lines, pattern, since_recovery, telling_line};
 use crate::finding::{Fields, Finding, named};
-use crate::view::{RECENT, View};
+use crate::view::View;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use steersman_domain::Pod;
@@ -113,10 +113,7 @@ impl View<'_> {
         let (first, others) = failures.split_first()?;
         let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
         let mut cause = format!("is ready, but has logged{times}: {}", first.newest);
-        let mut remedy = format!(
-            "Correct what the line reports, unless that is over: it may be up to {} minutes old.",
-            RECENT.as_secs() / 60
-        );
+        let mut remedy = "Correct what the line reports, unless that is over by now.".to_owned();
         if let Some(file) = self.file_trouble(container, first.newest) {
             cause = format!("{cause}; {}", file.why);
             remedy = file.remedy;

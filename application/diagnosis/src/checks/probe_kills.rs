@@ -1,6 +1,6 @@
 //! Decides whether a container has ended by itself, or was stopped because its liveness or startup probe failed.
 //!
-//! Its status does not tell, since a program that is told to stop may end with any code. Events do, but a kubelet writes
+//! Its status does not tell, since a program that gets a stop signal may end with any code. Events do, but a kubelet writes
 //! only 25 of them for a pod, and then one in five minutes. So they are often older than the last run, and the length of
 //! that run has to show whether they still apply.
 

@@ -23,7 +23,7 @@ use steersman_domain::{Event, Key, Pod, Time};
 use steersman_kubernetes::human_duration;
 
 pub(crate) use events::last_seen;
-pub(crate) use pods::{RECENT, Run, has_labels};
+pub(crate) use pods::{Run, has_labels};
 
 /// The time that a step of a healthy cluster may take without any sign of progress.
 pub(crate) const GRACE: Duration = Duration::from_secs(30);

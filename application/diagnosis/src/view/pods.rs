@@ -9,7 +9,7 @@ use std::time::Duration;
 use steersman_domain::{Kind, Map, Pod, Resource as _, Str, Uid};
 
 /// The age up to which the log lines of a ready container count.
-pub(crate) const RECENT: Duration = Duration::from_secs(30 * 60);
+const RECENT: Duration = Duration::from_secs(30 * 60);
 
 /// Identifies the pods of one controller that fail in the same way. One of them is examined in place of all.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -19,7 +19,7 @@ const PAUSE_PER_WORK: u32 = 5;
 /// The time for which a finding must be gone to count as resolved.
 const HOLD: Duration = Duration::from_secs(4);
 
-/// What is watched.
+/// The subject of a watch.
 enum Watched {
     /// The cluster or a namespace.
     Scope(Subject),
@@ -110,7 +110,7 @@ pub(super) async fn run(args: &Why) -> anyhow::Result<()> {
 
 struct Printer<'a> {
     args: &'a Why,
-    /// What the previous diagnosis has not checked; `None` before the first.
+    /// The gaps of the previous diagnosis; `None` before the first.
     unseen: Option<BTreeSet<String>>,
 }
 
