@@ -138,7 +138,8 @@ fn a_dump_is_served_with_its_logs() {
     let log = "logs for container main of pod default/web ====";
     let dump = user.1.path().join("dump.txt");
     std::fs::write(&dump, format!("{pod}\n==== START {log}\nlistening\n==== END {log}\n")).expect("written");
-    user.sees(&format!("why -f {}", dump.display()), "No problems found in what was checked.\nNot checked: ");
+    let verdict = "It is too early to tell.\nPending: pod/web is not ready yet\nNot checked: ";
+    user.sees(&format!("why -f {}", dump.display()), verdict);
     let (_mirror, own) = user.mirror(&format!("-f {}", dump.display()));
     let copy = kubectl(&own);
     has(&copy.ok(&["get", "pods"]), "web");
