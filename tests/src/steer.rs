@@ -8,9 +8,11 @@ use crate::wait::eventually;
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpSocket;
@@ -280,8 +282,9 @@ pub fn binary() -> &'static Path {
 
 /// Returns a port of 127.0.0.1 that stays free for its server, also while that restarts.
 ///
-/// A socket that does not listen keeps the port, so the kernel gives it to no parallel test. Servers
-/// bind it beside that socket with `SO_REUSEADDR`.
+/// A socket that does not listen keeps the port, so no parallel test gets it. Servers bind it beside
+/// that socket with `SO_REUSEADDR`. The port is none that the kernel assigns, since a server that
+/// restarts takes its assigned port again, also if that has been reserved meanwhile.
 ///
 /// # Panics
 /// When there is none.
@@ -290,10 +293,14 @@ pub fn free_port() -> u16 {
     /// Far more than the running tests use, and far less than the usual limit of open files.
     const MAX_RESERVED: usize = 256;
     static RESERVED: Mutex<VecDeque<TcpSocket>> = Mutex::new(VecDeque::new());
+    /// Below the node ports and the ephemeral ports.
+    const PORTS: Range<u16> = 24_000..28_000;
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
     let socket = TcpSocket::new_v4().expect("a socket");
+    let mut ports = PORTS.cycle().skip(NEXT.fetch_add(1, Ordering::Relaxed)).take(PORTS.len());
+    let port = ports.find(|port| socket.bind((Ipv4Addr::LOCALHOST, *port).into()).is_ok()).expect("a free port");
+    // Before the bind, this option would let two reservations share a port.
     socket.set_reuseaddr(true).expect("an option of every socket");
-    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
-    let port = socket.local_addr().expect("a bound address").port();
     let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
     reserved.push_front(socket);
     reserved.truncate(MAX_RESERVED);
