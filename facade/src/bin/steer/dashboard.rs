@@ -46,7 +46,7 @@ impl Dashboard {
         if !api.has_history().await? {
             return Ok(false);
         }
-        // A cluster that nobody has named is only read.
+        // A cluster that the user has not named is only read.
         let view = self.view || self.client.falls_back();
         let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": view}));
         let response = api.json(request).await?;
