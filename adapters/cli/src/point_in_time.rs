@@ -4,6 +4,7 @@ use crate::client::{Api, ApiRequest};
 use crate::mirror::REVISIONS;
 use jiff::{SignedDuration, Timestamp};
 use std::str::FromStr;
+use steersman_domain::Time;
 
 /// A point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +39,17 @@ impl PointInTime {
             PointInTime::Time(time) => time.to_string(),
             PointInTime::Ago(ago) => Timestamp::now().saturating_sub(*ago).unwrap_or(Timestamp::MIN).to_string(),
         }
+    }
+
+    /// Returns the time from which ages count, for a revision of the time `written`. In a quiet cluster, that can be long
+    /// before the time that was asked for.
+    pub(crate) fn moment(&self, written: Time, now: Time) -> Time {
+        let asked = match self {
+            PointInTime::Revision(_) => written,
+            PointInTime::Time(time) => Time::from_secs(time.as_second()),
+            PointInTime::Ago(ago) => Time::from_secs(now.secs().saturating_sub(ago.as_secs()).max(0)),
+        };
+        asked.min(now).max(written)
     }
 
     /// Returns the newest revision at that time.
@@ -75,5 +87,14 @@ mod tests {
         let error = "yesterday".parse::<PointInTime>().expect_err("no point");
         assert!(error.contains("write a revision, a time such as"), "{error}");
         assert!("".parse::<PointInTime>().is_err() && "-1".parse::<PointInTime>().is_err());
+    }
+
+    #[test]
+    fn ages_count_from_the_time_that_was_asked_for() {
+        for (text, expected) in [("7", 100), ("5m", 700), ("1970-01-01T00:10:00Z", 600), ("1971-01-01T00:00:00Z", 1000)]
+        {
+            let at: PointInTime = text.parse().expect("a point in time");
+            assert_eq!(at.moment(Time::from_secs(100), Time::from_secs(1000)).secs(), expected, "{text}");
+        }
     }
 }

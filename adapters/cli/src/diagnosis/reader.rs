@@ -42,7 +42,7 @@ impl<'a> ApiReader<'a> {
         if let Some(at) = at {
             reader.revision = at.revision(api).await?;
             let range = api.json(ApiRequest::get(crate::mirror::REVISIONS).query("at", &reader.revision)).await?;
-            reader.now = serde_json::from_value(range["at"]["time"].clone())?;
+            reader.now = at.moment(serde_json::from_value(range["at"]["time"].clone())?, reader.now);
         }
         Ok(reader)
     }
