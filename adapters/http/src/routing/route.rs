@@ -65,7 +65,9 @@ pub(crate) fn rewrite_legacy_watch(uri: &Uri) -> Option<Uri> {
 fn address_in_group(group: &str, rest: &[&str], find: &dyn Fn(&str) -> Option<Arc<Resource>>) -> Option<Address> {
     let (namespace, rest) = match rest {
         // A namespace is itself an object: its third path segment is its own subresource.
-        ["namespaces", _, "status" | "finalize"] | ["namespaces"] | ["namespaces", _] if group.is_empty() => {
+        ["namespaces", _, "status" | "finalize" | "history"] | ["namespaces"] | ["namespaces", _]
+            if group.is_empty() =>
+        {
             (None, rest)
         }
         ["namespaces", namespace, rest @ ..] => (Some(Str::from(*namespace)), rest),
@@ -119,6 +121,7 @@ mod tests {
             ),
             ("/api/v1/namespaces/d", Some((Kind::Namespace, None, some("d"), String::new()))),
             ("/api/v1/namespaces/d/finalize", Some((Kind::Namespace, None, some("d"), "finalize".into()))),
+            ("/api/v1/namespaces/d/history", Some((Kind::Namespace, None, some("d"), "history".into()))),
             ("/api/v1/nodes/n%2Da/status", Some((Kind::Node, None, some("n-a"), "status".into()))),
             ("/apis/events.k8s.io/v1/events", Some((Kind::Event, None, None, String::new()))),
             ("/api/v1/pods/a", None),
