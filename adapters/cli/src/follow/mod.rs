@@ -1,6 +1,7 @@
 //! Watches the workloads of a cluster, in this process or through its API, and shows their
 //! progress.
 
+mod problems;
 pub mod progress;
 pub(crate) mod rollout;
 mod state;
@@ -213,12 +214,22 @@ async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sen
             };
             for change in &changes {
                 batch.extend(match change {
+                    ports::Change::Put { before: Some(before), after } if is_same_link(before, after) => None,
                     ports::Change::Put { after, .. } => convert_event("MODIFIED", after, &mut failing)?,
                     ports::Change::Delete { last, .. } => convert_event("DELETED", last, &mut failing)?,
                 });
             }
         }
     }
+}
+
+/// Returns whether a ReplicaSet stays with its controller. It then only links its pods to that workload.
+fn is_same_link(before: &Stored, after: &Stored) -> bool {
+    let [old, new] = [before, after].map(|stored| stored.object.meta());
+    after.key.kind == Kind::ReplicaSet
+        && old.uid == new.uid
+        && new.controller().is_some()
+        && old.controller() == new.controller()
 }
 
 /// Converts an event. Pods that belong to a workload are only included if they have or had a
@@ -233,7 +244,7 @@ fn convert_event(event: &str, stored: &Stored, failing: &mut BTreeSet<Uid>) -> a
             return Ok(None);
         }
     }
-    Ok(Some(Change::Event(event.to_owned(), serde_json::from_slice(&stored.json())?)))
+    Ok(Some(Change::Event(event.to_owned(), serde_json::from_slice(&stored.object.encode())?)))
 }
 
 #[cfg(test)]

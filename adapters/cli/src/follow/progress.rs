@@ -1,6 +1,7 @@
 //! The progress of workloads, computed from watch events without I/O. Each workload has one line,
 //! redrawn on a terminal; otherwise plain lines report changes.
 
+use super::problems::{Key, Problems};
 use super::state::{self, State};
 use crate::files::Document;
 use crate::out::{self, Colour};
@@ -9,14 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::pod::PULL_PROGRESS;
 use steersman_domain::Kind;
 use steersman_domain::compose::{UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT};
-
-/// A workload without an owner.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    kind: &'static str,
-    namespace: String,
-    name: String,
-}
 
 /// Workloads by lower-case kind, namespace and name.
 pub type Workloads = BTreeSet<(String, String, String)>;
@@ -45,10 +38,9 @@ pub struct Progress {
     /// If set, all other workloads are ignored.
     only: Option<Workloads>,
     workloads: BTreeMap<Key, State>,
-    /// Maps the UID of a pod's owner to its workload.
-    owners: BTreeMap<String, Key>,
-    /// Maps the UID of a pod to the UID of its owner and to its problem.
-    problems: BTreeMap<String, (String, String)>,
+    /// The number of those that are not ready.
+    waiting: usize,
+    problems: Problems,
     /// Number of lines in the last frame, which the next one replaces.
     drawn: usize,
     /// The states at the last look for workloads that stand still.
@@ -61,15 +53,19 @@ impl Progress {
     /// Processes a watch event (`ADDED`, `MODIFIED`, `DELETED`) of a workload or pod, and returns
     /// plain lines that report changes. Other kinds are ignored.
     pub fn observe(&mut self, event: &str, object: &Value) -> Vec<String> {
-        let deleted = event == "DELETED";
+        let (Some(kind), Some(uid)) = (state::kind_name(object), object["metadata"]["uid"].as_str()) else {
+            return Vec::new();
+        };
         if self.is_healthy_owned_pod(object) {
             return Vec::new();
         }
-        let before = self.lines();
-        if let Some(kind) = state::kind_name(object) {
-            self.record(kind, object, deleted);
-        }
-        self.lines().into_iter().filter(|line| !before.contains(line)).collect()
+        // Only the lines of the workloads to which the object belonged or belongs can change.
+        let mut affected = BTreeSet::from([workload_of(kind, object)]);
+        affected.extend(self.problems.workload_of(uid).cloned());
+        affected.extend(controller(object).and_then(|(_, _, owner)| self.problems.workload_of(&owner)).cloned());
+        let before = self.lines(&affected);
+        self.record(kind, uid, object, event == "DELETED");
+        self.lines(&affected).into_iter().filter(|line| !before.contains(line)).collect()
     }
 
     /// Returns the warning for a pod in the namespace of a tracked workload, unless it has been shown.
@@ -85,34 +81,20 @@ impl Progress {
     /// Returns whether this is a pod of a workload that neither has nor had a problem. Most pods of
     /// a large workload are.
     fn is_healthy_owned_pod(&self, object: &Value) -> bool {
-        let had_problem = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.problems.contains_key(uid));
+        let had_problem = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.problems.is_failing(uid));
         object["kind"] == "Pod" && controller(object).is_some() && state::problem(object).is_none() && !had_problem()
     }
 
-    fn record(&mut self, kind: &'static str, object: &Value, deleted: bool) {
-        let Some(uid) = object["metadata"]["uid"].as_str() else { return };
-        let namespace = text(&object["metadata"]["namespace"]);
-        let key = Key { kind, namespace: namespace.clone(), name: text(&object["metadata"]["name"]) };
-        let manager = controller(object);
+    fn record(&mut self, kind: &'static str, uid: &str, object: &Value, deleted: bool) {
+        let workload = workload_of(kind, object);
+        let owner = controller(object).map(|(_, _, owner)| owner);
         if kind == "pod" {
-            let problem = if deleted { None } else { state::problem(object) };
-            match (problem, &manager) {
-                (Some(problem), Some((_, _, owner))) => self.problems.insert(uid.to_owned(), (owner.clone(), problem)),
-                _ => self.problems.remove(uid),
-            };
-        } else if deleted {
-            self.owners.remove(uid);
+            self.problems.set(uid, owner.as_deref(), state::problem(object).filter(|_| !deleted));
         } else {
-            let workload = match &manager {
-                Some((kind, name, _)) if kind == "Deployment" => {
-                    Key { kind: "deployment", namespace, name: name.clone() }
-                }
-                _ => key.clone(),
-            };
-            self.owners.insert(uid.to_owned(), workload);
+            self.problems.set_owner(uid, (!deleted).then(|| workload.clone()));
         }
-        if manager.is_none() {
-            self.put(key, if deleted { None } else { state::of(object) });
+        if owner.is_none() {
+            self.put(workload, if deleted { None } else { state::of(object) });
         }
     }
 
@@ -126,15 +108,18 @@ impl Progress {
         if self.only.as_ref().is_some_and(|only| !only.contains(&named())) {
             return;
         }
-        match state {
+        let is_waiting = |state: &State| !state.waiting_for.is_empty();
+        self.waiting += usize::from(state.as_ref().is_some_and(is_waiting));
+        let former = match state {
             Some(state) => self.workloads.insert(key, state),
             None => self.workloads.remove(&key),
         };
+        self.waiting -= usize::from(former.as_ref().is_some_and(is_waiting));
     }
 
     /// Returns whether every workload is ready; true if there are none.
     pub fn is_ready(&self) -> bool {
-        self.workloads.values().all(|state| state.waiting_for.is_empty())
+        self.waiting == 0
     }
 
     /// Returns the workloads that cannot become ready by themselves, with reasons.
@@ -143,18 +128,10 @@ impl Progress {
         failed.map(|(key, state)| format!("{}: {}", display_name(key), state.waiting_for)).collect()
     }
 
-    /// Returns the problem of a workload's pods.
-    fn problem_of(&self, key: &Key) -> Option<&str> {
-        let of = |(owner, _): &&(String, String)| self.owners.get(owner) == Some(key);
-        self.problems.values().find(of).map(|(_, problem)| problem.as_str())
-    }
-
-    /// Returns a line for each workload, sorted by namespace, kind and name.
-    fn lines(&self) -> Vec<String> {
-        self.workloads
-            .iter()
-            .map(|(key, state)| format!("{} {}", display_name(key), self.status_text(key, state)))
-            .collect()
+    /// Returns a line for each of these workloads that is tracked.
+    fn lines(&self, keys: &BTreeSet<Key>) -> Vec<String> {
+        let tracked = keys.iter().filter_map(|key| self.workloads.get_key_value(key));
+        tracked.map(|(key, state)| format!("{} {}", display_name(key), self.status_text(key, state))).collect()
     }
 
     fn status_text(&self, key: &Key, state: &State) -> String {
@@ -166,7 +143,7 @@ impl Progress {
         if state.waiting_for.is_empty() {
             return status;
         }
-        match self.problem_of(key) {
+        match self.problems.of(key) {
             Some(problem) => status.push_str(&format!(": {problem}")),
             // The counts already show that the rollout waits for updated pods.
             None if state.waiting_for.ends_with("have been updated") => {}
@@ -180,7 +157,7 @@ impl Progress {
         let earlier = std::mem::replace(&mut self.earlier, self.workloads.clone());
         let unready = self.workloads.iter().filter(|(_, state)| !state.waiting_for.is_empty());
         let stuck = unready
-            .filter(|(key, state)| state.failed || self.problem_of(key).is_some() || earlier.get(key) == Some(state));
+            .filter(|(key, state)| state.failed || self.problems.of(key).is_some() || earlier.get(key) == Some(state));
         let kind = |key: &Key| Kind::ALL.iter().copied().find(|kind| kind.info().singular == key.kind);
         stuck.filter_map(|(key, _)| Some(steersman_domain::Key::new(kind(key)?, &key.namespace, &key.name))).collect()
     }
@@ -196,16 +173,16 @@ impl Progress {
     /// Returns the text that replaces the last frame on a terminal.
     pub(crate) fn redraw(&mut self, screen: Screen) -> String {
         let mut text = self.erase();
-        let width = self.workloads.keys().map(|key| display_name(key).chars().count()).max().unwrap_or(0);
         // The cursor cannot move above the screen. One line is for the cursor, and one for the
         // number of hidden lines.
         let max = screen.rows.saturating_sub(2).max(1);
+        let width = self.workloads.keys().take(max).map(|key| display_name(key).chars().count()).max().unwrap_or(0);
         for (key, state) in self.workloads.iter().take(max) {
             let line = format!("{:width$}  {}", display_name(key), self.status_text(key, state));
             // A wrapped line would make the line count wrong.
             let line: String = out::escaped(&line).chars().take(screen.columns.saturating_sub(1)).collect();
             let paint = match (
-                state.failed || self.problem_of(key).is_some_and(|text| !text.starts_with(PULL_PROGRESS)),
+                state.failed || self.problems.of(key).is_some_and(|text| !text.starts_with(PULL_PROGRESS)),
                 state.waiting_for.is_empty(),
             ) {
                 (_, true) => Colour::Green,
@@ -242,6 +219,15 @@ fn text(value: &Value) -> String {
 fn display_name(key: &Key) -> String {
     let namespace = if key.namespace == "default" { String::new() } else { format!("{}/", key.namespace) };
     format!("{namespace}{}/{}", key.kind, key.name)
+}
+
+/// Returns the Deployment that controls an object, or else the object itself.
+fn workload_of(kind: &'static str, object: &Value) -> Key {
+    let namespace = text(&object["metadata"]["namespace"]);
+    match controller(object) {
+        Some((owner, name, _)) if owner == "Deployment" => Key { kind: "deployment", namespace, name },
+        _ => Key { kind, namespace, name: text(&object["metadata"]["name"]) },
+    }
 }
 
 /// Returns kind, name and UID of an object's controller.
