@@ -3,9 +3,12 @@
 //! snapshot in constant time.
 
 mod dynamic;
+mod labels;
 pub(crate) mod links;
+mod table;
 
-use imbl::ordmap::DiffItem;
+use self::labels::LabelIndex;
+use self::table::{Difference, Names, Table};
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,9 +22,6 @@ use steersman_domain::{
 /// The label by which an EndpointSlice names its Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// Objects by namespace and name.
-type Table = OrdMap<(Str, Str), Object>;
-
 /// A snapshot of all objects.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
@@ -32,14 +32,18 @@ pub struct Snapshot {
     /// Pods and ReplicaSets without a controller, by kind and namespace. There are few, and
     /// controllers search them for adoption.
     unmanaged: OrdMap<(Kind, Str), OrdSet<Key>>,
-    /// Pods by node.
-    pods_by_node: OrdMap<Str, OrdSet<Key>>,
+    /// Pods by node. Holds the pods themselves, because every heartbeat reads those of its node.
+    pods_by_node: OrdMap<Str, OrdMap<Key, Arc<Pod>>>,
     /// Pods by the namespace and name of the claims they use.
     pods_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// Volumes by the namespace and name of their claim; unclaimed ones under empty names.
     volumes_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// EndpointSlices by the namespace and name of their Service.
     slices_by_service: OrdMap<(Str, Str), OrdSet<Key>>,
+    /// Pods and Services by namespace, and then by labels and selectors.
+    labels: OrdMap<Str, LabelIndex>,
+    /// Typed objects with finalizers by namespace.
+    with_finalizers: OrdMap<Str, OrdSet<Key>>,
     /// The objects of the gateway by their [`links`].
     links: OrdMap<Str, OrdSet<Key>>,
     /// The kinds of the established definitions.
@@ -90,13 +94,13 @@ impl Snapshot {
     #[doc(hidden)]
     pub fn insert(&mut self, key: &Key, object: &Object) {
         let table = self.tables.entry(key.kind).or_default();
-        let old = table.insert((key.namespace.clone(), key.name.clone()), object.clone());
+        let old = table.insert(key, object.clone());
         self.update_indexes(key, old.as_ref(), Some(object));
     }
 
     fn remove(&mut self, key: &Key) {
         let table = self.tables.get_mut(&key.kind);
-        if let Some(old) = table.and_then(|table| table.remove(&(key.namespace.clone(), key.name.clone()))) {
+        if let Some(old) = table.and_then(|table| table.remove(key)) {
             self.update_indexes(key, Some(&old), None);
         }
     }
@@ -104,19 +108,37 @@ impl Snapshot {
     /// Updates the indexes for a changed object. Most changes affect few of them.
     fn update_indexes(&mut self, key: &Key, old: Option<&Object>, new: Option<&Object>) {
         self.update_owner_index(key, old, new);
+        self.update_node_index(key, old.and_then(bound_pod), new.and_then(bound_pod));
         self.update_links(key, old, new);
+        self.update_labels(key, old, new);
         if key.is_dynamic() {
             self.update_dynamic_indexes(key, old, new);
+        } else {
+            move_key(&mut self.with_finalizers, key, old.and_then(finalized_in), new.and_then(finalized_in));
         }
         move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
         move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
-        move_key(&mut self.pods_by_node, key, old.and_then(node_of), new.and_then(node_of));
         move_key(&mut self.slices_by_service, key, old.and_then(service_of), new.and_then(service_of));
         let old = claims(old);
         let new = claims(new);
         if old != new {
             old.iter().for_each(|claim| unlink(&mut self.pods_by_claim, claim, key));
             new.into_iter().for_each(|claim| link(&mut self.pods_by_claim, claim, key));
+        }
+    }
+
+    fn update_node_index(&mut self, key: &Key, old: Option<&Arc<Pod>>, new: Option<&Arc<Pod>>) {
+        if let Some(former) = old.map(|pod| &pod.spec.node_name)
+            && new.is_none_or(|pod| pod.spec.node_name != *former)
+            && let Some(pods) = self.pods_by_node.get_mut(former)
+        {
+            pods.remove(key);
+            if pods.is_empty() {
+                self.pods_by_node.remove(former);
+            }
+        }
+        if let Some(pod) = new {
+            self.pods_by_node.entry(pod.spec.node_name.clone()).or_default().insert(key.clone(), pod.clone());
         }
     }
 
@@ -140,14 +162,18 @@ impl Snapshot {
         }
     }
 
+    fn names_in(&self, kind: Kind, namespace: &str) -> Option<&Names> {
+        self.tables.get(&kind)?.namespaces().get(namespace)
+    }
+
     /// Returns an object by key.
     pub fn object(&self, key: &Key) -> Option<&Object> {
-        self.tables.get(&key.kind)?.get(&(key.namespace.clone(), key.name.clone()))
+        self.names_in(key.kind, &key.namespace)?.get(&key.name)
     }
 
     /// Returns a typed object by namespace (empty for cluster scope) and name.
     pub fn get<T: Resource>(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
-        T::from_object(self.tables.get(&T::KIND)?.get(&(Str::from(namespace), Str::from(name)))?)
+        T::from_object(self.names_in(T::KIND, namespace)?.get(name)?)
     }
 
     /// Returns all objects of a kind, in key order.
@@ -157,7 +183,7 @@ impl Snapshot {
 
     /// Returns all objects of a kind, untyped and in key order.
     pub fn objects(&self, kind: Kind) -> impl Iterator<Item = &Object> {
-        self.tables.get(&kind).into_iter().flat_map(|t| t.values())
+        self.tables.get(&kind).into_iter().flat_map(|table| table.namespaces().values()).flat_map(Names::values)
     }
 
     /// Returns the number of objects of a kind, in constant time.
@@ -172,31 +198,30 @@ impl Snapshot {
 
     /// Returns the objects of a kind in a namespace, untyped and in name order.
     pub fn objects_in(&self, kind: Kind, namespace: &str) -> impl Iterator<Item = &Object> {
-        let namespace = Str::from(namespace);
-        let start = (namespace.clone(), Str::default());
-        self.tables
-            .get(&kind)
-            .into_iter()
-            .flat_map(move |t| t.range(start.clone()..))
-            .take_while(move |((n, _), _)| *n == namespace)
-            .map(|(_, object)| object)
+        self.names_in(kind, namespace).into_iter().flat_map(Names::values)
+    }
+
+    /// Returns the number of objects of a kind in a namespace, without a walk over them.
+    pub(crate) fn count_in(&self, kind: Kind, namespace: &str) -> usize {
+        self.names_in(kind, namespace).map_or(0, Names::len)
+    }
+
+    /// Returns the typed objects of a namespace that have finalizers, in key order.
+    pub(crate) fn with_finalizers(&self, namespace: &str) -> impl Iterator<Item = &Object> {
+        self.with_finalizers.get(namespace).into_iter().flatten().filter_map(|key| self.object(key))
     }
 
     /// Returns the objects of a kind that differ from an earlier snapshot, in their current state;
     /// `None`: deleted. If one snapshot descends from the other, the cost is proportional to the
     /// changes.
     pub fn changed_since<T: Resource>(&self, before: &Snapshot) -> Vec<(Key, Option<Arc<T>>)> {
-        let none = Table::new();
+        let none = Table::default();
         let old = before.tables.get(&T::KIND).unwrap_or(&none);
         let new = self.tables.get(&T::KIND).unwrap_or(&none);
-        let key = |(namespace, name): &(Str, Str)| Key::new(T::KIND, namespace, name);
-        let changed = old.diff(new).map(|difference| match difference {
-            DiffItem::Add(at, object) | DiffItem::Update { new: (at, object), .. } => {
-                (key(at), T::from_object(object).cloned())
-            }
-            DiffItem::Remove(at, _) => (key(at), None),
-        });
-        changed.collect()
+        let typed = |Difference { namespace, name, object }| {
+            (Key { kind: T::KIND, namespace, name }, object.as_ref().and_then(T::from_object).cloned())
+        };
+        new.changed_since(old).into_iter().map(typed).collect()
     }
 
     /// Returns the owner that a reference in a namespace names, if it exists.
@@ -230,8 +255,7 @@ impl Snapshot {
 
     /// Returns the pods bound to a node, in key order.
     pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        let keys = self.pods_by_node.get(&Str::from(node)).into_iter().flat_map(|set| set.iter());
-        keys.filter_map(|key| self.get::<Pod>(&key.namespace, &key.name))
+        self.pods_by_node.get(node).into_iter().flat_map(|pods| pods.values())
     }
 
     /// Returns the pods of a namespace that use a claim, in name order.
@@ -276,9 +300,14 @@ fn former_owners<'a>(old: &'a [OwnerReference], new: &[OwnerReference]) -> Vec<&
     old.iter().filter(|owner| !kept.contains(&owner.uid)).collect()
 }
 
-/// Returns the node of a pod.
-fn node_of(object: &Object) -> Option<Str> {
-    Pod::from_object(object).map(|pod| pod.spec.node_name.clone()).filter(|node| !node.is_empty())
+/// Returns the namespace of an object that has finalizers.
+fn finalized_in(object: &Object) -> Option<Str> {
+    let meta = object.meta();
+    (!meta.finalizers.is_empty()).then(|| meta.namespace.clone())
+}
+
+fn bound_pod(object: &Object) -> Option<&Arc<Pod>> {
+    Pod::from_object(object).filter(|pod| !pod.spec.node_name.is_empty())
 }
 
 /// Returns the namespace and name of the Service of an EndpointSlice.
@@ -311,7 +340,7 @@ fn adoptable(object: &Object) -> Option<(Kind, Str)> {
     is_adoptable.then(|| (kind, meta.namespace.clone()))
 }
 
-fn link<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, at: K, key: &Key) {
+fn link<K: Ord + Clone, V: Ord + Clone>(index: &mut OrdMap<K, OrdSet<V>>, at: K, key: &V) {
     index.entry(at).or_default().insert(key.clone());
 }
 
@@ -323,7 +352,7 @@ fn move_key<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, key: &Key, from:
     }
 }
 
-fn unlink<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, at: &K, key: &Key) {
+fn unlink<K: Ord + Clone, V: Ord + Clone>(index: &mut OrdMap<K, OrdSet<V>>, at: &K, key: &V) {
     if let Some(set) = index.get_mut(at) {
         set.remove(key);
         if set.is_empty() {

@@ -119,8 +119,7 @@ fn covering<'a>(pod: &'a Pod, snapshot: &'a Snapshot) -> impl Iterator<Item = &'
 /// Returns the pods to which a budget applies. [`PodDisruptionBudget::covers`] would compile the selector for each pod.
 fn covered<'a>(budget: &'a PodDisruptionBudget, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
     let Some(Ok(selector)) = budget.spec.selector.as_ref().map(Selector::from_labels) else { return Vec::new() };
-    let pods = snapshot.in_namespace::<Pod>(&budget.metadata.namespace);
-    pods.filter(|pod| selector.matches(&pod.metadata.labels)).collect()
+    snapshot.selected_pods(&budget.metadata.namespace, &selector)
 }
 
 /// Computes the status of a budget.

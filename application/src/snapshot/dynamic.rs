@@ -19,20 +19,15 @@ impl Snapshot {
     }
 
     fn with_prefix(&self, collection: Str, prefix: Str) -> impl Iterator<Item = &Object> {
-        let rest = self.tables.get(&Kind::DYNAMIC).map(|table| table.range((collection.clone(), prefix.clone())..));
-        let rest = rest.into_iter().flatten();
-        rest.take_while(move |((of, name), _)| *of == collection && name.starts_with(&*prefix))
-            .map(|(_, object)| object)
+        let rest = self.names_in(Kind::DYNAMIC, &collection).map(|names| names.range(prefix.clone()..));
+        rest.into_iter().flatten().take_while(move |(name, _)| name.starts_with(&*prefix)).map(|(_, object)| object)
     }
 
     /// Returns the dynamic kinds that have objects, with or without a definition.
     pub fn dynamic_kinds(&self) -> Vec<DynamicKind> {
-        let first_after = |collection: &str| {
-            let start = (Str::from(format!("{collection}\0")), Str::default());
-            Some(self.tables.get(&Kind::DYNAMIC)?.range(start..).next()?.1.key())
-        };
-        let keys = std::iter::successors(first_after(""), |key: &Key| first_after(&key.namespace));
-        keys.filter_map(|key| DynamicKind::of(&key)).collect()
+        let all = self.tables.get(&Kind::DYNAMIC).into_iter().flat_map(|table| table.namespaces());
+        let collections = all.filter(|(collection, _)| !collection.is_empty());
+        collections.filter_map(|(_, names)| DynamicKind::of(&names.values().next()?.key())).collect()
     }
 
     /// Returns the key of the typed or dynamic owner that a reference in a namespace names. `None`

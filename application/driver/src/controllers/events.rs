@@ -2,7 +2,7 @@
 //! object with a count, like in Kubernetes' event correlator. Memory is bounded, and an event that
 //! cannot be written is dropped.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Part, Write};
@@ -90,12 +90,16 @@ impl EventCorrelator {
     /// Drops events that could not be written, for example because they expired. The next equal
     /// note creates a new object.
     pub(super) fn apply_results(&mut self, writes: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
+        let mut failed = BTreeSet::new();
         for (write, result) in writes.iter().zip(results) {
             if let (Write::Create(Object::Event(event)) | Write::Update(Object::Event(event), _), Err(_)) =
                 (write, result)
             {
-                self.retain(|cached| cached.metadata.name != event.metadata.name);
+                failed.insert(&event.metadata.name);
             }
+        }
+        if !failed.is_empty() {
+            self.retain(|cached| !failed.contains(&cached.metadata.name));
         }
     }
 }

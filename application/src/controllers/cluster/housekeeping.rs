@@ -16,6 +16,9 @@ pub const EVENT_TTL: Duration = Duration::from_secs(3600);
 const MAX_DELETES_PER_PASS: usize = 500;
 /// Minimum interval between two passes, so that events are deleted in batches.
 const MIN_PASS_INTERVAL: Duration = Duration::from_secs(1);
+/// Each pass looks at all events. Both limits above are multiplied for each time that there are this many, so that the
+/// work per second and per deletion stays the same.
+const EVENTS_PER_SCALE: usize = 50_000;
 
 /// Deletes old events. Of healing events it keeps the last thousand, whatever their age.
 #[derive(Clone, Copy, Debug)]
@@ -78,8 +81,11 @@ impl Reconciler for Housekeeping {
         if *key != Self::events_key() {
             return outcome;
         }
+        let scale = snapshot.count(Kind::Event).div_ceil(EVENTS_PER_SCALE).max(1);
+        let max_deletes = MAX_DELETES_PER_PASS * scale;
+        let interval = MIN_PASS_INTERVAL * u32::try_from(scale).unwrap_or(u32::MAX);
         if let Some(remaining) =
-            self.last_pass.and_then(|at| (at + MIN_PASS_INTERVAL).checked_sub(now.monotonic)).filter(|r| !r.is_zero())
+            self.last_pass.and_then(|at| (at + interval).checked_sub(now.monotonic)).filter(|r| !r.is_zero())
         {
             outcome.requeue_after(remaining);
             return outcome;
@@ -89,7 +95,7 @@ impl Reconciler for Housekeeping {
         let (healing, others): (Vec<_>, Vec<_>) =
             snapshot.all::<Event>().filter(|e| !e.metadata.is_deleting()).partition(|event| is_healing_event(event));
         let max_others = self.max_events.saturating_sub(healing.len());
-        outcome.writes.extend(surplus(healing, MAX_HEALING_EVENTS).map(|event| delete(event)));
+        outcome.writes.extend(surplus(healing, MAX_HEALING_EVENTS, max_deletes).map(|event| delete(event)));
         if !outcome.writes.is_empty() {
             next = Duration::ZERO;
             outcome.why.push(format!("{} healing events above the limit", outcome.writes.len()));
@@ -101,7 +107,7 @@ impl Reconciler for Housekeeping {
             if !left.is_zero() {
                 next = next.min(left);
                 fresh.push(event);
-            } else if outcome.writes.len() < MAX_DELETES_PER_PASS {
+            } else if outcome.writes.len() < max_deletes {
                 old += 1;
                 outcome.writes.push(delete(event));
             } else {
@@ -115,9 +121,9 @@ impl Reconciler for Housekeeping {
             next = Duration::ZERO;
             outcome.why.push(format!("there are more than {} events", self.max_events));
             // With room, so that the next event does not cause another pass over all of them.
-            outcome.writes.extend(surplus(fresh, max_others - max_others / 8).map(|event| delete(event)));
+            outcome.writes.extend(surplus(fresh, max_others - max_others / 8, max_deletes).map(|event| delete(event)));
         }
-        outcome.requeue_after(next.max(MIN_PASS_INTERVAL));
+        outcome.requeue_after(next.max(interval));
         outcome
     }
 }
@@ -127,8 +133,8 @@ fn is_healing_event(event: &Event) -> bool {
 }
 
 /// Returns the oldest events above a limit.
-fn surplus(mut events: Vec<&Arc<Event>>, limit: usize) -> impl Iterator<Item = &Arc<Event>> {
-    let count = events.len().saturating_sub(limit).min(MAX_DELETES_PER_PASS);
+fn surplus(mut events: Vec<&Arc<Event>>, limit: usize, max_count: usize) -> impl Iterator<Item = &Arc<Event>> {
+    let count = events.len().saturating_sub(limit).min(max_count);
     if count > 0 {
         // Only the oldest are sorted, since there may be a hundred thousand.
         events.select_nth_unstable_by_key(count - 1, |event| event.metadata.resource_version);
@@ -275,6 +281,13 @@ mod tests {
     fn a_pass_is_bounded() {
         let outcome = reconcile(&snapshot_with(std::iter::repeat_n(4_000, MAX_DELETES_PER_PASS + 1)));
         assert_eq!((outcome.writes.len(), outcome.requeue_after), (MAX_DELETES_PER_PASS, Some(MIN_PASS_INTERVAL)));
+    }
+
+    #[test]
+    fn passes_over_many_events_are_rarer_and_delete_more() {
+        let outcome = reconcile(&snapshot_with(std::iter::repeat_n(4_000, EVENTS_PER_SCALE + 1)));
+        assert_eq!(outcome.writes.len(), MAX_DELETES_PER_PASS * 2);
+        assert_eq!(outcome.requeue_after, Some(MIN_PASS_INTERVAL * 2));
     }
 
     #[test]

@@ -79,13 +79,29 @@ struct Content {
 }
 
 impl Content {
-    fn add(&mut self, object: &Object) {
-        *self.kinds.entry(object.key().qualified_plural()).or_default() += 1;
-        for finalizer in &object.meta().finalizers {
-            *self.finalizers.entry(finalizer.clone()).or_default() += 1;
+    /// Counts the content. Every deletion repeats this, so it does not look at each typed object.
+    fn of(snapshot: &Snapshot, namespace: &str, dynamic: &[&Object]) -> Self {
+        let mut content = Content::default();
+        for kind in content_kinds() {
+            let count = snapshot.count_in(kind, namespace);
+            if count > 0 {
+                content.kinds.insert(kind.qualified_plural(), count);
+            }
         }
-        self.total += 1;
+        for object in dynamic {
+            *content.kinds.entry(object.key().qualified_plural()).or_default() += 1;
+        }
+        let objects = snapshot.with_finalizers(namespace).chain(dynamic.iter().copied());
+        for finalizer in objects.flat_map(|object| &object.meta().finalizers) {
+            *content.finalizers.entry(finalizer.clone()).or_default() += 1;
+        }
+        content.total = content.kinds.values().sum();
+        content
     }
+}
+
+fn content_kinds() -> impl Iterator<Item = Kind> {
+    Kind::ALL.iter().copied().filter(|kind| kind.info().namespaced && kind.info().served)
 }
 
 fn dynamic_content<'a>(snapshot: &'a Snapshot, namespace: &str) -> Vec<&'a Object> {
@@ -95,11 +111,8 @@ fn dynamic_content<'a>(snapshot: &'a Snapshot, namespace: &str) -> Vec<&'a Objec
 
 fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outcome {
     let name = &namespace.metadata.name;
-    let kinds = Kind::ALL.iter().filter(|k| k.info().namespaced && k.info().served);
-    let mut objects: Vec<&Object> = kinds.flat_map(|kind| snapshot.objects_in(*kind, name)).collect();
-    objects.extend(dynamic_content(snapshot, name));
-    let mut content = Content::default();
-    objects.iter().for_each(|object| content.add(object));
+    let dynamic = dynamic_content(snapshot, name);
+    let content = Content::of(snapshot, name, &dynamic);
     let mut outcome = Outcome::default();
     if content.total == 0 {
         let mut finalized = (**namespace).clone();
@@ -111,8 +124,10 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
         }
     }
     // Terminating pods may still need secrets, services and events.
-    let pods = snapshot.objects_in(Kind::Pod, name).next().is_some();
-    let to_delete = objects.into_iter().filter(|object| !pods || object.kind() == Kind::Pod);
+    let has_pods = snapshot.count_in(Kind::Pod, name) > 0;
+    let kinds = content_kinds().filter(|kind| !has_pods || *kind == Kind::Pod);
+    let typed = kinds.flat_map(|kind| snapshot.objects_in(kind, name));
+    let to_delete = typed.chain(dynamic.into_iter().filter(|_| !has_pods));
     let to_delete = to_delete.filter(|o| !o.meta().is_deleting()).take(MAX_DELETES_PER_PASS);
     outcome.writes.extend(to_delete.map(delete));
     let mut updated = (**namespace).clone();

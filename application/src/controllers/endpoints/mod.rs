@@ -19,6 +19,7 @@ pub(super) use slices::delete as delete_slice;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::ports::Change;
+use steersman_domain::selector::Selector;
 use steersman_domain::{EndpointSlice, Key, Kind, Map, Object, Pod, Resource, Service, Str};
 
 /// The label with the service name of a slice.
@@ -76,7 +77,8 @@ impl Reconciler for EndpointsReconciler {
         if service.spec.selector.is_empty() {
             return outcome;
         }
-        let pods = snapshot.in_namespace::<Pod>(&key.namespace).filter(|p| selects(service, p));
+        let selected = snapshot.selected_pods(&key.namespace, &Selector::from_map(&service.spec.selector));
+        let pods = selected.into_iter().filter(|pod| names::matches_name(service, pod));
         let mut lists = PortLists::new(service);
         let members: Vec<PodEndpoint<'_>> = pods.filter_map(|pod| PodEndpoint::new(service, pod, &mut lists)).collect();
         slices::plan(snapshot, service, &members, &mut outcome);
@@ -117,18 +119,13 @@ fn pod_triggers(before: Option<&Arc<Pod>>, after: Option<&Arc<Pod>>, snapshot: &
     if before.zip(after).is_some_and(|(old, new)| members::has_same_endpoints(old, new)) {
         return Vec::new();
     }
-    let Some(pod) = after.or(before) else { return Vec::new() };
-    let either = |service: &Service| [before, after].into_iter().flatten().any(|p| selects(service, p));
-    snapshot.in_namespace::<Service>(&pod.metadata.namespace).filter(|s| either(s)).map(|s| s.key()).collect()
-}
-
-/// Returns whether a service selects a pod. An empty selector selects nothing.
-fn selects(service: &Service, pod: &Pod) -> bool {
-    let selector = &service.spec.selector;
-    let labels = &pod.metadata.labels;
-    !selector.is_empty()
-        && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
-        && names::matches_name(service, pod)
+    let mut keys = BTreeSet::new();
+    // A pod without an address is in no endpoints.
+    for pod in [before, after].into_iter().flatten().filter(|pod| !pod.status.pod_ip.is_empty()) {
+        let services = snapshot.selecting_services(pod).into_iter();
+        keys.extend(services.filter(|service| names::matches_name(service, pod)).map(|service| service.key()));
+    }
+    keys.into_iter().collect()
 }
 
 /// Returns an event for a service that selects by name and matches no pod.

@@ -138,7 +138,7 @@ impl Query {
     pub(crate) fn resolve(&self, snapshot: &Snapshot) -> Members {
         let mut members = self.gateways(snapshot);
         for namespace in snapshot.all::<Namespace>().filter(|namespace| self.covers(namespace)) {
-            let pods = snapshot.in_namespace::<Pod>(&namespace.metadata.name);
+            let pods = snapshot.selected_pods(&namespace.metadata.name, &self.pods).into_iter();
             for (port, address) in pods.filter_map(|pod| self.member(pod)) {
                 members.entry(port).or_default().insert(address);
             }
