@@ -236,14 +236,15 @@ impl ClusterAdmin for StoreAdmin {
     }
 }
 
-/// Returns the ClusterIP of one Service, which identifies the address block of the former cluster.
+/// Returns the ClusterIP of one Service, which identifies the address block of the former cluster. An address from the
+/// overflow of a full block does not.
 pub(super) fn service_address(state: &StateFile, keys: &KeyRing) -> Option<Ipv4Addr> {
     let services = state.objects.iter().filter(|object| object.key.kind == Kind::Service);
     let mut addresses = services.filter_map(|service| {
         let service: serde_json::Value = serde_json::from_slice(&service.json(keys).ok()?).ok()?;
         service["spec"]["clusterIP"].as_str()?.parse().ok()
     });
-    addresses.next()
+    addresses.find(|address: &Ipv4Addr| !matches!(address.octets(), [127, 68..72, ..]))
 }
 
 impl ClusterBuilder {

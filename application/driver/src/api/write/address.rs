@@ -4,6 +4,10 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use steersman_domain::AddressLedger;
 
+/// The first addresses of the ranges of data directories, and of their overflow.
+const FIRST_BLOCK: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
+const FIRST_OVERFLOW: Ipv4Addr = Ipv4Addr::new(127, 68, 0, 0);
+
 /// The service CIDR: IPv4 range of cluster IPs, such as `127.64.16.0/20`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceCidr {
@@ -55,10 +59,27 @@ impl ServiceCidr {
         Ipv4Addr::from(self.base + 10)
     }
 
+    /// Returns the range that a cluster uses once this one is full, if this one is the /20 of a data directory. It is a
+    /// /18 of 127.68.0.0/14, which hosts keep for Services too. Of the 64 blocks of a host, every 16th has the same one.
+    fn overflow(self) -> Option<ServiceCidr> {
+        let block = self.base.checked_sub(FIRST_BLOCK.to_bits())? >> 12;
+        let base = FIRST_OVERFLOW.to_bits() + ((block % 16) << 14);
+        (self.prefix == 20 && block < 64).then_some(ServiceCidr { base, prefix: 18 })
+    }
+
+    /// Returns whether a service may ask for the address: it is usable in this range or in its overflow.
+    pub(crate) fn is_assignable(self, address: Ipv4Addr) -> bool {
+        self.usable(address) || self.overflow().is_some_and(|overflow| overflow.usable(address))
+    }
+
     /// Returns a free address. The search starts at random, so that a released address is not
-    /// reused at once. `None`: the range is full.
+    /// reused at once. `None`: the range and its overflow are full.
     pub(crate) fn find_free(self, ledger: &AddressLedger, random: u64) -> Option<Ipv4Addr> {
         let usable = self.size() - 2;
+        let taken_up_to = |last: u32| ledger.taken.partition_point(|address| *address <= last);
+        if taken_up_to(self.base + usable) - taken_up_to(self.base) == usable as usize {
+            return self.overflow()?.find_free(ledger, random);
+        }
         let start = u32::try_from(random % u64::from(usable)).unwrap_or(0);
         (0..usable)
             .map(|step| self.base + 1 + (start + step) % usable)
@@ -123,6 +144,29 @@ mod tests {
         assert_eq!(cidr.find_free(&ledger, 3), None);
         release(&mut ledger, Ipv4Addr::new(127, 64, 0, 5));
         assert_eq!(cidr.find_free(&ledger, 3), Some(Ipv4Addr::new(127, 64, 0, 5)));
+    }
+
+    #[test]
+    fn only_the_block_of_a_data_directory_has_an_overflow() {
+        let overflow = |text| ServiceCidr::parse(text).expect("a range").overflow().map(|range| range.to_string());
+        assert_eq!(overflow("127.64.0.0/20").as_deref(), Some("127.68.0.0/18"));
+        assert_eq!(overflow("127.64.16.0/20").as_deref(), Some("127.68.64.0/18"));
+        assert_eq!(overflow("127.67.240.0/20").as_deref(), Some("127.71.192.0/18"));
+        for text in ["10.96.0.0/20", "127.64.0.0/28", "127.68.0.0/20", "192.168.0.0/20"] {
+            assert_eq!(overflow(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_full_block_continues_in_its_overflow() {
+        let cidr = ServiceCidr::parse("127.64.0.0/20").expect("a range");
+        let mut ledger =
+            AddressLedger { taken: (cidr.base + 1..cidr.base + 4095).collect(), ..AddressLedger::default() };
+        assert_eq!(cidr.find_free(&ledger, 6), Some(Ipv4Addr::new(127, 68, 0, 7)));
+        assert!(cidr.is_assignable(Ipv4Addr::new(127, 68, 0, 7)) && !cidr.is_assignable(Ipv4Addr::new(127, 68, 64, 7)));
+        allocate(&mut ledger, Ipv4Addr::new(127, 68, 0, 7));
+        release(&mut ledger, Ipv4Addr::new(127, 64, 3, 3));
+        assert_eq!(cidr.find_free(&ledger, 6), Some(Ipv4Addr::new(127, 64, 3, 3)));
     }
 
     #[test]

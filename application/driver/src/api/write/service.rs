@@ -53,7 +53,7 @@ impl WriteBatch<'_> {
             }
         } else {
             match requested.parse::<Ipv4Addr>() {
-                Ok(address) if cidr.usable(address) => address,
+                Ok(address) if cidr.is_assignable(address) => address,
                 _ => {
                     return refuse(
                         service,
