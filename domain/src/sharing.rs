@@ -34,7 +34,15 @@ impl Sharing {
     /// Replaces subtrees of the object with equal ones of earlier objects. The object stays equal.
     pub fn share(&mut self, object: &mut Object) {
         match object {
-            Object::Pod(pod) if is_unshared(&pod.spec) => self.spec(&mut Arc::make_mut(pod).spec),
+            Object::Pod(pod) if is_unshared(&pod.spec) => {
+                let pod = Arc::make_mut(pod);
+                self.spec(&mut pod.spec);
+                // A decoded list has room for at least four items, which is kilobytes for these.
+                pod.metadata.owner_references.shrink_to_fit();
+                pod.status.conditions.shrink_to_fit();
+                pod.status.init_container_statuses.shrink_to_fit();
+                pod.status.container_statuses.shrink_to_fit();
+            }
             Object::ReplicaSet(set) if is_unshared(&set.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(set).spec.template).spec);
             }

@@ -31,6 +31,13 @@ fn is_heartbeat(key: &Key) -> bool {
     key.kind == Kind::Lease && key.namespace == NAMESPACE
 }
 
+/// Returns whether a transaction changes a lease that exists. New leases need no lock, for which thousands of joining
+/// nodes would wait one after the other, and all renewals behind them.
+fn changes_lease(txn: &Txn) -> bool {
+    let is_new = |key: &Key| txn.preconditions.contains(&Precondition::Absent(key.clone()));
+    txn.ops.iter().map(Op::key).any(|key| is_heartbeat(key) && !is_new(key))
+}
+
 /// Receives lease renewals to detect silent nodes.
 #[async_trait]
 pub trait LeaseObserver: Send + Sync + 'static {
@@ -195,7 +202,7 @@ impl HeartbeatStore {
 #[async_trait]
 impl Store for HeartbeatStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        if !txns.iter().flat_map(|txn| &txn.ops).any(|op| is_heartbeat(op.key())) {
+        if !txns.iter().any(changes_lease) {
             return self.inner.commit(txns).await;
         }
         let guard = self.write_lock.lock().await;

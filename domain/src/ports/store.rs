@@ -214,7 +214,7 @@ pub struct Scope {
     pub namespace: Option<Str>,
     /// Selects only pods that are bound to this node, or were before the change. Each node has such
     /// a watch. Stores without an index by node may also deliver other pods, so callers must
-    /// filter. Lists ignore this field.
+    /// filter. The same holds for lists.
     pub node: Option<Str>,
 }
 

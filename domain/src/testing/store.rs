@@ -247,6 +247,13 @@ async fn watches_of_nodes(store: &dyn Store) {
         assert_eq!(seen, expected, "node {node}: where the pod was, and where it is");
         assert_eq!(watch.progress(), end, "node {node}: all that is there has been delivered");
     }
+    for (node, at, expected) in [("m", None, ""), ("n", None, "a"), ("m", Some(4), "a"), ("n", Some(5), "ab")] {
+        let query = ListQuery { scope: scope(node), at: at.map(Revision), ..ListQuery::default() };
+        let page = store.list(query).await.expect("retained");
+        let pods = page.items.iter().filter_map(|stored| stored.typed::<Pod>());
+        let names: String = pods.filter(|pod| pod.spec.node_name == node).map(|pod| &*pod.metadata.name).collect();
+        assert_eq!(names, expected, "the list of node {node} at {at:?}");
+    }
     // Each watch falls behind because of changes on other nodes and of compaction.
     bind(store, "c", "m").await;
     bind(store, "c", "m").await;

@@ -131,8 +131,7 @@ impl EntryLocation {
             let FrameRead::Frame(body) = frames::read_at(&bytes, offset) else {
                 return Err(damaged(offset, "checksum mismatch".into()));
             };
-            for line in body.split_inclusive(|byte| *byte == b'\n') {
-                let record = Record::read(line, keys).map_err(|reason| damaged(offset, reason))?;
+            for record in Record::read_all(body, keys).map_err(|reason| damaged(offset, reason))? {
                 memory.apply(record).map_err(|reason| damaged(offset, reason))?;
             }
             offset += frames::HEADER_LEN + body.len();

@@ -87,6 +87,15 @@ struct Line<'a> {
     floor: Option<(u64, Option<(u64, u64)>)>,
 }
 
+/// Splits the line of an entry with a command, as [`Record::write`] gives it. The command is parsed when it is applied, and
+/// a start would otherwise pass over its JSON twice more. The checksum of the frame covers it.
+fn split_command(line: &str) -> Option<(LogId, &str)> {
+    let (term, rest) = line.strip_prefix("{\"term\":")?.split_once(',')?;
+    let (index, rest) = rest.strip_prefix("\"index\":")?.split_once(',')?;
+    let command = rest.strip_prefix("\"command\":")?.strip_suffix('}')?;
+    Some((log_id(term.parse().ok()?, index.parse().ok()?), command))
+}
+
 impl Record {
     /// Appends the record's line. With keys, Secrets are encrypted.
     pub(crate) fn write(&self, out: &mut Vec<u8>, keys: Option<&KeyRing>) {
@@ -133,9 +142,18 @@ impl Record {
         out.push(b'\n');
     }
 
-    /// Parses a line, or returns what is invalid.
-    pub(crate) fn read(line: &[u8], keys: Option<&KeyRing>) -> Result<Self, String> {
-        let line: Line<'_> = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    /// Parses the lines of a frame, or returns what is invalid.
+    pub(crate) fn read_all(body: &[u8], keys: Option<&KeyRing>) -> Result<Vec<Self>, String> {
+        let text = str::from_utf8(body).map_err(|error| error.to_string())?;
+        text.lines().map(|line| Record::read(line, keys)).collect()
+    }
+
+    fn read(line: &str, keys: Option<&KeyRing>) -> Result<Self, String> {
+        if let Some((log_id, command)) = split_command(line) {
+            let payload = EntryPayload::Normal(Command::from_disk(command, keys)?);
+            return Ok(Record::Entry(Entry { log_id, payload }));
+        }
+        let line: Line<'_> = serde_json::from_str(line).map_err(|error| error.to_string())?;
         let to_log_id = |(term, index)| log_id(term, index);
         Ok(match line {
             Line { term: Some(term), index: Some(index), command, members, .. } => {
@@ -189,8 +207,8 @@ mod tests {
         ] {
             let mut text = Vec::new();
             record.write(&mut text, None);
-            assert_eq!(Record::read(&text, None).expect("read back"), record);
+            assert_eq!(Record::read_all(&text, None).expect("read back"), [record]);
         }
-        assert!(Record::read(b"{}", None).is_err());
+        assert!(Record::read("{}", None).is_err());
     }
 }

@@ -177,9 +177,7 @@ impl Segments {
                 }
                 FrameRead::Invalid => return Err(damaged(offset, "checksum mismatch".into())),
             };
-            let lines = body.split_inclusive(|byte| *byte == b'\n');
-            let records = lines.map(|line| Record::read(line, self.keys.as_ref())).collect::<Result<Vec<_>, _>>();
-            let records = records.map_err(|reason| damaged(offset, reason))?;
+            let records = Record::read_all(body, self.keys.as_ref()).map_err(|reason| damaged(offset, reason))?;
             let length = frames::HEADER_LEN + body.len();
             self.index_frame(&records, offset as u64, length);
             for record in records {

@@ -18,23 +18,35 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// votes, commands in flight, and deletions.
 const MIN_FREE_BYTES: u64 = 32 << 20;
 
+/// A log that grows by fewer bytes between two checks is quiet.
+const QUIET_BYTES: u64 = 256 << 10;
+/// A quiet log gets a new snapshot once it has this part of the size of the last one. A start reads both.
+const QUIET_LOG_DIVISOR: u64 = 4;
+
+/// Takes the bytes of the log at the last check and now, and those of its snapshot.
+fn is_worth_an_early_snapshot(before: u64, now: u64, snapshot: u64) -> bool {
+    now.abs_diff(before) < QUIET_BYTES && now > snapshot / QUIET_LOG_DIVISOR
+}
+
 impl Member {
     /// Starts the disk monitoring task, which ends with the member.
     pub(crate) fn spawn_disk_monitor(&self) {
         let weak = Arc::downgrade(&self.0);
         let monitor = async move {
+            let mut log_bytes = 0;
             loop {
                 Runtime::sleep(CHECK_INTERVAL).await;
                 let Some(member) = weak.upgrade().map(Member).filter(|member| member.stop_reason().is_none()) else {
                     return;
                 };
-                member.check_disk().await;
+                member.check_disk(&mut log_bytes).await;
             }
         };
         drop(Runtime::spawn(monitor));
     }
 
-    async fn check_disk(&self) {
+    /// `log_bytes` is the size of the log since its snapshot, as of the last check.
+    async fn check_disk(&self, log_bytes: &mut u64) {
         let log = &self.0.log;
         let timing = &self.0.settings.timing;
         let raft = &self.0.raft;
@@ -57,10 +69,13 @@ impl Member {
             // of the log are reported elsewhere.
             let _ignored = log.flush_committed();
         }
-        let snapshot_end =
-            self.0.snapshots.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index + 1);
+        let (meta, snapshot) = self.0.snapshots.current().unzip();
+        let snapshot_end = meta.and_then(|meta| meta.last_log_id).map_or(0, |last| last.index + 1);
+        let before = std::mem::replace(log_bytes, log.bytes_from(snapshot_end));
+        let is_worth = snapshot.is_some_and(|file| is_worth_an_early_snapshot(before, *log_bytes, file.length()));
+        self.0.snapshots.is_due_early.store(is_worth && !full, Ordering::Relaxed);
         // Triggers fail only while the member shuts down.
-        if log.bytes_from(snapshot_end) > timing.snapshot_after_bytes {
+        if *log_bytes > timing.snapshot_after_bytes {
             let _ignored = raft.trigger().snapshot().await;
         }
         let first = log.first_index_within(timing.log_bytes_to_keep).min(snapshot_end);

@@ -21,6 +21,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, Snapshot};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_store::{Replica, ReplicaSnapshot};
 
@@ -153,7 +154,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let index = meta.and_then(|meta| meta.last_log_id);
         let length = last.map_or(0, |last| last.length());
         let grown = || self.log.bytes_from(index.map_or(0, |last| last.index + 1)) > LOG_TO_SNAPSHOT_RATIO * length;
-        if force || length < SMALL_SNAPSHOT_BYTES || self.snapshots.take_requested() || grown() {
+        let is_early = self.snapshots.is_due_early.load(Ordering::Relaxed);
+        if force || length < SMALL_SNAPSHOT_BYTES || self.snapshots.take_requested() || is_early || grown() {
             Some(self.get_snapshot_builder().await)
         } else {
             None

@@ -86,7 +86,7 @@ impl SnapshotFile {
     }
 
     /// Returns the length in bytes, as far as this process has written or read the file.
-    pub(super) fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.0.length.load(Ordering::Relaxed)
     }
 
@@ -111,8 +111,8 @@ impl SnapshotFile {
         self.0.disk.read(&name, offset, frames::HEADER_LEN + length)
     }
 
-    /// Calls `line` for every line in order.
-    fn lines(&self, mut line: impl FnMut(&[u8]) -> Result<(), String>) -> io::Result<()> {
+    /// Calls `read` with the lines of each frame, in order.
+    fn lines(&self, mut read: impl FnMut(&[&[u8]]) -> Result<(), String>) -> io::Result<()> {
         let mut offset = 0;
         loop {
             let frame = self.frame(offset)?;
@@ -124,9 +124,9 @@ impl SnapshotFile {
                 FrameRead::Frame(body) => body,
                 FrameRead::Invalid => return Err(damaged(&self.name(), offset, "checksum mismatch")),
             };
-            for text in body.split_inclusive(|byte| *byte == b'\n') {
-                line(text).map_err(|reason| damaged(&self.name(), offset, reason))?;
-            }
+            let text = str::from_utf8(body).map_err(|error| damaged(&self.name(), offset, error))?;
+            let lines: Vec<&[u8]> = text.lines().map(str::as_bytes).collect();
+            read(&lines).map_err(|reason| damaged(&self.name(), offset, reason))?;
             offset += frame.len() as u64;
         }
     }
@@ -143,9 +143,9 @@ impl SnapshotFile {
 
     /// Restores the state.
     fn read_state(&self, keys: Option<KeyRing>) -> io::Result<SnapshotReader> {
-        let mut first = true;
+        let mut header_lines = 1;
         let mut restored = SnapshotReader::new(keys);
-        self.lines(|line| if std::mem::take(&mut first) { Ok(()) } else { restored.read_line(line) })?;
+        self.lines(|lines| restored.read_lines(lines.get(std::mem::take(&mut header_lines)..).unwrap_or_default()))?;
         restored.finished().map_err(|reason| damaged(&self.name(), 0, reason))
     }
 }
@@ -189,6 +189,8 @@ pub(crate) struct SnapshotStore {
     temp_counter: AtomicU64,
     /// True if a snapshot is requested although none is due.
     requested: AtomicBool,
+    /// True while the log is long and quiet, so that a snapshot delays no write and shortens the next start.
+    pub(crate) is_due_early: AtomicBool,
 }
 
 /// Name prefix of complete snapshots, and of temporary files.
@@ -212,7 +214,14 @@ impl SnapshotStore {
         let current = Mutex::new(current.transpose()?);
         let temp_counter = AtomicU64::new(0);
         let requested = AtomicBool::new(false);
-        Ok(Arc::new(SnapshotStore { disk, keys, current, temp_counter, requested }))
+        Ok(Arc::new(SnapshotStore {
+            disk,
+            keys,
+            current,
+            temp_counter,
+            requested,
+            is_due_early: AtomicBool::new(false),
+        }))
     }
 
     /// Requests a snapshot even if the log is short.

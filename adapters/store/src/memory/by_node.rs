@@ -1,9 +1,10 @@
 //! Index of pod changes by node, so that a node's watch reads only the changes of its own pods:
 //! with ten thousand nodes, none reads the changes of all.
 
+use super::bound_pods::node_of;
 use std::collections::{BTreeMap, VecDeque};
 use steersman_domain::ports::Change;
-use steersman_domain::{Pod, Revision, Stored, Str};
+use steersman_domain::{Revision, Str};
 
 /// Maximum nodes in the index. Beyond it, nodes without changes in the log are dropped.
 const MAX_NODES: usize = 1 << 16;
@@ -27,15 +28,12 @@ pub(super) struct NodeIndex {
 
 /// Returns the nodes that a change affects: the old and the new node of the pod.
 pub(super) fn affected_nodes(change: &Change) -> impl Iterator<Item = &Str> {
-    fn node(stored: &Stored) -> Option<&Str> {
-        stored.typed::<Pod>().map(|pod| &pod.spec.node_name).filter(|name| !name.is_empty())
-    }
     let (before, after) = match change {
         Change::Put { before, after } => (before.as_deref(), Some(&**after)),
         Change::Delete { before, .. } => (Some(&**before), None),
     };
-    let before = before.and_then(node);
-    let after = after.and_then(node);
+    let before = before.and_then(node_of);
+    let after = after.and_then(node_of);
     before.into_iter().chain(after.filter(|after| before != Some(*after)))
 }
 

@@ -2,6 +2,7 @@
 //! persistent maps, so a clone is cheap and can be changed independently. A database can thus store
 //! the next state before any reader sees it.
 
+use super::bound_pods::BoundPods;
 use super::requests::Requests;
 use imbl::OrdMap;
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ pub(crate) struct CurrentState {
     pub(crate) time: Time,
     pub(crate) requests: Requests,
     tables: BTreeMap<Kind, Table>,
+    bound_pods: BoundPods,
 }
 
 /// Two states are equal if all readers see the same.
@@ -82,13 +84,30 @@ impl CurrentState {
 
     /// Inserts an object with its stored metadata and returns the previous one.
     pub(crate) fn insert(&mut self, stored: Stored) -> Option<Arc<Stored>> {
-        self.tables.entry(stored.key.kind).or_default().insert(table_key(&stored.key), Arc::new(stored))
+        let stored = Arc::new(stored);
+        self.set(&stored.key, Some(stored.clone()))
     }
 
     /// Removes an object without a trace and returns it.
     #[cfg(feature = "sql")]
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Arc<Stored>> {
-        self.tables.get_mut(&key.kind)?.remove(&table_key(key))
+        self.set(key, None)
+    }
+
+    /// Replaces or removes the object with a key, and returns the previous one.
+    fn set(&mut self, key: &Key, new: Option<Arc<Stored>>) -> Option<Arc<Stored>> {
+        let table = self.tables.entry(key.kind).or_default();
+        let old = match &new {
+            Some(stored) => table.insert(table_key(key), stored.clone()),
+            None => table.remove(&table_key(key)),
+        };
+        self.bound_pods.update(key, old.as_deref(), new.as_deref());
+        old
+    }
+
+    /// Returns a table with only the pods of a node.
+    pub(super) fn pods_on(&self, node: &str) -> Table {
+        self.bound_pods.on(node).filter_map(|key| Some((table_key(key), self.current(key)?.clone()))).collect()
     }
 
     /// Applies a transaction atomically and appends its changes.
@@ -166,18 +185,16 @@ impl CurrentState {
     /// Performs an operation at the next revision. Returns `None` if it deletes a missing object.
     fn apply_op(&mut self, op: Op, time: Time, by: &Str) -> Option<(Arc<Stored>, TimedChange)> {
         let revision = Revision(self.revision.0 + 1);
-        let table = self.tables.entry(op.key().kind).or_default();
         let (result, change) = match op {
             Op::Put(key, object) => {
-                let at = table_key(&key);
                 let after = Arc::new(Stored::new(key, revision, object).written_by(by));
-                let before = table.insert(at, after.clone());
+                let before = self.set(&after.key, Some(after.clone()));
                 (after.clone(), Change::Put { before, after })
             }
             Op::Delete(key) => {
                 // The transaction has already checked that the object exists. Only a second
                 // deletion of the same key can fail here.
-                let before = table.remove(&table_key(&key))?;
+                let before = self.set(&key, None)?;
                 let last = Arc::new(Stored::new(key, revision, before.object.clone()).written_by(by));
                 (last.clone(), Change::Delete { before, last })
             }
@@ -189,6 +206,9 @@ impl CurrentState {
 
     /// Reverts a change.
     pub(super) fn undo(&mut self, change: Change) {
-        undo(self.tables.entry(change.key().kind).or_default(), change);
+        match change {
+            Change::Put { before, after } => self.set(&after.key, before),
+            Change::Delete { before, last } => self.set(&last.key, Some(before)),
+        };
     }
 }

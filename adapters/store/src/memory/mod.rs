@@ -6,6 +6,7 @@
 //! Nothing survives the process, unless the store has a journal (`MemoryStore::open`). Database
 //! stores also read through this one, which they update with durable changes.
 
+mod bound_pods;
 mod by_node;
 mod current_state;
 #[cfg(feature = "sql")]
@@ -14,6 +15,7 @@ mod journal;
 mod meter;
 mod replica;
 mod requests;
+mod snapshot_reader;
 mod state;
 mod watch;
 
@@ -23,7 +25,8 @@ pub(crate) use self::current_state::TimedChange;
 use self::journal::Journal;
 #[cfg(feature = "sqlite")]
 pub(crate) use self::journal::is_plain;
-pub use self::replica::{Replica, ReplicaSnapshot, SnapshotReader};
+pub use self::replica::{Replica, ReplicaSnapshot};
+pub use self::snapshot_reader::SnapshotReader;
 pub(crate) use self::state::State;
 use crate::keys::KeyRing;
 use crate::lines::JournalError;

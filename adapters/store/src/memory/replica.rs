@@ -4,18 +4,14 @@
 //! replaces the whole state at once. The order of transactions is decided elsewhere.
 
 use super::current_state::CurrentState;
-use super::journal::{Entry, write_entry};
+use super::journal::write_entry;
+use super::snapshot_reader::{FORMAT, SnapshotReader};
 use super::state::State;
 use super::{InitialState, MemoryStore};
 use crate::keys::KeyRing;
-use serde::Deserialize;
 use std::io;
-use steersman_domain::ports::{Change, Committed, Op, Precondition, Rejected, RequestId, Scope, Txn};
-use steersman_domain::sharing::Sharing;
-use steersman_domain::{Revision, Stored, Time};
-
-/// Version of the snapshot format, in the first line.
-const FORMAT: u32 = 1;
+use steersman_domain::ports::{Change, Committed, Rejected, Scope, Txn};
+use steersman_domain::{Revision, Time};
 
 /// Number of past changes to copy per lock: commits wait for less than a millisecond.
 const CHANGES_PER_LOCK: usize = 1024;
@@ -104,30 +100,6 @@ impl Oldest {
     }
 }
 
-/// First line of a snapshot.
-#[derive(Deserialize)]
-struct Header {
-    format: u32,
-    /// Oldest readable revision, and its time in microseconds since the Unix epoch.
-    oldest: u64,
-    time: i64,
-    term: u64,
-    /// Newest revision.
-    newest: u64,
-    /// Number of objects at the oldest revision. One line for each follows, then one for each later
-    /// change.
-    objects: usize,
-}
-
-/// A change in the history.
-#[derive(Deserialize)]
-struct HistoryLine {
-    time: i64,
-    /// ID of the request, if this is its last change.
-    request: Option<u64>,
-    change: Entry,
-}
-
 impl ReplicaSnapshot {
     /// Returns the newest revision in the snapshot.
     pub fn revision(&self) -> Revision {
@@ -202,98 +174,11 @@ impl ReplicaSnapshot {
     }
 }
 
-/// Restores a state from the lines of a snapshot.
-#[derive(Debug, Default)]
-pub struct SnapshotReader {
-    keys: Option<KeyRing>,
-    state: State,
-    sharing: Sharing,
-    /// Number of missing objects of the oldest revision; `None` before the first line.
-    objects_left: Option<usize>,
-    newest: Revision,
-}
-
-impl SnapshotReader {
-    /// Creates a reader for a snapshot that was written with these keys or unencrypted.
-    pub fn new(keys: Option<KeyRing>) -> Self {
-        SnapshotReader { keys, ..SnapshotReader::default() }
-    }
-
-    /// Reads the next line.
-    ///
-    /// # Errors
-    /// If the line is invalid.
-    pub fn read_line(&mut self, line: &[u8]) -> Result<(), String> {
-        match self.objects_left {
-            None => self.read_header(line),
-            Some(0) => self.read_change(line),
-            Some(objects_left) => {
-                self.objects_left = Some(objects_left - 1);
-                let entry: Entry = read(line)?;
-                let by = entry.by.clone();
-                let (key, object) = entry.read(self.keys.as_ref()).map_err(|error| error.to_string())?;
-                let mut object = object.ok_or("a snapshot starts with objects, not with deletions")?;
-                self.sharing.share(&mut object);
-                let revision = object.meta().resource_version;
-                self.state.current.insert(Stored::new(key, revision, object).written_by(&by));
-                Ok(())
-            }
-        }
-    }
-
-    fn read_header(&mut self, line: &[u8]) -> Result<(), String> {
-        let header: Header = read(line)?;
-        if header.format != FORMAT {
-            return Err(format!("the snapshot has format {}, but this version reads {FORMAT}", header.format));
-        }
-        let mut current = CurrentState::default();
-        (current.revision, current.term, current.time) =
-            (Revision(header.oldest), header.term, Time::from_micros(header.time));
-        self.state = State::restored(current);
-        (self.objects_left, self.newest) = (Some(header.objects), Revision(header.newest));
-        Ok(())
-    }
-
-    fn read_change(&mut self, line: &[u8]) -> Result<(), String> {
-        let record: HistoryLine = read(line)?;
-        let by = record.change.by.clone();
-        let (key, object) = record.change.read(self.keys.as_ref()).map_err(|error| error.to_string())?;
-        let op = match object {
-            Some(mut object) => {
-                self.sharing.share(&mut object);
-                Op::Put(key, object)
-            }
-            None => Op::Delete(key),
-        };
-        let preconditions = record.request.map(|request| Precondition::Once(RequestId::new(request)));
-        let preconditions = preconditions.into_iter().collect();
-        let txn = Txn { preconditions, ops: vec![op], at: Time::from_micros(record.time), by };
-        self.state.apply(txn).map(drop).map_err(|rejected| rejected.to_string())
-    }
-
-    /// Returns the restored state if it is complete.
-    ///
-    /// # Errors
-    /// If the snapshot is incomplete.
-    pub fn finished(self) -> Result<Self, String> {
-        match self.objects_left {
-            Some(0) if self.state.current.revision == self.newest => Ok(self),
-            _ => {
-                Err(format!("the snapshot ends at revision {} instead of {}", self.state.current.revision, self.newest))
-            }
-        }
-    }
-}
-
-fn read<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(line).map_err(|error| error.to_string())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::Arc;
-    use steersman_domain::ports::{Store, StoreError};
+    use steersman_domain::ports::{Op, Store, StoreError};
     use steersman_domain::testing::differential;
     use steersman_domain::{ConfigMap, ObjectMeta, Resource as _};
 
@@ -356,6 +241,26 @@ mod tests {
         other.replace(restored.finished().expect("whole"));
         let head = other.view().head().await.expect("in memory");
         assert_eq!((head.revision, head.oldest), (Revision(3000), Revision(2990)));
+    }
+
+    #[test]
+    fn lines_in_groups_of_any_size_give_the_same_state() {
+        let replica = Replica::default();
+        for number in 0..400 {
+            put(&replica, &format!("{}", number % 150));
+        }
+        replica.compact(Revision(200));
+        let written = lines(&replica);
+        let mut all: Vec<&[u8]> = written.iter().map(Vec::as_slice).collect();
+        for size in [1, 70, 100, 151, 200, 1000] {
+            let mut restored = SnapshotReader::default();
+            all.chunks(size).try_for_each(|group| restored.read_lines(group)).expect("valid");
+            let other = Replica::default();
+            other.replace(restored.finished().expect("whole"));
+            assert_eq!(lines(&other), written, "groups of {size}");
+        }
+        all[340] = b"{";
+        SnapshotReader::default().read_lines(&all).expect_err("a line of the second thread is invalid");
     }
 
     #[tokio::test]

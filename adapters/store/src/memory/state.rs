@@ -250,7 +250,12 @@ impl State {
         let kinds = query.scope.kind.map_or_else(|| Kind::ALL.to_vec(), |kind| vec![kind]);
         let tables = kinds.into_iter().filter_map(|kind| {
             let since = at.map_or_else(Vec::new, |at| self.since(kind, at, query));
-            Some(TableAtRevision { kind, table: self.current.table(kind)?.clone(), since })
+            // For a past revision, this gives the pods of the node, and others that have changed since.
+            let table = match &query.scope.node {
+                Some(node) if kind == Kind::Pod => self.current.pods_on(node),
+                _ => self.current.table(kind)?.clone(),
+            };
+            Some(TableAtRevision { kind, table, since })
         });
         Snapshot { tables: tables.collect(), revision: at.unwrap_or(self.current.revision) }
     }

@@ -298,10 +298,10 @@ impl Client for Api {
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
         fields::check(selection)?;
-        let inner = match self.store.watch(crate::api::read::select::watch_scope(selection), after).await {
+        let inner = match self.store.watch(crate::api::read::select::store_scope(selection), after).await {
             // Another server may have announced this revision first.
             Err(StoreError::Future { .. }) if self.store.fresh().await? => {
-                self.store.watch(crate::api::read::select::watch_scope(selection), after).await?
+                self.store.watch(crate::api::read::select::store_scope(selection), after).await?
             }
             inner => inner?,
         };

@@ -82,3 +82,11 @@ async fn leader_with_full_disk_steps_down_and_still_serves_reads() {
     })
     .await;
 }
+
+#[test]
+fn only_a_long_and_quiet_log_gets_an_early_snapshot() {
+    const MIB: u64 = 1 << 20;
+    assert!(is_worth_an_early_snapshot(300 * MIB, 300 * MIB + 1000, 1000 * MIB));
+    assert!(!is_worth_an_early_snapshot(299 * MIB, 300 * MIB, 1000 * MIB));
+    assert!(!is_worth_an_early_snapshot(200 * MIB, 200 * MIB, 1000 * MIB));
+}

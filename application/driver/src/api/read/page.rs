@@ -49,7 +49,8 @@ impl Api {
         fields::check(selection)?;
         let namespace = dynamic_namespace(selection);
         let unfiltered = selection.labels.is_empty() && selection.fields.0.len() == usize::from(namespace.is_some());
-        let query = |after: Option<Key>, at| ListQuery { scope: selection.scope.clone(), after, limit: page.limit, at };
+        let scope = select::store_scope(selection);
+        let query = |after: Option<Key>, at| ListQuery { scope: scope.clone(), after, limit: page.limit, at };
         match page.at {
             Some(at) => drop(self.newest(at).await?),
             None if page.cached => {}

@@ -12,9 +12,8 @@ pub fn matches(selection: &Selection, stored: &Stored) -> bool {
     selection.labels.matches(&stored.object.meta().labels) && fields::matches(&selection.fields, &stored.object)
 }
 
-/// Returns the scope to watch. Watches of one node's pods get a scope of their own, because every
-/// node has one.
-pub(crate) fn watch_scope(selection: &Selection) -> Scope {
+/// Returns the scope to list or watch. The pods of one node get a scope of their own, because every node reads them.
+pub(crate) fn store_scope(selection: &Selection) -> Scope {
     let of_node = |field: &&FieldRequirement| field.equal && field.path == "spec.nodeName" && !field.value.is_empty();
     let node = selection.fields.0.iter().find(of_node).filter(|_| selection.scope.kind == Some(Kind::Pod));
     Scope { node: node.map(|field| field.value.clone()), ..selection.scope.clone() }

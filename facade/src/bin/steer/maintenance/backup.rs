@@ -101,7 +101,7 @@ pub(crate) struct Restore {
 /// When a backup or a store cannot be read or written.
 pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
     match backup {
-        Backup::Save(save) => save_backup(save).await,
+        Backup::Save(save) => Box::pin(save_backup(save)).await,
         Backup::List(dir) => list(&dir.open()?),
         Backup::Prune(prune) => prune_series(&prune),
         Backup::Restore(restore) => Box::pin(restore_cluster(restore)).await,
