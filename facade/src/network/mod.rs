@@ -128,6 +128,21 @@ fn service_of(slice: &EndpointSlice) -> Option<ServiceKey> {
     Some(ServiceKey::new(slice.metadata.namespace.as_str(), name.as_str()))
 }
 
+/// Returns whether a change of a node is more than the renewal of its status, which every node writes periodically.
+fn changes_node(change: &Change) -> bool {
+    let essence = |stored: &Stored| {
+        let mut node = Node::clone(stored.typed::<Node>()?);
+        for condition in &mut node.status.conditions {
+            condition.last_heartbeat_time = None;
+        }
+        Some((node.metadata.labels, node.metadata.annotations, node.spec, node.status))
+    };
+    match change {
+        Change::Put { before: Some(before), after } => essence(before) != essence(after),
+        _ => change.key().kind == Kind::Node,
+    }
+}
+
 impl Network {
     /// Runs until its future is dropped.
     async fn run(mut self) {
@@ -197,7 +212,7 @@ impl Network {
     /// Enters changes into the tables, or without any looks at the devices. Returns the Services to apply.
     fn absorb(&self, tables: &mut Tables, changes: &[Change]) -> Vec<ServiceKey> {
         let mut touched: BTreeSet<ServiceKey> = changes.iter().filter_map(|change| tables.apply(change)).collect();
-        if changes.iter().any(|change| change.key().kind == Kind::Node) {
+        if changes.iter().any(changes_node) {
             let has_other_routes = self.update_nodes(tables);
             // The status of a Service can name the address of a node before the node is known here.
             let has_other_addresses = tables.own.set_nodes(&tables.nodes, &self.local);

@@ -14,12 +14,22 @@ const DRAIN_MEMORY: Duration = Duration::from_secs(300);
 /// Maximum number of drained pods to remember.
 const MAX_DRAINED_PODS: usize = 16_384;
 
+/// The average number of pods at which one change of a Service looks, in the search for unused ones.
+const PODS_PER_CHANGE: usize = 256;
+
 /// All pods that a port lists, and the drained ones.
 #[derive(Default)]
 pub(super) struct Pods {
     by_uid: HashMap<PodUid, Arc<Pod>>,
     /// The times of drains, oldest first.
     drained: VecDeque<(Instant, Arc<Pod>)>,
+    /// The changes that may have left pods unused since the last search.
+    changes: usize,
+}
+
+/// Returns whether a port, a connection or a recent drain holds a pod.
+fn is_used(pod: &Arc<Pod>) -> bool {
+    Arc::strong_count(pod) > 1
 }
 
 impl Pods {
@@ -61,12 +71,16 @@ impl Pods {
 
     /// Returns a pod that a port lists.
     pub(super) fn find(&self, uid: &PodUid) -> Option<&Arc<Pod>> {
-        self.by_uid.get(uid)
+        self.by_uid.get(uid).filter(|pod| is_used(pod))
     }
 
-    /// Removes pods without ports, connections and a recent drain.
+    /// Removes unused pods after a change. If there are many pods, one search follows several changes.
     pub(super) fn prune(&mut self) {
-        self.by_uid.retain(|_, pod| Arc::strong_count(pod) > 1);
+        self.changes += 1;
+        if self.changes * PODS_PER_CHANGE >= self.by_uid.len() {
+            self.changes = 0;
+            self.by_uid.retain(|_, pod| is_used(pod));
+        }
     }
 }
 
@@ -87,5 +101,18 @@ mod tests {
         pods.drain(&later);
         assert!(pods.find(&ended).is_none());
         assert!(pods.find(&listed).is_some_and(|pod| pod.is_drained()));
+    }
+
+    #[test]
+    fn an_unused_pod_among_many_is_hidden_at_once_and_removed_later() {
+        let uid = |number: usize| PodUid::from(number.to_string().as_str());
+        let mut pods = Pods::default();
+        let mut listed: Vec<_> = (0..PODS_PER_CHANGE * 2).map(|number| pods.get_or_insert(&uid(number))).collect();
+        listed.remove(0);
+        pods.prune();
+        assert!(pods.find(&uid(0)).is_none() && pods.find(&uid(1)).is_some());
+        assert_eq!(pods.by_uid.len(), listed.len() + 1);
+        pods.prune();
+        assert_eq!(pods.by_uid.len(), listed.len());
     }
 }
