@@ -268,6 +268,12 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         false
     }
 
+    /// Returns whether anything reads the variables of a container. If not, the agent may leave out those of Services,
+    /// which are seven for each Service of the namespace. The default is true.
+    fn reads_variables(&self) -> bool {
+        true
+    }
+
     /// Starts a container and returns once the program runs (its `exec` succeeded). Fails with
     /// [`RuntimeError::NotFound`] if the sandbox is lost, for example by a reboot.
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;

@@ -20,6 +20,10 @@ use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::{Authority, cluster_id};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
+use tokio::sync::Semaphore;
+
+/// The simulated nodes that start their pods at the same time after a restart.
+const START_TURNS: usize = 4;
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
 pub(super) fn node_names(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> (Vec<Str>, Vec<Str>) {
@@ -188,6 +192,7 @@ pub(super) async fn start_nodes(
     let spawner = TokioSpawner::new(tokio::runtime::Handle::current());
     let ports = NodePorts {
         is_in_server: true,
+        start_turns: None,
         client: core.client(),
         clock: core.clock.clone(),
         entropy: core.entropy.clone(),
@@ -239,6 +244,7 @@ pub(super) async fn start_nodes(
     // If servers are distinguished by the names of their nodes, simulated nodes need the same
     // prefix.
     let prefix = options.node_name.as_ref().map(|name| format!("{name}-")).unwrap_or_default();
+    let ports = NodePorts { start_turns: Some(Arc::new(Semaphore::new(START_TURNS))), ..ports };
     for index in 0..options.simulated_nodes {
         let name = format!("{prefix}simulated-{:04}", index + 1);
         let address = host.published.to_string().into();

@@ -39,7 +39,7 @@ use steersman_network::AddressRange;
 use steersman_runtime::{
     CsiDrivers, DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig,
 };
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// Default limit of processes and threads per container: more than most programs need, and far less
 /// than would stall a machine.
@@ -91,6 +91,8 @@ pub(crate) struct NodePorts {
     pub(crate) devices: Vec<DeviceSetting>,
     /// Name by which pods run this program. `None`: its file name.
     pub(crate) program_name: Option<Str>,
+    /// The turns in which the nodes start their pods after a restart; `None`: all at once.
+    pub(crate) start_turns: Option<Arc<Semaphore>>,
     /// Host and port of the API for pods.
     pub(crate) api_server: Option<(Str, u16)>,
 }

@@ -263,6 +263,7 @@ impl JoinedNode {
         let uplinks = uplink::loops(&supervisor, &client, &name, &logs, &meters, data_dir.path().join(SERVERS_FILE));
         let loops = tasks.into_iter().chain(uplinks).map(tokio::spawn).collect();
         let ports = NodePorts {
+            start_turns: None,
             is_in_server: false,
             functions: None,
             mailboxes,

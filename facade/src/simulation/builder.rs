@@ -20,7 +20,7 @@ use steersman_application::scheduling::Rebalancing;
 use steersman_domain::ports::{Change, Consensus, ContainerSpec, Runtime, Spawner, Store};
 use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
-use steersman_driver::node_agent::SimulatedLife;
+use steersman_driver::node_agent::{SimulatedConfig, SimulatedLife};
 use steersman_driver::supervision::Supervisor;
 use steersman_driver::virtual_time::{Executor, Order, SeededRng};
 use steersman_store::{HeartbeatStore, SingleMemberGroup};
@@ -117,7 +117,7 @@ impl SimulationBuilder {
             member: "simulation".into(),
             order: None,
             nodes: None,
-            life: Arc::new(|_| SimulatedLife::default()),
+            life: SimulatedConfig::default().script,
             start_delay: Duration::from_secs(1),
             jitter: Duration::ZERO,
             heartbeat: None,

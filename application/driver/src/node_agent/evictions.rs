@@ -120,8 +120,7 @@ impl Evictor {
 
     /// Returns the pods that have a sandbox, with their runtimes.
     fn pods(&self) -> Vec<(PodView, &dyn Runtime)> {
-        let views =
-            self.shared.registry.all().into_iter().filter_map(|(inbox, _)| self.shared.registry.view(inbox.uid()));
+        let views = self.shared.registry.views().into_iter();
         views.filter_map(|view| self.shared.runtimes.get(view.handler?).map(|runtime| (view, &**runtime))).collect()
     }
 

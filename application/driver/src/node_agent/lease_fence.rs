@@ -69,8 +69,8 @@ impl LeaseFence {
     ) {
         self.last.send_replace(Some(renewal));
         let mut receipts = Vec::new();
-        for (inbox, pod) in registry.all().into_iter().filter(|(_, pod)| pod.is_unique()) {
-            let handler = registry.view(inbox.uid()).and_then(|view| view.handler);
+        for pod in registry.views().into_iter().map(|view| view.pod).filter(|pod| pod.is_unique()) {
+            let handler = registry.view(&pod.metadata.uid).and_then(|view| view.handler);
             let Some(runtime) = handler.and_then(|handler| runtimes.get(handler)) else { continue };
             match extend_deadline(&**runtime, &pod, self.remaining(&pod).unwrap_or(UNLIMITED)).await {
                 Ok(()) => receipts.extend(receipt(&pod)),

@@ -86,7 +86,7 @@ use steersman_domain::Uid;
 use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime, VolumeDirectories};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 pub use traffic::{NoTraffic, TrafficDrain};
 pub use usage::Unmeasured;
 use write_queue::WriteQueue;
@@ -148,6 +148,7 @@ pub struct Agent {
     shared: Arc<Shared>,
     panic_monitor: Arc<PanicMonitor>,
     eviction: EvictionSettings,
+    start_turns: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Agent {
@@ -228,13 +229,21 @@ impl Agent {
             spawner,
             supervisor,
         };
-        Agent { panic_monitor, shared: Arc::new(shared), eviction: EvictionSettings::default() }
+        Agent { panic_monitor, shared: Arc::new(shared), eviction: EvictionSettings::default(), start_turns: None }
     }
 
     /// Sets when the agent evicts pods. [`AgentConfig::reserved`] must include their reservation.
     #[must_use]
     pub fn with_eviction(self, eviction: EvictionSettings) -> Self {
         Agent { eviction, ..self }
+    }
+
+    /// Takes turns with other agents to start the pods that are bound to it from before. Thousands of simulated nodes would
+    /// otherwise keep their process from serving requests and heartbeats after a restart.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_start_turns(self, start_turns: Option<Arc<Semaphore>>) -> Self {
+        Agent { start_turns, ..self }
     }
 
     /// Sets the unsafe sysctls that pods may set.
@@ -305,7 +314,7 @@ impl Agent {
             biased;
             request = stop_requested(&mut stop) => request,
             () = self.panic_monitor.panicked() => return Ended::Panicked,
-            never = pods::run(Arc::clone(shared)) => match never {},
+            never = pods::run(Arc::clone(shared), self.start_turns.as_deref()) => match never {},
         };
         drop(evictions);
         if request != Stop::LeavePods {

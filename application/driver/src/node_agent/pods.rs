@@ -18,6 +18,10 @@ use steersman_application::pod::{Observation, PodRuntimeState, has_containers};
 use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Backoff, Kind, Pod, Revision, Uid};
+use tokio::sync::Semaphore;
+
+/// The longest turn of an agent to start its pods.
+const MAX_TURN: Duration = Duration::from_millis(500);
 
 /// Delay before a retry if the API or a runtime is unreachable.
 /// It grows only for the removal of orphaned sandboxes.
@@ -30,7 +34,7 @@ const RUNTIME: &str = "a runtime";
 type SandboxesByPod = BTreeMap<Uid, (&'static str, SandboxRecord)>;
 
 /// Runs the task. Never returns.
-pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
+pub(super) async fn run(shared: Arc<Shared>, start_turns: Option<&Semaphore>) -> Infallible {
     // Subscribe before listing the sandboxes, so that no exit is missed.
     let mut subscriptions = Vec::with_capacity(shared.runtimes.len());
     for runtime in shared.runtimes.values() {
@@ -38,10 +42,17 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
     }
     let sandboxes = list_sandboxes(&shared).await;
     let _registration = start_drivers(&shared).await;
+    let turn = match start_turns {
+        Some(turns) => turns.acquire().await.ok(),
+        None => None,
+    };
     let (mut revision, orphans) = adopt_pods(&shared, sandboxes).await;
     let _orphans = shared.spawner.spawn("agent-leftovers", Box::pin(remove_orphans(Arc::clone(&shared), orphans)));
     let _routes: Vec<SpawnHandle> =
         subscriptions.into_iter().map(|(runtime, events)| spawn_route(&shared, runtime, events)).collect();
+    if let Some(_turn) = turn {
+        wait_for_first_statuses(&shared).await;
+    }
     loop {
         if let Ok(mut stream) = shared.client.watch(&selection(&shared), revision).await {
             while let Ok(changes) = stream.next().await {
@@ -51,6 +62,19 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
         // The watch failed or expired: list again to find missed changes.
         shared.clock.sleep(RETRY.first).await;
         revision = relist(&shared).await;
+    }
+}
+
+/// Waits until the workers have begun and their statuses are written, but for at most [`MAX_TURN`].
+async fn wait_for_first_statuses(shared: &Shared) {
+    if shared.registry.active_count() == 0 {
+        return;
+    }
+    shared.clock.sleep(Duration::from_millis(1)).await;
+    tokio::select! {
+        biased;
+        () = shared.writes.flushed() => {}
+        () = shared.clock.sleep(MAX_TURN) => {}
     }
 }
 

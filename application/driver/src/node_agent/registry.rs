@@ -75,6 +75,11 @@ impl Registry {
         self.lock().entries.values().map(|e| (Arc::clone(&e.inbox), Arc::clone(&e.view.pod))).collect()
     }
 
+    /// Returns the states of all pods, ordered by uid.
+    pub(super) fn views(&self) -> Vec<PodView> {
+        self.lock().entries.values().map(|e| e.view.clone()).collect()
+    }
+
     /// Returns whether a pod has terminated here.
     pub(super) fn has_terminated(&self, uid: &Uid) -> bool {
         self.lock().terminated.contains(uid)

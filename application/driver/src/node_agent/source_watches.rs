@@ -86,18 +86,8 @@ pub(super) fn selection_of(key: &Key) -> Selection {
     Selection { scope, fields: FieldSelector(fields), ..Selection::default() }
 }
 
-/// Reads everything that the environment of a container needs: the objects of these keys, and
-/// services if `enableServiceLinks` is set.
-pub(super) async fn fetch_for_container(client: &dyn Client, pod: &Pod, keys: Vec<Key>) -> Result<Sources, ApiError> {
-    let mut found = fetch(client, keys).await?;
-    if pod.spec.enable_service_links != Some(false) {
-        found.services = services(client, &pod.metadata.namespace).await?;
-    }
-    Ok(found)
-}
-
 /// Lists the services of a namespace.
-async fn services(client: &dyn Client, namespace: &str) -> Result<Vec<Arc<Service>>, ApiError> {
+pub(super) async fn services(client: &dyn Client, namespace: &str) -> Result<Vec<Arc<Service>>, ApiError> {
     let selection = Selection { scope: Scope::namespaced(Kind::Service, namespace), ..Selection::default() };
     let page = client.list(&selection).await?;
     Ok(page.items.iter().filter_map(|s| s.typed::<Service>().cloned()).collect())

@@ -65,9 +65,11 @@ impl NodePorts {
         let clock = self.clock.clone();
         let supervisor = self.supervisor.clone();
         let drivers = node.drivers;
+        let start_turns = self.start_turns.clone();
         let new_agent = move || {
             Agent::supervised(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in), supervisor.clone())
                 .with_eviction(eviction.clone())
+                .with_start_turns(start_turns.clone())
                 .with_unsafe_sysctls(sysctls.clone())
                 .with_key_generator(Arc::new(PodKeys))
                 .with_volume_drivers(drivers.clone())

@@ -12,11 +12,12 @@ use std::path::Path;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    CREDENTIALS_PATH, ConfigError, EnvInput, TOKEN_VOLUME, container_spec, credential_mount, environment,
+    CREDENTIALS_PATH, ConfigError, EnvInput, Sources, TOKEN_VOLUME, container_spec, credential_mount, environment,
     host_seen_from, pod_start_options, with_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_application::sandbox::pod_limits;
+use steersman_domain::Key;
 use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, RuntimeError, StartOptions};
 
 /// Timeout of postStart hooks. The API defines none, and a hook that hangs must not block its
@@ -130,6 +131,18 @@ fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {
     }
 }
 
+/// Reads everything that the environment of a container needs: the objects of these keys, and the Services of its
+/// namespace if their variables can have an effect.
+async fn read_sources(context: &Context, start: &ContainerTarget, keys: Vec<Key>) -> Result<Sources, ApiError> {
+    let client = &*context.shared.client;
+    let mut sources = source_watches::fetch(client, keys).await?;
+    let expands_paths = start.container.volume_mounts.iter().any(|mount| !mount.sub_path_expr().is_empty());
+    if context.pod.spec.enable_service_links != Some(false) && (start.runtime.reads_variables() || expands_paths) {
+        sources.services = source_watches::services(client, &context.pod.metadata.namespace).await?;
+    }
+    Ok(sources)
+}
+
 /// Builds the container specification with all references resolved.
 async fn prepare(
     context: &Context,
@@ -141,7 +154,7 @@ async fn prepare(
     let pod = &context.pod;
     let container = &*start.container;
     let keys = container.env_references(&pod.metadata.namespace);
-    let sources = match source_watches::fetch_for_container(&*shared.client, pod, keys.clone()).await {
+    let sources = match read_sources(context, start, keys.clone()).await {
         Ok(sources) => {
             context.inbox.store_sources(&container.name, &sources);
             sources

@@ -9,7 +9,7 @@ use super::behavior::{AnnotatedBehavior, SimulatedLife};
 use crate::spawner::{SpawnHandle, Spawner};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{
     Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, Limits, LogQuery, LogStream, Runtime, RuntimeError,
@@ -21,6 +21,9 @@ use tokio::sync::{mpsc, watch};
 
 /// Determines the behavior of an attempt; annotations of the pod override it.
 pub type Script = Arc<dyn Fn(&ContainerSpec) -> SimulatedLife + Send + Sync>;
+
+/// The script that gives every container the same behavior.
+static DEFAULT_SCRIPT: LazyLock<Script> = LazyLock::new(|| Arc::new(|_| SimulatedLife::default()));
 
 /// Settings of a simulated runtime.
 #[derive(Clone)]
@@ -41,7 +44,7 @@ impl Default for SimulatedConfig {
             handler: "simulated",
             start_delay: Duration::ZERO,
             first_address: Ipv4Addr::new(10, 0, 0, 1),
-            script: Arc::new(|_| SimulatedLife::default()),
+            script: DEFAULT_SCRIPT.clone(),
         }
     }
 }
@@ -239,6 +242,11 @@ impl Runtime for SimulatedRuntime {
     /// Simulated containers need no images, so no pod has to wait for those of its volumes either.
     fn accepts_image_volumes(&self) -> bool {
         true
+    }
+
+    /// No program runs, so only a script can read them.
+    fn reads_variables(&self) -> bool {
+        !Arc::ptr_eq(&self.0.config.script, &DEFAULT_SCRIPT)
     }
 
     async fn conditions(&self) -> Vec<Condition> {
