@@ -19,6 +19,7 @@ mod deprecated;
 pub mod housekeeping;
 pub mod leadership;
 pub mod node_agent;
+mod pacing;
 pub mod provisioning;
 mod replies;
 pub mod scheduler;

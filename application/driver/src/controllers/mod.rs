@@ -1,5 +1,5 @@
 //! The event loop of the controllers, based on one list and one watch of all objects. A pass
-//! reconciles all ready keys on one snapshot and sends their writes as one group. A key is not
+//! reconciles all ready keys on one snapshot and sends their writes in groups. A key is not
 //! reconciled again before the watch has delivered its writes. The loop sleeps until a change or a
 //! timer. While there is a timer, it also looks for jumps of the wall clock.
 //!
@@ -16,6 +16,7 @@ mod slow_passes;
 use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
 pub use crate::controllers::ReasonLog as Whys;
+use crate::pacing::Pacer;
 pub use host::{ControllerHost, Pass};
 pub use meter::ControllerMeter;
 pub use queue::Queue;
@@ -36,6 +37,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of watch events applied before a pass: enough to combine a burst, but a constant
 /// stream of changes does not block the controllers.
 const MAX_EVENTS_PER_PASS: usize = 64;
+/// Time after which other tasks get the thread during such a burst.
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Events and their results.
 type EventResults = (Vec<Write>, Vec<Result<Arc<Stored>, ApiError>>);
@@ -58,6 +61,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
     host.reset(&page);
     let mut watch = client.watch(&selection, page.revision).await?;
     drop(page);
+    let pacer = &Pacer::new(client, clock);
     let mut event_writer: BackgroundWrite<'_, EventResults> = BackgroundWrite::new();
     let mut jumps = JumpDetector::new(clock);
     let mut slow = SlowPasses::default();
@@ -83,7 +87,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
             let mut results = Vec::new();
             if !pass.writes.is_empty() {
                 let options = write_options();
-                let write = event_writer.run_alongside(client.write(pass.writes.clone(), &options));
+                let write = event_writer.run_alongside(pacer.write(&pass.writes, &options));
                 results = slow.run_alongside(write).await;
             }
             events.extend(host.apply_results(pass, &results, moment(clock)));
@@ -91,7 +95,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
         if !events.is_empty() {
             let write_events = async move {
                 let options = write_options();
-                let results = client.write(events.clone(), &options).await;
+                let results = pacer.write(&events, &options).await;
                 (events, results)
             };
             slow.run_alongside(event_writer.start(write_events)).await;
@@ -115,11 +119,16 @@ async fn collect_changes(
         changes = watch.next() => host.apply_changes(&changes?),
         () = sleep(wait, clock) => {}
     }
+    let mut yielded_at = clock.monotonic();
     for _ in 0..MAX_EVENTS_PER_PASS {
         tokio::select! {
             biased;
             changes = watch.next() => host.apply_changes(&changes?),
             () = std::future::ready(()) => break,
+        }
+        if clock.monotonic() > yielded_at + YIELD_INTERVAL {
+            tokio::task::yield_now().await;
+            yielded_at = clock.monotonic();
         }
     }
     host.advance(watch.progress());

@@ -1,5 +1,5 @@
 //! The event loop of the scheduler. It applies changes of nodes, pods and related objects, decides
-//! on all ready pods in one pass, and sends the pass as one group of writes. It never polls: it
+//! on all ready pods in one pass, and sends its writes in groups. It never polls: it
 //! sleeps until a change or the end of a back-off.
 
 mod core;
@@ -22,6 +22,7 @@ pub use self::records::{DetailedRecord, Record, Records};
 use crate::api::write::disruption::SCHEDULER;
 use crate::background_write::BackgroundWrite;
 use crate::node_agent::LEASE_NAMESPACE;
+use crate::pacing::Pacer;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +62,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
     let mut nodes = open(core, client, Kind::Node).await?;
     let mut pods = open(core, client, Kind::Pod).await?;
     let mut heartbeats = LeaseWatch::open(core, client).await?;
+    let pacer = &Pacer::new(client, clock);
     let mut event_writer: BackgroundWrite<'_, ()> = BackgroundWrite::new();
     while !core.is_damaged {
         let changed = async {
@@ -92,11 +94,11 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
             if !moves.is_empty() {
                 let results = client.write(moves.iter().map(rebalancer::eviction).collect(), &options).await;
                 let events = core.moved(&moves, &results);
-                event_writer.start(write_events(client, events, options)).await;
+                event_writer.start(write_events(pacer, events, options)).await;
             }
             continue;
         }
-        let results = event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await;
+        let results = event_writer.run_alongside(pacer.write(&pass.writes, &options)).await;
         let mut events = core.apply_results(&pass, &results);
         let atomic = WriteOptions { atomic: true, ..options.clone() };
         for group in &pass.groups {
@@ -110,7 +112,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
             }
         }
         if !events.is_empty() {
-            event_writer.start(write_events(client, events, options)).await;
+            event_writer.start(write_events(pacer, events, options)).await;
         }
     }
     event_writer.finish().await;
@@ -118,8 +120,8 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
 }
 
 /// Writes events. Failures do not stop scheduling.
-async fn write_events(client: &dyn Client, events: Vec<Write>, options: WriteOptions) {
-    client.write(events, &options).await;
+async fn write_events(pacer: &Pacer<'_>, events: Vec<Write>, options: WriteOptions) {
+    pacer.write(&events, &options).await;
 }
 
 /// Watches of volumes, claims, storage classes, and the objects of CSI drivers.
