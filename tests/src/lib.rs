@@ -8,6 +8,7 @@
 //! - [`exchanges`]: requests with the recorded responses of Kubernetes
 //! - [`support_page`]: the tables that tests generate
 //! - [`load`]: sends requests and counts lost ones
+//! - [`shape`]: the workloads of Kubernetes' load test
 //! - [`process`]: finds and signals processes
 //! - [`search`]: finds texts on disk
 //! - [`prometheus`]: reads the metrics of a cluster
@@ -37,6 +38,7 @@ pub mod process;
 pub mod prometheus;
 pub mod s3;
 pub mod search;
+pub mod shape;
 pub mod steer;
 pub mod style;
 pub mod support_page;

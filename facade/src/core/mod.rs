@@ -111,7 +111,7 @@ pub(crate) struct Core {
     scheduling: Scheduling,
     records: Records,
     reasons: ReasonLog,
-    controller_meter: Arc<ControllerMeter>,
+    pub(crate) controller_meter: Arc<ControllerMeter>,
     scheduler_meter: Arc<SchedulerMeter>,
 }
 

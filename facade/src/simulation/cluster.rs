@@ -423,6 +423,12 @@ impl SimulatedCluster {
         loops.scheduler = Some(self.spawn_loop("scheduler", move |core, term| core.scheduler(term, entropy.clone())));
     }
 
+    /// Returns the number of reconciliations by the built-in controllers so far.
+    #[doc(hidden)]
+    pub fn reconciliations(&self) -> u64 {
+        self.0.core.controller_meter.reconciliations()
+    }
+
     /// Kills the controllers, whatever they are doing.
     pub fn kill_controllers(&self) {
         let mut loops = self.loops();

@@ -56,6 +56,12 @@ impl ControllerMeter {
         ControllerMeter { clock, controllers: NamedMetrics::default(), passes: Histogram::default() }
     }
 
+    /// Returns the number of reconciliations by all controllers.
+    #[doc(hidden)]
+    pub fn reconciliations(&self) -> u64 {
+        self.controllers.all().iter().map(|(_, counters)| counters.work.spread().count()).sum()
+    }
+
     pub(super) fn monotonic(&self) -> Duration {
         self.clock.monotonic()
     }
