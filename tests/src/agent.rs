@@ -47,7 +47,7 @@ impl Agent {
     #[must_use]
     pub fn start(up: &SteerUp, token: &str, name: &str) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), token, name, None, data)
+        Self::launch(up.url(), token, name, &[], data)
     }
 
     /// Joins with this token at these server addresses, separated by commas.
@@ -56,7 +56,7 @@ impl Agent {
     /// When the program does not start.
     #[must_use]
     pub fn start_at(urls: &str, token: &str, name: &str) -> Self {
-        Self::launch(urls, token, name, None, Arc::new(tempfile::tempdir().expect("a temporary folder")))
+        Self::launch(urls, token, name, &[], Arc::new(tempfile::tempdir().expect("a temporary folder")))
     }
 
     /// Like [`Agent::start`], with the address that other nodes use.
@@ -66,7 +66,16 @@ impl Agent {
     #[must_use]
     pub fn start_with_address(up: &SteerUp, token: &str, name: &str, address: IpAddr) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), token, name, Some(address), data)
+        Self::launch(up.url(), token, name, &["--address", &address.to_string()], data)
+    }
+
+    /// Like [`Agent::join`], with further arguments.
+    ///
+    /// # Panics
+    /// When the program does not start.
+    #[must_use]
+    pub fn join_with(up: &SteerUp, name: &str, args: &[&str]) -> Self {
+        Self::launch(up.url(), &token(up), name, args, Arc::new(tempfile::tempdir().expect("a temporary folder")))
     }
 
     /// Like [`Agent::start_at`], with this binary.
@@ -76,7 +85,7 @@ impl Agent {
     #[must_use]
     pub fn start_binary(binary: &Path, urls: &str, token: &str, name: &str) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch_binary(binary, urls, token, name, None, data)
+        Self::launch_binary(binary, urls, token, name, &[], data)
     }
 
     /// Kills the agent alone and starts another binary on its data directory. Its pods run on.
@@ -89,11 +98,11 @@ impl Agent {
         let _killed = self.child.kill();
         let _waited = self.child.wait();
         // While `self` is dropped, the new agent holds the directory.
-        Self::launch_binary(binary, urls, &self.token, &self.name, None, Arc::clone(&self.data))
+        Self::launch_binary(binary, urls, &self.token, &self.name, &[], Arc::clone(&self.data))
     }
 
-    fn launch(url: &str, token: &str, name: &str, address: Option<IpAddr>, data: Arc<tempfile::TempDir>) -> Self {
-        Self::launch_binary(binary(), url, token, name, address, data)
+    fn launch(url: &str, token: &str, name: &str, args: &[&str], data: Arc<tempfile::TempDir>) -> Self {
+        Self::launch_binary(binary(), url, token, name, args, data)
     }
 
     fn launch_binary(
@@ -101,14 +110,12 @@ impl Agent {
         url: &str,
         token: &str,
         name: &str,
-        address: Option<IpAddr>,
+        args: &[&str],
         data: Arc<tempfile::TempDir>,
     ) -> Self {
         let mut command = Command::new(binary);
         command.args(["agent", "--server", url, "--token", token, "--name", name, "--data-dir"]).arg(data.path());
-        if let Some(address) = address {
-            command.args(["--address", &address.to_string()]);
-        }
+        command.args(args);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", data.path());
         command.env("HTTPS_PROXY", crate::steer::NO_INTERNET);
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
@@ -139,7 +146,7 @@ impl Agent {
         let name = self.name.clone();
         let token = self.token.clone();
         move |up| {
-            let restarted = Self::launch(up.url(), &token, &name, None, data);
+            let restarted = Self::launch(up.url(), &token, &name, &[], data);
             // The new agent holds the directory lock, so this drop keeps the processes there.
             drop(self);
             restarted

@@ -94,7 +94,7 @@ impl ControlPlane {
             ("kube-api-qps", "10000"),
             ("kube-api-burst", "10000"),
         ];
-        let controllers = [&flags[..], &[("controllers", "deployment,replicaset")]].concat();
+        let controllers = [&flags[..], &[("controllers", "deployment,replicaset,endpoint,endpointslice")]].concat();
         self.servers.push(start(bin, self.data.path(), "kube-scheduler", &flags));
         self.servers.push(start(bin, self.data.path(), "kube-controller-manager", &controllers));
     }

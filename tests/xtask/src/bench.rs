@@ -4,7 +4,10 @@ use crate::clients::GO;
 use crate::run::{cargo, root, run, target_dir};
 use anyhow::Result;
 
-/// Runs the named parts, or those that have a table in `docs/benchmarks.md`, and writes these tables.
+/// The parts of the first section of `docs/benchmarks.md`.
+const DEFAULT_PARTS: [&str; 6] = ["builtin", "deployment", "workloads", "custom", "memory", "informer"];
+
+/// Runs the named parts or the default ones, and writes their tables in `docs/benchmarks.md`.
 ///
 /// # Errors
 /// When Kubernetes is not available, or a build or a measurement fails.
@@ -16,7 +19,7 @@ pub(crate) fn bench(options: &[&str]) -> Result<()> {
         run(&mut cargo(&["build", "--quiet", "--profile", "dist", "--package", "steersman"])?)?;
         (target_dir()?.join("dist/steer"), options)
     };
-    let parts = if parts.is_empty() { &["builtin", "deployment", "custom", "memory", "informer"] } else { parts };
+    let parts = if parts.is_empty() { &DEFAULT_PARTS } else { parts };
     let mut figures = cargo(&["run", "--quiet", "--release", "--package=steersman-tests", "--features=programs"])?;
     figures.args(["--bin=figures", "--"]);
     figures.args(parts).env("STEERSMAN_BIN", steer).env("STEERSMAN_KUBERNETES", &kubernetes);

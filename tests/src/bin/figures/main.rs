@@ -6,6 +6,7 @@
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
+mod agents;
 mod api;
 mod client;
 mod cluster;
@@ -13,12 +14,14 @@ mod custom;
 mod deployment;
 mod health;
 mod informer;
+mod large;
 mod peer;
 mod scale;
 mod scrape;
 mod servers;
 mod services;
 mod watches;
+mod workloads;
 
 use std::path::PathBuf;
 use steersman_tests::steer::{Options, SteerUp};
@@ -33,7 +36,7 @@ fn main() {
 }
 
 /// Each part prints its own lines.
-const PARTS: [(&str, fn()); 20] = [
+const PARTS: [(&str, fn()); 23] = [
     ("start", cluster::start),
     ("test-cluster", cluster::test_cluster),
     ("idle", cluster::idle),
@@ -50,6 +53,9 @@ const PARTS: [(&str, fn()); 20] = [
     ("failover", servers::failover),
     ("builtin", api::beside_kubernetes),
     ("deployment", deployment::beside_kubernetes),
+    ("workloads", deployment::many_beside_kubernetes),
+    ("agents", agents::traffic),
+    ("large", large::large),
     ("memory", scale::memory),
     ("informer", informer::formats),
     ("custom", custom::objects),

@@ -52,7 +52,8 @@ impl Side {
         Speed { per_second, micros: (self.ticks() - before) as f64 * 10_000.0 / units as f64 }
     }
 
-    fn ticks(&self) -> u64 {
+    /// Returns the CPU time of all processes, in hundredths of a second.
+    pub(crate) fn ticks(&self) -> u64 {
         self.pids.iter().map(|pid| ticks(*pid)).sum()
     }
 
@@ -88,7 +89,7 @@ impl Servers {
 
     /// Waits for a second in which the servers use less than a fifth of a core. After their start or their turn, they
     /// would take the cores from the other side.
-    fn wait_until_idle(&self) {
+    pub(crate) fn wait_until_idle(&self) {
         let used = || self.sides.iter().map(Side::ticks).sum::<u64>();
         eventually(Duration::from_secs(120), "both servers are idle", || {
             let before = used();
