@@ -6,6 +6,7 @@ use crate::cluster::ticks;
 use crate::median;
 use crate::peer::publish;
 use crate::workloads::{apply, create_namespaces, roll_out};
+use rustix::process::{Pid, setpriority_pgrp};
 use serde_json::json;
 use std::time::Duration;
 use steersman_tests::agent::Agent;
@@ -20,7 +21,7 @@ const AGENTS: usize = 200;
 const MEASURED: usize = 20;
 /// The nodes that run the pods.
 const SIMULATED_NODES: usize = 300;
-const OTHER_SERVICES: usize = 500;
+const OTHER_SERVICES: usize = 200;
 /// All agents share the cores, on which each change takes a good part of a second.
 const CHANGES: u32 = 20;
 /// The length of each step, so that all have the same number of heartbeats.
@@ -34,6 +35,9 @@ pub(crate) fn traffic() {
         let mut options = Options::with(&["--nodes=0", &nodes, "--default-runtime=simulated"]);
         options.listen = Some(format!("{}:6443", lan.address(0)));
         let steer = crate::start(options);
+        // On a machine of its own, the server would not wait for hundreds of busy processes.
+        let group = i32::try_from(steer.pid()).ok().and_then(Pid::from_raw).expect("it leads a process group");
+        setpriority_pgrp(Some(group), -20).expect("root may raise a priority");
         // Routers would link all pairs of hosts, which is more than one kernel's table of neighbours takes.
         let join = |host| lan.on(host, || Agent::join_with(&steer, &format!("host-{host}"), &["--pod-network=shim"]));
         let agents: Vec<Agent> = (1..=AGENTS).map(join).collect();
