@@ -1,4 +1,4 @@
-//! What the changes of a cluster cost an agent that runs none of its pods. Each agent has a network namespace, so this
+//! The traffic and the CPU time of agents that run no pods. Each agent has a network namespace, so this
 //! needs root.
 
 use crate::client::{Connection, Target};
