@@ -96,4 +96,18 @@ impl Node {
     pub fn offers_runtime(&self, handler: &str) -> bool {
         self.status.runtime_handlers.iter().any(|h| h.name == handler)
     }
+
+    /// Returns whether this version differs from an earlier one in nothing but the heartbeat times of its conditions, which
+    /// every agent writes periodically.
+    #[doc(hidden)]
+    pub fn only_renews(&self, earlier: &Node) -> bool {
+        let mut renewed = earlier.clone();
+        renewed.metadata.resource_version = self.metadata.resource_version;
+        // `managedFields` has the time of each write.
+        renewed.metadata.extra = self.metadata.extra.clone();
+        for (old, new) in renewed.status.conditions.iter_mut().zip(&self.status.conditions) {
+            old.last_heartbeat_time = new.last_heartbeat_time;
+        }
+        renewed == *self
+    }
 }

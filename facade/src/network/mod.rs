@@ -27,23 +27,24 @@ mod server_name;
 mod settings;
 mod specs;
 mod stable_address;
+mod tables;
 mod threads;
 mod trials;
 
 use self::dns_settings::DnsSettings;
 use self::events::{COMPONENT, Warning};
-use self::exposure::OwnAddresses;
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
 use self::ports_bound::PortsBound;
 use self::stable_address::Targets;
+use self::tables::Tables;
 pub(crate) use handover::stop_processes;
 pub(crate) use host::{HostNetwork, pages};
 pub use path::PathError;
 pub use process::{NETWORK_ARGUMENT, serve_network};
 pub use settings::NetworkSettings;
 pub(crate) use settings::{PathConfig, PathPorts};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,15 +56,14 @@ use steersman_application::network::policy::is_routed;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
-use steersman_domain::{EndpointSlice, Key, Kind, Node, Object, Service, Stored, Str};
-use steersman_network::host_addresses;
+use steersman_domain::{Kind, Node, Object, Service, Str};
 use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
 use steersman_network::router::{RoutedPort, Router};
 use tokio::sync::{mpsc, oneshot};
 
 /// Delay before the objects are listed again after an API error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval at which the addresses of the devices are read, while a Service has `externalIPs`.
+/// Interval at which the addresses of the devices are read, while a Service has `externalIPs`, and missing routes are set.
 const DEVICES_INTERVAL: Duration = Duration::from_secs(2);
 /// Reports of ports that are handled together. Each would otherwise look at all ports of its Service.
 const MAX_REPORTS_PER_TURN: usize = 4096;
@@ -83,6 +83,8 @@ struct Network {
     /// Services whose condition could not be written, as when a controller has just changed them. Their next change
     /// repeats the report.
     unreported: BTreeSet<ServiceKey>,
+    /// True while the routes to other nodes could not be set.
+    lacks_routes: bool,
     health_ports: health_ports::HealthPorts,
     /// Dropped once all Services are applied.
     listed: Option<oneshot::Sender<()>>,
@@ -109,39 +111,6 @@ impl LocalNodeNames {
 
 /// The labels of Services that another proxy serves, or none.
 const UNPROXIED: [&str; 2] = ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
-
-/// The objects that determine the proxy's tables.
-#[derive(Default)]
-struct Tables {
-    services: BTreeMap<ServiceKey, Arc<Service>>,
-    /// EndpointSlices by Service, then by name.
-    slices: BTreeMap<ServiceKey, BTreeMap<String, Arc<EndpointSlice>>>,
-    nodes: BTreeMap<Str, Arc<Node>>,
-    /// The Services with `externalIPs`.
-    external: BTreeSet<ServiceKey>,
-    own: OwnAddresses,
-}
-
-/// Returns the Service that a slice belongs to.
-fn service_of(slice: &EndpointSlice) -> Option<ServiceKey> {
-    let name = slice.metadata.labels.get("kubernetes.io/service-name")?;
-    Some(ServiceKey::new(slice.metadata.namespace.as_str(), name.as_str()))
-}
-
-/// Returns whether a change of a node is more than the renewal of its status, which every node writes periodically.
-fn changes_node(change: &Change) -> bool {
-    let essence = |stored: &Stored| {
-        let mut node = Node::clone(stored.typed::<Node>()?);
-        for condition in &mut node.status.conditions {
-            condition.last_heartbeat_time = None;
-        }
-        Some((node.metadata.labels, node.metadata.annotations, node.spec, node.status))
-    };
-    match change {
-        Change::Put { before: Some(before), after } => essence(before) != essence(after),
-        _ => change.key().kind == Kind::Node,
-    }
-}
 
 impl Network {
     /// Runs until its future is dropped.
@@ -197,7 +166,7 @@ impl Network {
                     self.ports_changed(&tables, reports).await;
                     continue;
                 }
-                () = &mut devices_due, if !tables.external.is_empty() => {
+                () = &mut devices_due, if self.lacks_routes || !tables.external.is_empty() => {
                     devices_due = clock.sleep(DEVICES_INTERVAL);
                     Vec::new()
                 }
@@ -210,9 +179,10 @@ impl Network {
     }
 
     /// Enters changes into the tables, or without any looks at the devices. Returns the Services to apply.
-    fn absorb(&self, tables: &mut Tables, changes: &[Change]) -> Vec<ServiceKey> {
+    fn absorb(&mut self, tables: &mut Tables, changes: &[Change]) -> Vec<ServiceKey> {
+        let has_other_nodes = changes.iter().any(|change| tables.is_news_of_node(change));
         let mut touched: BTreeSet<ServiceKey> = changes.iter().filter_map(|change| tables.apply(change)).collect();
-        if changes.iter().any(changes_node) {
+        if has_other_nodes || changes.is_empty() && self.lacks_routes {
             let has_other_routes = self.update_nodes(tables);
             // The status of a Service can name the address of a node before the node is known here.
             let has_other_addresses = tables.own.set_nodes(&tables.nodes, &self.local);
@@ -239,7 +209,7 @@ impl Network {
     }
 
     /// Updates the known addresses of other nodes. Returns whether the routes to them have changed.
-    fn update_nodes(&self, tables: &Tables) -> bool {
+    fn update_nodes(&mut self, tables: &Tables) -> bool {
         let external = self.local.0.iter().find_map(|name| external_address(tables.nodes.get(name)?));
         for node in tables.nodes.values().filter(|node| !self.local.contains(&node.metadata.name)) {
             self.peers.put(node, external);
@@ -257,7 +227,10 @@ impl Network {
             has_changed = ranges.others != others;
             ranges.others = others;
         });
-        routed.unwrap_or_else(|error| tracing::warn!(%error, "cannot route to other nodes"));
+        let has_warned = std::mem::replace(&mut self.lacks_routes, routed.is_err());
+        if let (Err(error), false) = (routed, has_warned) {
+            tracing::warn!(%error, "cannot route to other nodes");
+        }
         has_changed
     }
 
@@ -385,78 +358,4 @@ impl Network {
             }
         }
     }
-}
-
-impl Tables {
-    fn slices_of(&self, key: &ServiceKey) -> Vec<&Arc<EndpointSlice>> {
-        self.slices.get(key).into_iter().flat_map(BTreeMap::values).collect()
-    }
-
-    /// Reads the addresses of the host's devices, if a Service needs them. Returns whether they have changed.
-    fn read_devices(&mut self) -> bool {
-        if self.external.is_empty() {
-            return false;
-        }
-        let Ok(addresses) = host_addresses::list() else { return false };
-        let has_changed = addresses != self.own.of_devices;
-        self.own.of_devices = addresses;
-        has_changed
-    }
-
-    fn put(&mut self, stored: &Stored) -> Option<ServiceKey> {
-        match &stored.object {
-            Object::Service(service) => {
-                let key = key_of(&stored.key);
-                self.services.insert(key.clone(), service.clone());
-                if service.spec.external_ips().is_empty() {
-                    self.external.remove(&key);
-                } else {
-                    self.external.insert(key.clone());
-                }
-                Some(key)
-            }
-            Object::EndpointSlice(slice) => {
-                let key = service_of(slice)?;
-                self.slices.entry(key.clone()).or_default().insert(stored.key.name.to_string(), slice.clone());
-                Some(key)
-            }
-            Object::Node(node) => {
-                self.nodes.insert(stored.key.name.clone(), node.clone());
-                None
-            }
-            _ => None,
-        }
-    }
-
-    fn apply(&mut self, change: &Change) -> Option<ServiceKey> {
-        match change {
-            Change::Put { after, .. } => self.put(after),
-            Change::Delete { last, .. } => match &last.object {
-                Object::Service(_) => {
-                    let key = key_of(&last.key);
-                    self.services.remove(&key);
-                    self.external.remove(&key);
-                    Some(key)
-                }
-                Object::EndpointSlice(slice) => {
-                    let key = service_of(slice)?;
-                    let slices = self.slices.get_mut(&key)?;
-                    slices.remove(last.key.name.as_str());
-                    if slices.is_empty() {
-                        self.slices.remove(&key);
-                    }
-                    Some(key)
-                }
-                Object::Node(_) => {
-                    self.nodes.remove(&last.key.name);
-                    None
-                }
-                _ => None,
-            },
-        }
-    }
-}
-
-fn key_of(key: &Key) -> ServiceKey {
-    ServiceKey::new(key.namespace.as_str(), key.name.as_str())
 }

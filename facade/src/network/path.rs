@@ -136,6 +136,7 @@ impl DataPath {
             local: LocalNodeNames(names, router),
             settings: config.settings.clone(),
             unreported: Default::default(),
+            lacks_routes: false,
             cluster_cidr,
             health_ports: Default::default(),
             listed: Some(listed),
