@@ -170,7 +170,8 @@ impl std::fmt::Debug for JoinedNode {
 }
 
 fn api_client(config: &RemoteConfig, server: &str) -> Result<Arc<RemoteClient>, JoinError> {
-    let client = RemoteClient::new(config).map_err(|source| JoinError::Client { server: server.to_owned(), source })?;
+    let client =
+        RemoteClient::for_agent(config).map_err(|source| JoinError::Client { server: server.to_owned(), source })?;
     Ok(Arc::new(client))
 }
 

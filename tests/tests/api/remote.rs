@@ -75,7 +75,7 @@ impl TestServer {
         let hour = Duration::from_secs(3600);
         let token = create_join_token(&self.env.api, &self.authority, (Joins::Node, hour)).await.expect("a token");
         let token = JoinToken::parse(&token.reveal()).expect("reads back");
-        RemoteClient::new(&join_cluster(&self.server, &token, name).await.expect("joins")).expect("a client")
+        RemoteClient::for_agent(&join_cluster(&self.server, &token, name).await.expect("joins")).expect("a client")
     }
 
     pub(crate) async fn stop(mut self) {
@@ -99,6 +99,29 @@ fn listen(listener: TcpListener, authority: &Authority, env: &TestEnv) -> (onesh
         serve(listener, router, stopped).await;
     });
     (stop, serving)
+}
+
+#[tokio::test]
+async fn agents_get_no_renewals_of_nodes_and_other_clients_do() {
+    let served = TestServer::new().await;
+    let admin = served.client("admin", "system:masters");
+    let agent = served.node("watcher").await;
+    let node = |minute: u8, status: &str| {
+        let time = format!("2026-01-01T00:0{minute}:00Z");
+        let ready = json!({"type": "Ready", "status": status, "lastHeartbeatTime": time});
+        object(Kind::Node, json!({"metadata": {"name": "other"}, "status": {"conditions": [ready]}}))
+    };
+    let options = WriteOptions::default();
+    let created = admin.create(node(0, "True"), &options).await.expect("creates");
+    let renewed = admin.update(node(1, "True"), Part::Status, &options).await.expect("updates");
+    let failed = admin.update(node(2, "False"), Part::Status, &options).await.expect("updates");
+
+    let nodes = Selection { scope: Scope::kind(Kind::Node), ..Selection::default() };
+    for (client, first) in [(admin, renewed), (agent, failed)] {
+        let mut watch = client.watch(&nodes, created.revision).await.expect("watches");
+        assert_eq!(watch.next().await.expect("a change")[0].revision(), first.revision);
+    }
+    served.stop().await;
 }
 
 #[tokio::test]

@@ -50,6 +50,7 @@ pub(super) struct Connection {
     open: Mutex<Option<OpenConnection>>,
     /// Number of consecutive requests that the server could not serve.
     failures: AtomicUsize,
+    pub(super) omits_node_renewals: bool,
 }
 
 impl std::fmt::Debug for Connection {
@@ -121,6 +122,7 @@ impl Connection {
             token,
             open: Mutex::new(None),
             failures: AtomicUsize::new(0),
+            omits_node_renewals: false,
         })
     }
 

@@ -26,12 +26,13 @@ use crate::node::log_relay::{decode_log_request, decode_page_request};
 use crate::node::stream_link::LinkBuilder;
 use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
+use crate::wire::prefer;
 use bytes::{Bytes, BytesMut};
 use connection::Connection;
 #[doc(hidden)]
 pub use foreign::{ForeignClient, Transport};
 use futures_util::stream;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 pub use join::{join_as_node, join_cluster, join_servers};
@@ -102,6 +103,18 @@ impl RemoteClient {
         Connection::new(config).map(|connection| RemoteClient(Arc::new(connection)))
     }
 
+    /// Creates the client of an agent. Its watches leave out the periodic renewals of Nodes, which would reach every agent from
+    /// every other one.
+    ///
+    /// # Errors
+    /// If the address or the certificates are invalid.
+    #[doc(hidden)]
+    pub fn for_agent(config: &RemoteConfig) -> Result<Self, ClientError> {
+        let mut connection = Connection::new(config)?;
+        connection.omits_node_renewals = true;
+        Ok(RemoteClient(Arc::new(connection)))
+    }
+
     fn objects(&self) -> &dyn Exchange {
         self
     }
@@ -116,8 +129,7 @@ impl RemoteClient {
             .uri(self.0.uri(path))
             .header(header::ACCEPT, "application/json")
             .header(header::CONTENT_TYPE, "application/json")
-            // Deletions return the deleted object.
-            .header("prefer", "return=representation")
+            .header(prefer::HEADER, prefer::REPRESENTATION)
             .body(body)
             .map_err(|e| ApiError::BadRequest(format!("{path}: {e}")))
     }
@@ -329,7 +341,11 @@ impl Exchange for RemoteClient {
     }
 
     async fn open(&self, path: &str) -> Result<Response<Body>, ApiError> {
-        Ok(self.send(Method::GET, path, Body::empty()).await?.map(Body::from))
+        let mut request = self.request(Method::GET, path, Body::empty())?;
+        if self.0.omits_node_renewals {
+            request.headers_mut().append(prefer::HEADER, HeaderValue::from_static(prefer::NO_NODE_RENEWALS));
+        }
+        Ok(self.0.send(request).await?.map(Body::from))
     }
 
     async fn change(

@@ -2,10 +2,10 @@
 
 use crate::routing::route::address;
 use crate::service::Call;
-use crate::wire::REQUEST;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
 use crate::wire::error::json_response;
+use crate::wire::{REQUEST, prefer};
 use http::{Response, StatusCode};
 use serde_json::Value;
 use steersman_apiserver::address::Address;
@@ -55,7 +55,7 @@ impl Call<'_> {
     /// it. Otherwise returns a success `Status`.
     fn delete_response(&self, address: &Address, stored: &Stored) -> Response<Body> {
         let meta = stored.object.meta();
-        let prefers_object = self.headers.get_all("prefer").iter().any(|v| v.as_bytes() == b"return=representation");
+        let prefers_object = prefer::has(self.headers, prefer::REPRESENTATION);
         let is_returned = address.wire.builtin().is_some_and(|wire| wire.is_returned_when_deleted());
         if is_returned || meta.is_deleting() || prefers_object {
             return self.renderer(address).response(StatusCode::OK, stored);

@@ -6,8 +6,8 @@
 use crate::routing::requests::OpenWatch;
 use crate::service::{ApiService, Call};
 use crate::wire::body::{Body, BoxError};
-use crate::wire::negotiate;
 use crate::wire::render::Renderer;
+use crate::wire::{negotiate, prefer};
 use bytes::Bytes;
 use futures_util::stream;
 use http::{HeaderValue, Response, header};
@@ -22,7 +22,7 @@ use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::ports::{Change, WatchStream};
 use steersman_domain::selector::FieldSelector;
-use steersman_domain::{Revision, Stored};
+use steersman_domain::{Node, Revision, Stored};
 use steersman_driver::api::{Page, PageQuery, is_selected, select_change};
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::protobuf::Encoder;
@@ -128,6 +128,7 @@ impl Call<'_> {
             mark_end: start.mark_end.then_some(start.from),
             inner,
             converted,
+            omits_node_renewals: prefer::has(self.headers, prefer::NO_NODE_RENEWALS),
             definition: self.watch_definition(address).await?,
             changes: Vec::new().into_iter(),
             deadline: now.saturating_add(timeout),
@@ -211,6 +212,7 @@ struct Watcher {
     inner: Box<dyn WatchStream>,
     /// Selects among the objects once they are in the version of the request.
     converted: Option<Selection>,
+    omits_node_renewals: bool,
     /// Changes of the definition. The watch ends with its schema, and clients then resume with the new one.
     definition: Option<Box<dyn WatchStream>>,
     /// Changes that the store delivered and that are not sent yet.
@@ -275,7 +277,12 @@ impl Watcher {
                 }
             };
             match changes {
-                Ok(changes) => self.changes = changes.into_iter(),
+                Ok(mut changes) => {
+                    if self.omits_node_renewals {
+                        changes.retain(|change| !is_node_renewal(change));
+                    }
+                    self.changes = changes.into_iter();
+                }
                 Err(error) => return Some((Ok(self.fail(ApiError::from(error).into())), self)),
             }
             if let Err(failure) = self.present_changes().await {
@@ -378,6 +385,11 @@ impl Watcher {
         self.sent = seen;
         Some(frame(self.renderer.protobuf, "BOOKMARK", &self.renderer.bookmark(seen, false)))
     }
+}
+
+fn is_node_renewal(change: &Change) -> bool {
+    let Change::Put { before: Some(before), after } = change else { return false };
+    before.typed::<Node>().zip(after.typed::<Node>()).is_some_and(|(before, after)| after.only_renews(before))
 }
 
 /// Completes when a watched definition is deleted or gets another spec.

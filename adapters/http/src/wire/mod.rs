@@ -6,6 +6,7 @@ pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod error;
 pub(crate) mod negotiate;
+pub(crate) mod prefer;
 pub(crate) mod protobuf;
 pub(crate) mod query;
 pub(crate) mod render;
