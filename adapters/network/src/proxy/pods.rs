@@ -34,7 +34,13 @@ fn is_used(pod: &Arc<Pod>) -> bool {
 
 impl Pods {
     fn get_or_insert(&mut self, uid: &PodUid) -> Arc<Pod> {
-        self.by_uid.entry(uid.clone()).or_insert_with(|| Arc::new(Pod::new(uid.clone()))).clone()
+        if let Some(pod) = self.find(uid) {
+            return pod.clone();
+        }
+        // An unused entry that waits for its removal has the addresses of former ports.
+        let pod = Arc::new(Pod::new(uid.clone()));
+        self.by_uid.insert(uid.clone(), pod.clone());
+        pod
     }
 
     /// Returns the pod of an endpoint.
@@ -114,5 +120,13 @@ mod tests {
         assert_eq!(pods.by_uid.len(), listed.len() + 1);
         pods.prune();
         assert_eq!(pods.by_uid.len(), listed.len());
+    }
+
+    #[test]
+    fn an_unused_pod_returns_without_its_former_state() {
+        let uid = PodUid::from("a");
+        let mut pods = Pods::default();
+        pods.get_or_insert(&uid).drain();
+        assert!(!pods.get_or_insert(&uid).is_drained());
     }
 }
