@@ -5,16 +5,15 @@
 
 use super::InitialState;
 use super::current_state::CurrentState;
+use super::entry::{DecodeError, Entry, write_entry};
 use super::state::State;
-use crate::keys::{KeyError, KeyRing};
+use crate::keys::KeyRing;
 use crate::lines::{JournalError, LineFile, Reader};
 use crate::migration_backup::save_before_migration;
 use serde::Deserialize;
-use serde_json::value::RawValue;
-use std::borrow::Cow;
 use std::path::Path;
 use steersman_domain::ports::{Committed, Op, Precondition, RequestId, StoreError, Txn};
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Str, Time};
+use steersman_domain::{Key, Object, Revision, Stored, Time};
 
 /// Version of the file format. In version 1, Secrets are in plain text.
 const FORMAT: u32 = 2;
@@ -33,18 +32,6 @@ struct Header {
     time: i64,
     /// Number of following lines with one object each.
     objects: usize,
-}
-
-/// An object of the snapshot, or an operation of a transaction. Without `object` it is a deletion.
-#[derive(Deserialize)]
-pub(super) struct Entry {
-    kind: String,
-    namespace: String,
-    name: String,
-    /// Author of the change.
-    #[serde(default)]
-    pub(super) by: Str,
-    object: Option<Box<RawValue>>,
 }
 
 /// A transaction, or a new term.
@@ -172,30 +159,6 @@ impl Journal {
     }
 }
 
-/// Writes an object or its deletion as an [`Entry`]. Secrets are in plain text only if there are no
-/// keys.
-pub(super) fn write_entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: &Stored, removed: bool) {
-    let text = |buffer: &mut Vec<u8>, name: &str, value: &str| {
-        buffer.extend_from_slice(name.as_bytes());
-        serde_json::to_writer(buffer, value).expect("strings always serialize to JSON");
-    };
-    let key = &stored.key;
-    text(buffer, "{\"kind\":", key.kind.info().kind);
-    text(buffer, ",\"namespace\":", &key.namespace);
-    text(buffer, ",\"name\":", &key.name);
-    if !stored.by.is_empty() {
-        text(buffer, ",\"by\":", &stored.by);
-    }
-    if !removed {
-        buffer.extend_from_slice(b",\"object\":");
-        match keys.filter(|_| key.kind == Kind::Secret) {
-            Some(keys) => buffer.extend_from_slice(&keys.seal(key, stored.object.encode().into())),
-            None => stored.write_json(buffer),
-        }
-    }
-    buffer.push(b'}');
-}
-
 /// Restores the state from a journal.
 fn read_state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalError> {
     let Some(first) = lines.line()? else { return Ok(State::default()) };
@@ -206,7 +169,7 @@ fn read_state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalEr
         let line = lines.line()?.ok_or_else(|| lines.damaged("truncated snapshot"))?;
         let entry: Entry = serde_json::from_str(&line).map_err(|e| lines.damaged(e))?;
         let by = entry.by.clone();
-        let (key, object) = decode(lines, keys, entry)?;
+        let (key, object) = decode(lines, keys, &entry)?;
         let object = object.ok_or_else(|| lines.damaged("a snapshot cannot contain deletions"))?;
         let revision = object.meta().resource_version;
         current.insert(Stored::new(key, revision, object).written_by(&by));
@@ -233,7 +196,7 @@ fn replay(lines: &Reader<'_>, keys: &KeyRing, state: &mut State, line: Line) -> 
     let mut ops = Vec::with_capacity(line.ops.len());
     let by = line.ops.first().map(|entry| entry.by.clone()).unwrap_or_default();
     for entry in line.ops {
-        let (key, object) = decode(lines, keys, entry)?;
+        let (key, object) = decode(lines, keys, &entry)?;
         ops.push(match object {
             Some(object) => Op::Put(key, object),
             None => Op::Delete(key),
@@ -244,34 +207,11 @@ fn replay(lines: &Reader<'_>, keys: &KeyRing, state: &mut State, line: Line) -> 
     state.apply(txn).map(|_| ()).map_err(|e| lines.damaged(e))
 }
 
-fn decode(lines: &Reader<'_>, keys: &KeyRing, entry: Entry) -> Result<(Key, Option<Object>), JournalError> {
+fn decode(lines: &Reader<'_>, keys: &KeyRing, entry: &Entry) -> Result<(Key, Option<Object>), JournalError> {
     entry.read(Some(keys)).map_err(|unreadable| match unreadable {
         DecodeError::Invalid(reason) => lines.damaged(reason),
         DecodeError::Sealed(error) => error.into(),
     })
-}
-
-/// Errors of decoding an [`Entry`].
-#[derive(Debug, thiserror::Error)]
-pub(super) enum DecodeError {
-    #[error("{0}")]
-    Invalid(String),
-    #[error(transparent)]
-    Sealed(#[from] KeyError),
-}
-
-impl Entry {
-    /// Returns the key and the object, or `None` for a deletion.
-    pub(super) fn read(self, keys: Option<&KeyRing>) -> Result<(Key, Option<Object>), DecodeError> {
-        let kind = Kind::ALL.iter().copied().find(|k| k.info().kind == self.kind);
-        let kind = kind.ok_or_else(|| DecodeError::Invalid(format!("unknown kind {:?}", self.kind)))?;
-        let key = Key::new(kind, &self.namespace, &self.name);
-        let Some(written) = self.object else { return Ok((key, None)) };
-        let written = written.get().as_bytes();
-        let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&key, written))?;
-        let object = Object::decode(kind, &json).map_err(|error| DecodeError::Invalid(error.to_string()))?;
-        Ok((key, Some(object)))
-    }
 }
 
 /// Returns whether a file is a journal with Secrets in plain text.
@@ -289,7 +229,7 @@ mod tests {
     use std::fs::File;
     use std::sync::Arc;
     use steersman_domain::ports::{ListQuery, Store};
-    use steersman_domain::{ConfigMap, ObjectMeta, Resource};
+    use steersman_domain::{ConfigMap, Kind, ObjectMeta, Resource, Str};
 
     async fn put(store: &MemoryStore, name: &str) -> Revision {
         let metadata = ObjectMeta { name: name.into(), namespace: "ns".into(), ..ObjectMeta::default() };

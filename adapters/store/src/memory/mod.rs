@@ -9,6 +9,7 @@
 mod bound_pods;
 mod by_node;
 mod current_state;
+mod entry;
 #[cfg(feature = "sql")]
 mod feed;
 mod journal;

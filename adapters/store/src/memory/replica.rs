@@ -4,7 +4,7 @@
 //! replaces the whole state at once. The order of transactions is decided elsewhere.
 
 use super::current_state::CurrentState;
-use super::journal::write_entry;
+use super::entry::write_entry;
 use super::snapshot_reader::{FORMAT, SnapshotReader};
 use super::state::State;
 use super::{InitialState, MemoryStore};

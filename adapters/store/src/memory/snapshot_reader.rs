@@ -1,7 +1,7 @@
 //! Restores the state of a replica from the lines of a snapshot.
 
 use super::current_state::CurrentState;
-use super::journal::Entry;
+use super::entry::{Entry, split_object};
 use super::state::State;
 use crate::keys::KeyRing;
 use serde::Deserialize;
@@ -54,15 +54,17 @@ struct Line {
 fn decode(lines: &[&[u8]], objects: usize, keys: Option<&KeyRing>) -> Result<Vec<Line>, String> {
     let mut decoded = Vec::with_capacity(lines.len());
     for (number, line) in lines.iter().enumerate() {
-        let (entry, time, request) = if number < objects {
-            (read::<Entry>(line)?, None, None)
-        } else {
-            let HistoryLine { time, request, change } = read(line)?;
+        let line = str::from_utf8(line).map_err(|error| error.to_string())?;
+        let is_change = number >= objects;
+        let (head, object) = split_object(line, if is_change { "}}" } else { "}" });
+        let (entry, time, request) = if is_change {
+            let HistoryLine { time, request, change } = read(head.as_bytes())?;
             (change, Some(Time::from_micros(time)), request)
+        } else {
+            (read::<Entry>(head.as_bytes())?, None, None)
         };
-        let by = entry.by.clone();
-        let (key, object) = entry.read(keys).map_err(|error| error.to_string())?;
-        decoded.push(Line { key, object, by, time, request });
+        let (key, object) = entry.read_with(object, keys).map_err(|error| error.to_string())?;
+        decoded.push(Line { key, object, by: entry.by, time, request });
     }
     Ok(decoded)
 }
@@ -108,11 +110,18 @@ impl SnapshotReader {
         if lines.len() < MIN_SHARED_LINES {
             return self.apply(decode(lines, objects, keys.as_ref())?);
         }
-        let (earlier, later) = lines.split_at(lines.len() / 2);
+        // This thread takes fewer, since it also applies them.
+        let (earlier, later) = lines.split_at(lines.len() * 4 / 9);
+        let decode_later = || decode(later, objects.saturating_sub(earlier.len()), keys.as_ref());
         std::thread::scope(|scope| {
-            let helper = scope.spawn(|| decode(later, objects.saturating_sub(earlier.len()), keys.as_ref()));
+            let helper = std::thread::Builder::new().spawn_scoped(scope, decode_later);
             self.apply(decode(earlier, objects, keys.as_ref())?)?;
-            self.apply(helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
+            let decoded = match helper {
+                Ok(helper) => helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                // The process may be at its limit of threads.
+                Err(_) => decode_later(),
+            };
+            self.apply(decoded?)
         })
     }
 
