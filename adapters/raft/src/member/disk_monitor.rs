@@ -18,14 +18,29 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// votes, commands in flight, and deletions.
 const MIN_FREE_BYTES: u64 = 32 << 20;
 
-/// A log that grows by fewer bytes between two checks is quiet.
+/// A log is quiet if it has grown by fewer bytes before each of this many checks. A busy one also rests for a second at times.
 const QUIET_BYTES: u64 = 256 << 10;
+const QUIET_CHECKS: u32 = 3;
 /// A quiet log gets a new snapshot once it has this part of the size of the last one. A start reads both.
 const QUIET_LOG_DIVISOR: u64 = 4;
 
-/// Takes the bytes of the log at the last check and now, and those of its snapshot.
-fn is_worth_an_early_snapshot(before: u64, now: u64, snapshot: u64) -> bool {
-    now.abs_diff(before) < QUIET_BYTES && now > snapshot / QUIET_LOG_DIVISOR
+/// The log since its snapshot, as of the last check.
+#[derive(Default)]
+struct Growth {
+    bytes: u64,
+    quiet_checks: u32,
+}
+
+impl Growth {
+    fn record(&mut self, bytes: u64) {
+        let is_quiet = bytes.abs_diff(self.bytes) < QUIET_BYTES;
+        self.quiet_checks = if is_quiet { self.quiet_checks.saturating_add(1) } else { 0 };
+        self.bytes = bytes;
+    }
+
+    fn is_worth_an_early_snapshot(&self, snapshot_bytes: u64) -> bool {
+        self.quiet_checks >= QUIET_CHECKS && self.bytes > snapshot_bytes / QUIET_LOG_DIVISOR
+    }
 }
 
 impl Member {
@@ -33,20 +48,19 @@ impl Member {
     pub(crate) fn spawn_disk_monitor(&self) {
         let weak = Arc::downgrade(&self.0);
         let monitor = async move {
-            let mut log_bytes = 0;
+            let mut growth = Growth::default();
             loop {
                 Runtime::sleep(CHECK_INTERVAL).await;
                 let Some(member) = weak.upgrade().map(Member).filter(|member| member.stop_reason().is_none()) else {
                     return;
                 };
-                member.check_disk(&mut log_bytes).await;
+                member.check_disk(&mut growth).await;
             }
         };
         drop(Runtime::spawn(monitor));
     }
 
-    /// `log_bytes` is the size of the log since its snapshot, as of the last check.
-    async fn check_disk(&self, log_bytes: &mut u64) {
+    async fn check_disk(&self, growth: &mut Growth) {
         let log = &self.0.log;
         let timing = &self.0.settings.timing;
         let raft = &self.0.raft;
@@ -71,11 +85,11 @@ impl Member {
         }
         let (meta, snapshot) = self.0.snapshots.current().unzip();
         let snapshot_end = meta.and_then(|meta| meta.last_log_id).map_or(0, |last| last.index + 1);
-        let before = std::mem::replace(log_bytes, log.bytes_from(snapshot_end));
-        let is_worth = snapshot.is_some_and(|file| is_worth_an_early_snapshot(before, *log_bytes, file.length()));
+        growth.record(log.bytes_from(snapshot_end));
+        let is_worth = snapshot.is_some_and(|file| growth.is_worth_an_early_snapshot(file.length()));
         self.0.snapshots.is_due_early.store(is_worth && !full, Ordering::Relaxed);
         // Triggers fail only while the member shuts down.
-        if *log_bytes > timing.snapshot_after_bytes {
+        if growth.bytes > timing.snapshot_after_bytes {
             let _ignored = raft.trigger().snapshot().await;
         }
         let first = log.first_index_within(timing.log_bytes_to_keep).min(snapshot_end);

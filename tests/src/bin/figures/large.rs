@@ -21,7 +21,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_PATH: &str = "/api/v1/namespaces/default/configmaps/probe";
 /// The length of the idle step: two heartbeats of each node.
 const IDLE: Duration = Duration::from_secs(20);
-const CALM: Duration = Duration::from_secs(6);
+/// Long enough that the snapshot of a quiet log begins in its first half.
+const CALM: Duration = Duration::from_secs(10);
 const STEP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Prints the cost of each step in the life of the load, for each size.

@@ -86,7 +86,12 @@ async fn leader_with_full_disk_steps_down_and_still_serves_reads() {
 #[test]
 fn only_a_long_and_quiet_log_gets_an_early_snapshot() {
     const MIB: u64 = 1 << 20;
-    assert!(is_worth_an_early_snapshot(300 * MIB, 300 * MIB + 1000, 1000 * MIB));
-    assert!(!is_worth_an_early_snapshot(299 * MIB, 300 * MIB, 1000 * MIB));
-    assert!(!is_worth_an_early_snapshot(200 * MIB, 200 * MIB, 1000 * MIB));
+    let is_worth = |checks: &[u64]| {
+        let mut growth = Growth::default();
+        checks.iter().for_each(|mebibytes| growth.record(mebibytes * MIB));
+        growth.is_worth_an_early_snapshot(1000 * MIB)
+    };
+    assert!(is_worth(&[300, 300, 300, 300]));
+    assert!(!is_worth(&[299, 299, 299, 300, 300]), "a pause between writes");
+    assert!(!is_worth(&[200, 200, 200, 200]));
 }
