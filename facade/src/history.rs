@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::time::Duration;
+use steersman_application::controllers::Reconciler;
 use steersman_application::controllers::cluster::housekeeping::{EVENT_TTL, Housekeeping};
 use steersman_driver::housekeeping::MAX_HISTORY_BYTES;
 
@@ -50,8 +51,8 @@ impl HistoryLimits {
     }
 
     /// Returns the controller that deletes Events.
-    pub(crate) fn housekeeping(&self) -> Housekeeping {
-        Housekeeping::new(self.event_ttl).max_events(self.events())
+    pub(crate) fn housekeeping(&self) -> Box<dyn Reconciler> {
+        Housekeeping::new(self.event_ttl).max_events(self.events()).in_portions()
     }
 
     /// Returns the limits of Raft. Those of the log shrink with a history below the usual size.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Write, WriteOptions};
-use steersman_domain::Stored;
 use steersman_domain::ports::Clock;
+use steersman_domain::{Kind, Stored};
 
 /// The time that a group should take at most.
 const TARGET: Duration = Duration::from_millis(20);
@@ -15,6 +15,9 @@ const TARGET: Duration = Duration::from_millis(20);
 const MIN_GROUP: usize = 48;
 /// The largest size, which is more than a usual pass.
 const MAX_GROUP: usize = 4096;
+/// The Events that count as one write, since they cause no further work. Otherwise the groups would grow while Events are
+/// deleted, and the next group of pods would be far too large.
+const EVENTS_PER_WRITE: usize = 4;
 /// The time after which the rest of a pass is sent at once. Without a quorum each group would wait for its own timeout,
 /// and the last decisions would be minutes old.
 const MAX_DELAY: Duration = Duration::from_secs(5);
@@ -39,15 +42,37 @@ impl<'a> Pacer<'a> {
             let rest = &writes[results.len()..];
             let started = self.clock.monotonic();
             let size = self.group_size.load(Ordering::Relaxed);
-            let count = if started < deadline { size.min(rest.len()) } else { rest.len() };
+            let count = if started < deadline { count_within(rest, size) } else { rest.len() };
+            let used = rest[..count].iter().map(weight).sum::<usize>() / EVENTS_PER_WRITE;
             let end = results.len() + count;
             results.extend(self.client.write(rest[..count].to_vec(), options).await);
             results.resize_with(end, || Err(ApiError::Unavailable("no response from the server".into())));
             let took = self.clock.monotonic().saturating_sub(started);
-            self.group_size.store(next_size(size, count, took), Ordering::Relaxed);
+            self.group_size.store(next_size(size, used, took), Ordering::Relaxed);
         }
         results
     }
+}
+
+/// Returns the cost of a write, as a number of Events.
+fn weight(write: &Write) -> usize {
+    match write {
+        Write::Create(object) | Write::Update(object, _) if object.kind() == Kind::Event => 1,
+        Write::Delete(key, _) if key.kind == Kind::Event => 1,
+        _ => EVENTS_PER_WRITE,
+    }
+}
+
+/// Returns how many of the first writes fill a group of this size.
+fn count_within(writes: &[Write], size: usize) -> usize {
+    let mut total = 0;
+    for (index, write) in writes.iter().enumerate() {
+        if total >= size * EVENTS_PER_WRITE {
+            return index;
+        }
+        total += weight(write);
+    }
+    writes.len()
 }
 
 /// Returns the size after a group of `count` writes.
@@ -67,7 +92,7 @@ mod tests {
     use std::sync::Mutex;
     use steersman_application::client::{DeleteOptions, Selection};
     use steersman_domain::ports::{ListPage, WatchStream};
-    use steersman_domain::{Key, Kind, Revision, Time};
+    use steersman_domain::{Key, Revision, Time};
 
     /// An API whose writes take time on its own clock. It finds no object.
     #[derive(Default)]
@@ -145,5 +170,12 @@ mod tests {
         let pacer = Pacer::new(&api, &api);
         pacer.group_size.store(MIN_GROUP, Ordering::Relaxed);
         assert_eq!(groups(&api, &pacer, 100_000).await, [48, 48, 904]);
+    }
+
+    #[test]
+    fn events_take_less_of_a_group() {
+        let deletions = |kind, count| vec![Write::Delete(Key::new(kind, "a", "b"), DeleteOptions::default()); count];
+        let writes = [deletions(Kind::Event, 40), deletions(Kind::Pod, 40)].concat();
+        assert_eq!([5, 15, 100].map(|size| count_within(&writes, size)), [20, 45, 80]);
     }
 }

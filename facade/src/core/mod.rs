@@ -287,7 +287,7 @@ impl Core {
         // The released `Settings` cannot take the limits of Events.
         let housekeeping = self.history.housekeeping();
         if let Some(default) = all.iter_mut().find(|reconciler| reconciler.name() == housekeeping.name()) {
-            *default = Box::new(housekeeping);
+            *default = housekeeping;
         }
         all
     }

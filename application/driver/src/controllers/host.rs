@@ -17,14 +17,17 @@ use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{Change, ListPage};
 use steersman_domain::{Key, Revision, Stored};
 
-/// Maximum number of keys per pass; limits the delay until the next change is seen.
+/// Number of keys after which a pass starts no further turn; limits the delay until the next change is seen.
 const MAX_KEYS_PER_PASS: usize = 500;
 /// Number of writes after which a pass takes no more keys; limits the group in the store. One key
 /// adds at most a few hundred.
 const MAX_WRITES_PER_PASS: usize = 2000;
-/// Number of keys taken from one controller at a time, so that a long queue does not fill a whole
-/// pass.
-const MAX_KEYS_PER_TURN: usize = 50;
+/// Number of keys taken from one controller at a time.
+const KEYS_PER_STEP: usize = 50;
+/// Number of writes after which the turn of a controller ends, so that a long queue does not delay the others. Keys that
+/// write nothing take little time. If they counted too, the heartbeats of thousands of nodes would queue up during a
+/// rollout, and a lost node would be noticed late.
+const MAX_WRITES_PER_TURN: usize = 50;
 /// Maximum number of Events for one reconciliation, and of those for its writes beyond one for each write. An object can
 /// have a problem in each item of a long list.
 const MAX_NOTES_PER_KEY: usize = 100;
@@ -193,8 +196,7 @@ impl ControllerHost {
         let mut at = self.first;
         let mut idle = 0;
         while idle < count && pass.reconciled.len() < MAX_KEYS_PER_PASS && pass.writes.len() < MAX_WRITES_PER_PASS {
-            let limit = MAX_KEYS_PER_TURN.min(MAX_KEYS_PER_PASS - pass.reconciled.len());
-            idle = if self.reconcile_keys(at % count, limit, &mut pass) == 0 { idle + 1 } else { 0 };
+            idle = if self.take_turn(at % count, &mut pass) == 0 { idle + 1 } else { 0 };
             at += 1;
         }
         self.first = at.checked_rem(count).unwrap_or(0);
@@ -228,10 +230,23 @@ impl ControllerHost {
         !item.writes.is_empty() && self.controllers[item.controller].reconciler.has_slow_writes()
     }
 
-    /// Reconciles up to `limit` keys of one controller. Returns their number.
-    fn reconcile_keys(&mut self, index: usize, limit: usize, pass: &mut Pass) -> usize {
+    /// Reconciles keys of one controller until it has had its share. Returns their number.
+    fn take_turn(&mut self, index: usize, pass: &mut Pass) -> usize {
+        let max_writes = MAX_WRITES_PER_PASS.min(pass.writes.len() + MAX_WRITES_PER_TURN);
+        let mut keys = 0;
+        loop {
+            let taken = self.reconcile_keys(index, pass);
+            keys += taken;
+            if taken < KEYS_PER_STEP || keys >= MAX_KEYS_PER_PASS || pass.writes.len() >= max_writes {
+                return keys;
+            }
+        }
+    }
+
+    /// Reconciles the next keys of one controller. Returns their number.
+    fn reconcile_keys(&mut self, index: usize, pass: &mut Pass) -> usize {
         let controller = &mut self.controllers[index];
-        let keys = controller.queue.take(limit, pass.snapshot.revision(), pass.now.monotonic);
+        let keys = controller.queue.take(KEYS_PER_STEP, pass.snapshot.revision(), pass.now.monotonic);
         let taken = keys.len();
         let mut started = self.meter.as_ref().map(|meter| meter.monotonic());
         for key in keys {

@@ -169,6 +169,25 @@ fn passes_are_bounded_and_reasons_are_kept() {
     assert_eq!(host.pass(cluster.now()).len(), 500, "the timers rang");
 }
 
+#[test]
+fn keys_without_writes_do_not_queue_behind_a_rollout() {
+    let mut cluster = TestCluster::default();
+    for n in 0..400 {
+        let mut map = ConfigMap::default();
+        map.metadata.name = format!("c{n:03}").into();
+        let mut deployment = deployment(1);
+        deployment.metadata.name = map.metadata.name.clone();
+        cluster.create(map);
+        cluster.create(deployment);
+    }
+    let reason_log = ReasonLog::default();
+    let mut host = ControllerHost::new(vec![Box::<Deployments>::default(), Box::new(Notes)], reason_log.clone());
+    host.reset(&page(&cluster));
+    let pass = host.pass(cluster.now());
+    assert_eq!(reason_log.get(&Key::new(Kind::ConfigMap, "d", "c399")).len(), 1);
+    assert_eq!(pass.writes.len(), 200, "a set and a status for each Deployment of two turns");
+}
+
 /// The cluster behind the client interface, with one injected failure of each kind.
 struct Shared {
     cluster: Mutex<TestCluster>,

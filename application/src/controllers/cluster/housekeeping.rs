@@ -1,9 +1,12 @@
 //! Housekeeping: deletes old events, and decides up to which revision the store is compacted.
 //! `driver::housekeeping` performs the compaction.
 
+mod portions;
+
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
+use portions::InPortions;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::healing::{HEALING_EVENT, MAX_HEALING_EVENTS};
@@ -12,7 +15,7 @@ use steersman_domain::{Event, Key, Kind, Resource, Revision, Time};
 
 /// Time after its last occurrence for which an event is kept, as in Kubernetes.
 pub const EVENT_TTL: Duration = Duration::from_secs(3600);
-/// Maximum number of deletions per pass and cause, so that the group of writes does not delay others.
+/// Maximum number of expired events that a pass deletes, so that the group of writes does not delay others.
 const MAX_DELETES_PER_PASS: usize = 500;
 /// Minimum interval between two passes, so that events are deleted in batches.
 const MIN_PASS_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,6 +43,12 @@ impl Housekeeping {
     #[must_use]
     pub fn max_events(self, count: usize) -> Self {
         Housekeeping { max_events: count, ..self }
+    }
+
+    /// Returns a controller that spreads the deletions of each search over as many passes as they need.
+    #[doc(hidden)]
+    pub fn in_portions(self) -> Box<dyn Reconciler> {
+        Box::new(InPortions::new(self))
     }
 
     fn events_key() -> Key {
@@ -91,40 +100,57 @@ impl Reconciler for Housekeeping {
             return outcome;
         }
         self.last_pass = Some(now.monotonic);
-        let mut next = self.event_ttl;
-        let (healing, others): (Vec<_>, Vec<_>) =
-            snapshot.all::<Event>().filter(|e| !e.metadata.is_deleting()).partition(|event| is_healing_event(event));
-        let max_others = self.max_events.saturating_sub(healing.len());
-        outcome.writes.extend(surplus(healing, MAX_HEALING_EVENTS, max_deletes).map(|event| delete(event)));
+        let Survey { healing, expired, fresh, mut next_expiry } = Survey::of(snapshot, self.event_ttl, now.time);
+        let max_fresh = self.max_events.saturating_sub(healing.len());
+        outcome.writes.extend(surplus(healing, MAX_HEALING_EVENTS).take(max_deletes).map(delete));
         if !outcome.writes.is_empty() {
-            next = Duration::ZERO;
+            next_expiry = Duration::ZERO;
             outcome.why.push(format!("{} healing events above the limit", outcome.writes.len()));
         }
-        let mut old = 0;
-        let mut fresh = Vec::new();
-        for event in others {
-            let left = self.event_ttl.saturating_sub(now.time.since(last_seen(event, now.time)));
-            if !left.is_zero() {
-                next = next.min(left);
-                fresh.push(event);
-            } else if outcome.writes.len() < max_deletes {
-                old += 1;
-                outcome.writes.push(delete(event));
-            } else {
-                next = Duration::ZERO;
-            }
+        let old = expired.len().min(max_deletes - outcome.writes.len());
+        if old < expired.len() {
+            next_expiry = Duration::ZERO;
         }
         if old > 0 {
+            outcome.writes.extend(expired.into_iter().take(old).map(delete));
             outcome.why.push(format!("{old} events are older than {} s", self.event_ttl.as_secs()));
         }
-        if fresh.len() > max_others {
-            next = Duration::ZERO;
+        if fresh.len() > max_fresh {
+            next_expiry = Duration::ZERO;
             outcome.why.push(format!("there are more than {} events", self.max_events));
-            // With room, so that the next event does not cause another pass over all of them.
-            outcome.writes.extend(surplus(fresh, max_others - max_others / 8, max_deletes).map(|event| delete(event)));
+            // With room, so that the next event does not cause another pass over all of them. At a limited rate, the
+            // deletions would fall behind a large rollout.
+            outcome.writes.extend(surplus(fresh, max_fresh - max_fresh / 8).map(delete));
         }
-        outcome.requeue_after(next.max(interval));
+        outcome.requeue_after(next_expiry.max(interval));
         outcome
+    }
+}
+
+/// All events by their fate. Each is read once, since a million of them are far larger than the processor's cache.
+struct Survey<'a> {
+    healing: Vec<(Revision, &'a Event)>,
+    expired: Vec<&'a Event>,
+    fresh: Vec<(Revision, &'a Event)>,
+    /// The time until the first of the fresh ones expires.
+    next_expiry: Duration,
+}
+
+impl<'a> Survey<'a> {
+    fn of(snapshot: &'a Snapshot, ttl: Duration, now: Time) -> Self {
+        let mut survey = Survey { healing: Vec::new(), expired: Vec::new(), fresh: Vec::new(), next_expiry: ttl };
+        for event in snapshot.all::<Event>().map(Arc::as_ref).filter(|event| !event.metadata.is_deleting()) {
+            let left = ttl.saturating_sub(now.since(last_seen(event, now)));
+            if is_healing_event(event) {
+                survey.healing.push((event.metadata.resource_version, event));
+            } else if left.is_zero() {
+                survey.expired.push(event);
+            } else {
+                survey.next_expiry = survey.next_expiry.min(left);
+                survey.fresh.push((event.metadata.resource_version, event));
+            }
+        }
+        survey
     }
 }
 
@@ -133,14 +159,10 @@ fn is_healing_event(event: &Event) -> bool {
 }
 
 /// Returns the oldest events above a limit.
-fn surplus(mut events: Vec<&Arc<Event>>, limit: usize, max_count: usize) -> impl Iterator<Item = &Arc<Event>> {
-    let count = events.len().saturating_sub(limit).min(max_count);
-    if count > 0 {
-        // Only the oldest are sorted, since there may be a hundred thousand.
-        events.select_nth_unstable_by_key(count - 1, |event| event.metadata.resource_version);
-        events[..count].sort_by_key(|event| event.metadata.resource_version);
-    }
-    events.into_iter().take(count)
+fn surplus(mut events: Vec<(Revision, &Event)>, limit: usize) -> impl Iterator<Item = &Event> {
+    let count = events.len().saturating_sub(limit);
+    events.sort_unstable_by_key(|(revision, _)| *revision);
+    events.into_iter().take(count).map(|(_, event)| event)
 }
 
 /// Returns the last occurrence of an event. A time in the future is a clock error and is ignored.
@@ -275,6 +297,15 @@ mod tests {
             other => panic!("only deletions: {other:?}"),
         });
         assert_eq!(gone.collect::<Vec<_>>(), ["e0", "e1", "e2"]);
+    }
+
+    #[test]
+    fn a_large_surplus_is_deleted_in_portions_without_a_pause() {
+        let snapshot = snapshot_with(std::iter::repeat_n(0, 3200));
+        let mut housekeeping = Housekeeping::default().max_events(800).in_portions();
+        let passes = [(); 4].map(|()| housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW));
+        assert_eq!(passes.each_ref().map(|outcome| outcome.writes.len()), [1000, 1000, 500, 0]);
+        assert_eq!(passes[3].requeue_after, Some(MIN_PASS_INTERVAL));
     }
 
     #[test]

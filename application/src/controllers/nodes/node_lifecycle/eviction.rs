@@ -154,6 +154,9 @@ fn mark_terminated(pod: &Pod) -> Write {
 /// Returns when a pod must leave because of these taints; `None`: it may stay. A taint without a
 /// time counts from now.
 pub fn eviction_time(pod: &Pod, taints: &[&Taint], now: Time) -> Option<Time> {
+    if taints.is_empty() {
+        return None;
+    }
     let arrived = condition(&pod.status.conditions, "PodScheduled").and_then(|c| c.last_transition_time);
     // A time in the future dates from before the clock was set back.
     let arrived = arrived.or(pod.metadata.creation_timestamp).filter(|at| *at <= now).unwrap_or_default();

@@ -1,0 +1,49 @@
+//! Spreads the deletions of one search over several passes, between which the other controllers have their turns. The
+//! released [`Housekeeping`] is `Copy`, so it cannot keep them itself.
+
+use super::Housekeeping;
+use crate::client::Write;
+use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::snapshot::Snapshot;
+use steersman_domain::Key;
+use steersman_domain::ports::Change;
+
+/// The deletions of a pass. They must outnumber the events that the other controllers cause meanwhile.
+const PORTION: usize = 1000;
+
+pub(super) struct InPortions {
+    housekeeping: Housekeeping,
+    /// Each of these has a precondition, so it may be late.
+    deletions: std::vec::IntoIter<Write>,
+}
+
+impl InPortions {
+    pub(super) fn new(housekeeping: Housekeeping) -> Self {
+        InPortions { housekeeping, deletions: Vec::new().into_iter() }
+    }
+}
+
+impl Reconciler for InPortions {
+    fn name(&self) -> &'static str {
+        self.housekeeping.name()
+    }
+
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
+        self.housekeeping.triggers(change, snapshot)
+    }
+
+    fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
+        self.housekeeping.all(snapshot)
+    }
+
+    fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
+        let mut outcome = Outcome::default();
+        if self.deletions.as_slice().is_empty() {
+            outcome = self.housekeeping.reconcile(snapshot, key, now);
+            self.deletions = std::mem::take(&mut outcome.writes).into_iter();
+        }
+        // A key is reconciled again after its writes.
+        outcome.writes.extend(self.deletions.by_ref().take(PORTION));
+        outcome
+    }
+}
