@@ -6,12 +6,13 @@ use crate::point_in_time::PointInTime;
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::claims::usage::RECOVERED;
 use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Traffic, Usage};
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::{Key, Kind, Object, Time};
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
 /// The wait for a node, which may be gone.
@@ -19,6 +20,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which a node reports that a pod has refused a connection.
 const REFUSAL_TIME: Duration = Duration::from_millis(300);
 
+/// A reader of one moment, which lists each collection once.
 pub(crate) struct ApiReader<'a> {
     api: &'a Api,
     /// The server with the history: the same, or its mirror.
@@ -28,17 +30,24 @@ pub(crate) struct ApiReader<'a> {
     pub(crate) now: Time,
     /// Only custom kinds need it.
     discovery: OnceCell<Discovery>,
+    listed: Mutex<BTreeMap<Collection, Vec<Object>>>,
 }
 
 impl<'a> ApiReader<'a> {
-    pub(crate) async fn at(api: &'a Api, recorder: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
-        let mut reader = ApiReader {
+    /// Creates a reader of the present.
+    pub(super) fn new(api: &'a Api, recorder: &'a Api) -> Self {
+        ApiReader {
             api,
             recorder,
             revision: String::new(),
             now: Time::from_secs(out::now()),
             discovery: OnceCell::new(),
-        };
+            listed: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn at(api: &'a Api, recorder: &'a Api, at: Option<&PointInTime>) -> anyhow::Result<Self> {
+        let mut reader = Self::new(api, recorder);
         if let Some(at) = at {
             reader.revision = at.revision(api).await?;
             let range = api.json(ApiRequest::get(crate::mirror::REVISIONS).query("at", &reader.revision)).await?;
@@ -86,7 +95,21 @@ impl<'a> ApiReader<'a> {
         Ok(resource.path(namespace, name))
     }
 
+    /// Returns the number of objects in all lists so far.
+    pub(super) async fn listed_count(&self) -> usize {
+        self.listed.lock().await.values().map(Vec::len).sum()
+    }
+
     async fn objects(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
+        if let Some(objects) = self.listed.lock().await.get(collection) {
+            return Ok(objects.clone());
+        }
+        let objects = self.fetch(collection).await?;
+        self.listed.lock().await.insert(collection.clone(), objects.clone());
+        Ok(objects)
+    }
+
+    async fn fetch(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
         let request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision);
         if collection.key().kind != Kind::Event {
             return self.items(collection, request).await;

@@ -8,7 +8,7 @@ use crate::client::{Api, ApiRequest};
 use crate::out;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_diagnosis::{Collection, Diagnosis, FindingId, Subject, examine};
+use steersman_diagnosis::{Collection, FindingId, Subject, examine};
 use steersman_domain::Key;
 use tokio::time::Instant;
 
@@ -18,7 +18,9 @@ const SHORT_PAUSE: Duration = Duration::from_secs(2);
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 /// A pause is at least this many times as long as the diagnosis took, which limits the load on a large cluster.
 const PAUSE_PER_WORK: u32 = 5;
-/// The workloads of one diagnosis, each of which lists the pods of its namespace. Further ones take turns.
+/// The pause for each listed object, between the short pause and the long one. The server works for the lists too.
+const PAUSE_PER_OBJECT: Duration = Duration::from_millis(3);
+/// The workloads of one diagnosis, which lists the pods of their namespaces. Further ones take turns.
 const MAX_WORKLOADS: usize = 5;
 
 /// Words each finding of some workloads once.
@@ -37,22 +39,27 @@ impl Default for Reporter {
     }
 }
 
-async fn diagnose(api: &Api, key: &Key) -> anyhow::Result<Diagnosis> {
-    let reader = ApiReader::at(api, api, None).await?;
+async fn subject(api: &Api, reader: &ApiReader<'_>, key: &Key) -> anyhow::Result<Subject> {
     let object = api.json(ApiRequest::get(reader.path(key).await?)).await?;
-    Ok(examine(&reader, &Subject::Awaited(Collection::of(key).decode(object)?), reader.now).await)
+    Ok(Subject::Awaited(Collection::of(key).decode(object)?))
 }
 
 impl Reporter {
     /// Returns the findings that are new, escaped for a terminal. What cannot be read has none.
     pub(crate) async fn news(&mut self, api: &Api, workloads: &[Key]) -> String {
         let began = Instant::now();
-        let mut text = String::new();
-        let mut with_errors = 0;
+        let reader = ApiReader::new(api, api);
+        // The workloads come first, so that none is newer than the lists that they share.
+        let mut subjects = Vec::new();
         for _ in 0..workloads.len().min(MAX_WORKLOADS) {
             self.turn %= workloads.len();
-            let diagnosis = diagnose(api, &workloads[self.turn]).await.unwrap_or_default();
+            subjects.extend(subject(api, &reader, &workloads[self.turn]).await.ok());
             self.turn += 1;
+        }
+        let mut text = String::new();
+        let mut with_errors = 0;
+        for subject in &subjects {
+            let diagnosis = examine(&reader, subject, reader.now).await;
             with_errors += usize::from(diagnosis.has_errors());
             for finding in diagnosis.findings {
                 if self.reported.insert(FindingId::from(&finding)) {
@@ -61,7 +68,8 @@ impl Reporter {
             }
         }
         let is_explained = !workloads.is_empty() && with_errors == workloads.len();
-        let pause = if is_explained { LONG_PAUSE } else { SHORT_PAUSE };
+        let for_lists = PAUSE_PER_OBJECT * u32::try_from(reader.listed_count().await).unwrap_or(u32::MAX);
+        let pause = if is_explained { LONG_PAUSE } else { for_lists.clamp(SHORT_PAUSE, LONG_PAUSE) };
         self.due = Instant::now() + pause.max(began.elapsed() * PAUSE_PER_WORK);
         text
     }

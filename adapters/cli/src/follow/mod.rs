@@ -18,7 +18,7 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use steersman_application::client::{Client, Selection};
 use steersman_domain::ports::{self, Scope, StoreError};
-use steersman_domain::{Kind, Pod, Stored, Uid};
+use steersman_domain::{Kind, Object, Pod, Stored, Uid};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
@@ -244,7 +244,18 @@ fn convert_event(event: &str, stored: &Stored, failing: &mut BTreeSet<Uid>) -> a
             return Ok(None);
         }
     }
-    Ok(Some(Change::Event(event.to_owned(), serde_json::from_slice(&stored.object.encode())?)))
+    Ok(Some(Change::Event(event.to_owned(), serde_json::from_slice(&without_template(&stored.object).encode())?)))
+}
+
+/// Leaves out most of a Deployment, whose status changes with each pod: its template and its `managedFields`.
+fn without_template(object: &Object) -> Object {
+    let mut object = object.clone();
+    if let Object::Deployment(deployment) = &mut object {
+        let deployment = Arc::make_mut(deployment);
+        deployment.spec.template = Arc::default();
+        deployment.metadata.extra = Default::default();
+    }
+    object
 }
 
 #[cfg(test)]
@@ -306,7 +317,7 @@ mod tests {
             let object = json!({"metadata": {"name": "p", "namespace": "n", "uid": "u", "ownerReferences": [{"apiVersion": "apps/v1",
                 "kind": "ReplicaSet", "name": "r", "uid": "r", "controller": true}]},
                 "status": {"phase": "Running", "containerStatuses": [{"name": "c", "state": {"waiting": waiting}}]}});
-            let object = steersman_domain::Object::from_value(Kind::Pod, object).expect("a pod");
+            let object = Object::from_value(Kind::Pod, object).expect("a pod");
             Stored::new(steersman_domain::Key::new(Kind::Pod, "n", "p"), steersman_domain::Revision(1), object)
         };
         let healthy = pod(json!({"reason": "ContainerCreating"}));
