@@ -1,0 +1,68 @@
+//! Warnings and refusals.
+
+use super::*;
+
+#[test]
+fn a_key_without_an_effect_gets_a_warning_with_its_line() {
+    for (keys, words) in [
+        ("logging: {driver: json-file}", "logging has no effect: the node keeps"),
+        ("cpu_quota: 5000", "limit the CPU with `cpus`"),
+        ("deploy: {placement: {constraints: [node.role==manager]}}", "nodeSelector"),
+        ("deploy: {mode: global}", "DaemonSet"),
+        ("networks: {default: {ipv4_address: 192.0.2.1}}", "the cluster chooses the addresses"),
+        ("ulimits: {nofile: 1024}", "ulimits has no effect"),
+        ("group_add: [video]", "the group video is not added"),
+        ("gpus: [{count: 2}]", "the service gets one GPU"),
+        ("dns: 192.0.2.1", "forwarders"),
+        ("volumes: [/data]\n    build: .", "name the volume"),
+        ("volumes: [/data]\n    scale: 2", "name the volume"),
+        ("labels: {traefik.enable: 'true'}", "x-steersman"),
+        ("x-steerman: {host: a.localhost}", "write x-steersman"),
+    ] {
+        let warnings: Vec<String> = objects(&web(keys)).warnings.iter().map(Problem::to_string).collect();
+        let is_named = |warning: &String| warning.starts_with("compose.yaml:4: ") && warning.contains(words);
+        assert!(warnings.len() == 1 && warnings.iter().all(is_named), "{keys}: {warnings:?}");
+    }
+}
+
+#[test]
+fn a_setting_with_the_resolver_of_docker_gets_a_warning() {
+    let files = [
+        ("site.conf", "listen 80;\nresolver 127.0.0.11:53 valid=5s;\n"),
+        ("other.conf", "# resolver 127.0.0.11;\nlisten 127.0.0.110;\n"),
+    ];
+    for (keys, start) in [
+        ("volumes: ['./site.conf:/a', './other.conf:/b', './absent.conf:/c']", "4: line 2 of /shop/site.conf"),
+        ("environment: {RESOLVER: 127.0.0.11}", "4: line 1 of the variable RESOLVER"),
+        ("configs: [site]\nconfigs: {site: {file: site.conf}}", "5: line 2 of /shop/site.conf"),
+        ("configs: [site]\nconfigs: {site: {content: 'resolver 127.0.0.11;'}}", "5: line 1 of the config site"),
+    ] {
+        let warnings = translated(&web(keys), &files, &Options::default()).expect(keys).warnings;
+        assert_eq!(warnings.len(), 1, "{keys}: {warnings:?}");
+        let expected = format!("compose.yaml:{start} names Docker's resolver");
+        assert!(warnings[0].to_string().starts_with(&expected), "{keys}: {warnings:?}");
+    }
+}
+
+#[test]
+fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
+    for (keys, words) in [
+        ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),
+        ("network_mode: 'container:vpn'", "one pod"),
+        ("dns: ns.example\n    network_mode: host", "write an IP address"),
+        ("entrypoint: []", "needs a `command`"),
+        ("ports: ['127.0.0.1::80']", "ADDRESS:PORT:PORT"),
+        ("platform: windows/amd64", "for Linux"),
+        ("x-steersman: {host: a.localhost}", "it needs a port"),
+        ("x-steersman: {host: 'https://a.localhost', port: 80}", "is no host name"),
+        ("x-steersman: {hosts: [a.localhost]}", "unknown field `hosts`"),
+    ] {
+        let refusal = translated(&web(keys), &[], &Options::default()).expect_err(keys).to_string();
+        assert!(refusal.starts_with("compose.yaml:4: ") && refusal.contains(words), "{keys}: {refusal}");
+    }
+    let twins = translated("services:\n  my-db: {image: a}\n  my_db: {image: b}\n", &[], &Options::default());
+    assert_eq!(
+        twins.expect_err("one name").to_string(),
+        "compose.yaml:3: this and compose.yaml:2 would both be the Service my-db: rename one"
+    );
+}

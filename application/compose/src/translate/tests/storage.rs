@@ -1,0 +1,136 @@
+//! Volumes, paths and devices.
+
+use super::*;
+
+#[test]
+fn pods_with_paths_or_ports_of_this_machine_stay_on_it_with_those_that_share_their_claims() {
+    let compose = "services:
+  a: {image: a, volumes: ['./src:/src:ro', 'one:/one']}
+  b: {image: b, volumes: ['one:/one', 'two:/two']}
+  c: {image: c, volumes: ['two:/two']}
+  d: {image: d, ports: ['8080:80']}
+  free: {image: e, volumes: ['own:/own']}
+volumes: {one: {}, two: {}, own: {}}
+";
+    let options = Options { node: Some("here".to_owned()), ..Options::default() };
+    let shop = translated(compose, &[], &options).expect("translated");
+    for name in ["a", "b", "c", "d"] {
+        assert_eq!(shop.template(name)["spec"]["nodeSelector"], json!({"kubernetes.io/hostname": "here"}), "{name}");
+    }
+    assert_eq!(shop.template("free")["spec"]["nodeSelector"], Value::Null);
+    assert_eq!(shop.host_path.expect("a bind mount").to_string(), "compose.yaml:2");
+}
+
+#[test]
+fn volumes_follow_their_driver_options() {
+    let shop = objects(
+        "services:
+  a: {image: a, volumes: ['dir:/dir', 'share:/share', 'named:/named']}
+  b: {image: b, volumes_from: ['a:ro']}
+volumes:
+  dir: {driver_opts: {type: none, o: bind, device: /srv/dir}}
+  share: {driver_opts: {type: nfs, o: 'addr=192.0.2.1,rw', device: ':/export'}}
+  named: {name: Old_Data}
+",
+    );
+    let volumes = json!([
+        {"name": "dir", "hostPath": {"path": "/srv/dir"}},
+        {"name": "share", "nfs": {"server": "192.0.2.1", "path": "/export"}},
+        {"name": "named", "persistentVolumeClaim": {"claimName": "old-data"}},
+    ]);
+    assert_eq!(shop.template("a")["spec"]["volumes"], volumes);
+    assert_eq!(shop.annotation("a", "fill-volumes"), "named");
+    assert_eq!(shop.template("b")["spec"]["volumes"], volumes);
+    assert_eq!(shop.template("b")["spec"]["containers"][0]["volumeMounts"][2]["readOnly"], true);
+}
+
+#[test]
+fn an_anonymous_volume_outlives_its_pod_unless_its_image_is_built() {
+    let shop = objects(
+        "services:
+  db: {image: db, volumes: [/var/lib/db]}
+  app: {build: ., volumes: [/app/modules]}
+  assets: {build: ., volumes: [/public]}
+  proxy: {image: proxy, volumes_from: ['assets:ro']}
+",
+    );
+    let mut claims = shop.names();
+    claims.retain(|name| name.starts_with("PersistentVolumeClaim/"));
+    assert_eq!(claims, ["PersistentVolumeClaim/assets-public", "PersistentVolumeClaim/db-var-lib-db"]);
+    assert_eq!(shop.workload("db")["kind"], "StatefulSet");
+    assert_eq!(shop.annotation("db", "fill-volumes"), "db");
+    assert_eq!(shop.template("app")["spec"]["volumes"], json!([{"name": "modules", "emptyDir": {}}]));
+    let shared = json!([{"name": "public", "persistentVolumeClaim": {"claimName": "assets-public"}}]);
+    for name in ["assets", "proxy"] {
+        assert_eq!(shop.template(name)["spec"]["volumes"], shared, "{name}");
+    }
+}
+
+#[test]
+fn a_database_without_a_volume_gets_a_claim() {
+    for (keys, directory, claim) in [
+        ("image: 'postgres:17-alpine'", "/var/lib/postgresql", "db-image-var-lib-postgresql"),
+        (
+            "image: postgis/postgis, command: postgres -c fsync=off",
+            "/var/lib/postgresql",
+            "db-image-var-lib-postgresql",
+        ),
+        ("image: mysql, command: --skip-name-resolve", "/var/lib/mysql", "db-image-var-lib-mysql"),
+        ("image: mirror.example/docker/library/mariadb", "/var/lib/mysql", "db-image-var-lib-mysql"),
+        ("image: mongo", "/data", "db-image-data"),
+        ("image: redis, volumes: ['./redis.conf:/data/redis.conf:ro']", "/data", "db-image-data"),
+    ] {
+        let shop = objects(&format!("services:\n  db: {{{keys}}}\n"));
+        assert_eq!(shop.get("PersistentVolumeClaim", claim)["metadata"]["namespace"], "shop", "{keys}");
+        let spec = &shop.get("StatefulSet", "db")["spec"]["template"]["spec"];
+        let volume = spec["volumes"].as_array().and_then(|volumes| volumes.last()).expect(keys);
+        assert_eq!(volume["persistentVolumeClaim"]["claimName"], claim, "{keys}");
+        let mounts = spec["containers"][0]["volumeMounts"].as_array().expect(keys);
+        assert_eq!(mounts.last(), Some(&json!({"name": volume["name"], "mountPath": directory})), "{keys}");
+        assert_eq!(shop.annotation("db", "fill-volumes"), &volume["name"], "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
+
+#[test]
+fn clients_and_databases_with_a_mount_get_no_claim() {
+    for keys in [
+        "image: postgres, volumes: ['./data:/var/lib/postgresql/data']",
+        "image: postgres, volumes: ['./data:/var/lib/postgresql']",
+        "image: mysql, tmpfs: [/var/lib/mysql/]",
+        "image: postgres, command: psql -U postgres",
+        "image: postgres, entrypoint: [/backup.sh]",
+        "image: postgres, build: ./db",
+        "image: redis, scale: 2",
+        "image: redis, deploy: {mode: replicated-job}",
+        "image: bitnami/redis",
+    ] {
+        let shop = objects(&format!("services:\n  db: {{{keys}}}\n"));
+        assert!(shop.objects.iter().all(|object| object.kind() != "PersistentVolumeClaim"), "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
+
+#[test]
+fn a_device_is_a_resource_that_the_node_has_to_offer() {
+    let shop = objects(&web("devices: ['/dev/ttyUSB0:/dev/stick']"));
+    assert_eq!(shop.devices, ["devices.steersman.io/dev-ttyusb0-dev-stick:100=/dev/ttyUSB0@/dev/stick"]);
+    let limits = &shop.template("web")["spec"]["containers"][0]["resources"]["limits"];
+    assert_eq!(limits, &json!({"devices.steersman.io/dev-ttyusb0-dev-stick": "1"}));
+}
+
+#[test]
+fn a_gpu_is_a_device_that_services_can_share() {
+    for keys in [
+        "gpus: all",
+        "devices: [nvidia.com/gpu=all]",
+        "deploy: {resources: {reservations: {devices: [{driver: nvidia, count: 1, capabilities: [gpu]}]}}}",
+        "deploy: {resources: {reservations: {devices: [{driver: cdi, device_ids: [nvidia.com/gpu=all]}]}}}",
+    ] {
+        let shop = objects(&web(keys));
+        assert_eq!(shop.devices, ["nvidia.com/gpu:100=cdi"], "{keys}");
+        let resources = &shop.template("web")["spec"]["containers"][0]["resources"];
+        assert_eq!(resources, &json!({"limits": {"nvidia.com/gpu": "1"}}), "{keys}");
+        assert_eq!(shop.warnings, [], "{keys}");
+    }
+}
