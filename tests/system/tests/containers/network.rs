@@ -28,6 +28,21 @@ pub(crate) fn pod_ip(k: &Kubectl, name: &str) -> Ipv4Addr {
     k.ok(&["get", "pod", name, "--output", "jsonpath={.status.podIP}"]).parse().unwrap()
 }
 
+/// Checks a ClusterIP of the range that a cluster uses once its /20 is full.
+fn check_overflow_address(k: &Kubectl) {
+    let ordinary: Ipv4Addr =
+        k.ok(&["get", "service", "one", "--output", "jsonpath={.spec.clusterIP}"]).parse().unwrap();
+    // Every 16th block has the same overflow, so the block also selects the address in it.
+    let block = (ordinary.to_bits() >> 12) % 64;
+    let address = Ipv4Addr::from(Ipv4Addr::new(127, 68, 0, 1).to_bits() + ((block % 16) << 14) + block);
+    let mut late = service("one", json!([{"port": 8082, "targetPort": 80}]));
+    late["metadata"]["name"] = "late".into();
+    late["spec"]["clusterIP"] = address.to_string().into();
+    start(k, &[late]);
+    shell_until(k, "client", "wget -qO- late:8082", "one");
+    get_until((address, 8082).into(), "one");
+}
+
 /// Checks addresses, Services and DNS. The servers run as `user`.
 pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     let mut client = pod("client", json!({}), json!({}));
@@ -50,6 +65,7 @@ pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     shell_until(k, "client", "wget -qO- one:81", "one");
     assert_eq!(shell(k, "client", "wget -qO- one.default.svc.cluster.local:8081"), "one");
     get_until(k.service_address("one", 8081), "one");
+    check_overflow_address(k);
 
     let port = free_port();
     let forwarding = k.start(&["port-forward", "client", &format!("{port}:9000")]);
