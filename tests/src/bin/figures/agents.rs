@@ -24,6 +24,8 @@ const SIMULATED_NODES: usize = 300;
 const OTHER_SERVICES: usize = 200;
 /// All agents share the cores, on which each change takes a good part of a second.
 const CHANGES: u32 = 20;
+/// As many as 5,000 nodes write within a step.
+const RENEWALS: u32 = 500;
 /// The length of each step, so that all have the same number of heartbeats.
 const WINDOW: Duration = Duration::from_secs(30);
 
@@ -72,7 +74,8 @@ async fn play(target: &Target, agents: &[Agent]) -> String {
     }
     sleep(WINDOW).await;
     let beside = format!("{changes}, beside {OTHER_SERVICES} Services");
-    table + &step(&hosts, &beside, change_endpoint(target)).await
+    table += &step(&hosts, &beside, change_endpoint(target)).await;
+    table + &step(&hosts, &format!("a new Node renews its status {RENEWALS} times"), renew_node(target)).await
 }
 
 /// Returns a row with the medians of the hosts, each given by its processes.
@@ -103,6 +106,17 @@ async fn change_endpoint(target: &Target) {
     for change in 0..CHANGES {
         apply_slice(&mut connection, "probe", change % 2 == 0).await;
         sleep_until(start + WINDOW * 3 / 4 / CHANGES * change).await;
+    }
+}
+
+async fn renew_node(target: &Target) {
+    let mut connection = target.connect().await;
+    let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "probe"}});
+    apply(&mut connection, "/api/v1/nodes/probe", &node).await;
+    for second in 0..RENEWALS {
+        let time = format!("2026-01-01T00:{:02}:{:02}Z", second / 60, second % 60);
+        node["status"] = json!({"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": time}]});
+        apply(&mut connection, "/api/v1/nodes/probe/status", &node).await;
     }
 }
 
