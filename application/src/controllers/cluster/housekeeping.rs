@@ -118,9 +118,10 @@ impl Reconciler for Housekeeping {
         if fresh.len() > max_fresh {
             next_expiry = Duration::ZERO;
             outcome.why.push(format!("there are more than {} events", self.max_events));
-            // With room, so that the next event does not cause another pass over all of them. At a limited rate, the
-            // deletions would fall behind a large rollout.
-            outcome.writes.extend(surplus(fresh, max_fresh - max_fresh / 8).map(delete));
+            // The room keeps the next event from causing another pass over all of them.
+            let room = (max_fresh / 8).min(max_deletes);
+            // The whole surplus goes, since a limited rate would fall behind a large rollout.
+            outcome.writes.extend(surplus(fresh, max_fresh - room).map(delete));
         }
         outcome.requeue_after(next_expiry.max(interval));
         outcome
@@ -306,6 +307,21 @@ mod tests {
         let passes = [(); 4].map(|()| housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW));
         assert_eq!(passes.each_ref().map(|outcome| outcome.writes.len()), [1000, 1000, 500, 0]);
         assert_eq!(passes[3].requeue_after, Some(MIN_PASS_INTERVAL));
+    }
+
+    #[test]
+    fn one_event_above_a_large_limit_costs_few_others() {
+        let snapshot = snapshot_with(std::iter::repeat_n(0, 8001));
+        let outcome = Housekeeping::default().max_events(8000).reconcile(&snapshot, &Housekeeping::events_key(), NOW);
+        assert_eq!(outcome.writes.len(), 1 + MAX_DELETES_PER_PASS);
+    }
+
+    #[test]
+    fn portions_grow_with_the_surplus() {
+        let snapshot = snapshot_with(std::iter::repeat_n(0, 40_000));
+        let mut housekeeping = Housekeeping::default().max_events(0).in_portions();
+        let passes = [(); 2].map(|()| housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW));
+        assert_eq!(passes.map(|outcome| outcome.writes.len()), [1250, 1250]);
     }
 
     #[test]

@@ -8,18 +8,21 @@ use crate::snapshot::Snapshot;
 use steersman_domain::Key;
 use steersman_domain::ports::Change;
 
-/// The deletions of a pass. They must outnumber the events that the other controllers cause meanwhile.
-const PORTION: usize = 1000;
+/// The deletions of a pass while they keep up with new events.
+const MIN_PORTION: usize = 1000;
+/// The passes for one search. If the deletions fall behind, the next search finds more, and its portions are larger.
+const MAX_PASSES: usize = 32;
 
 pub(super) struct InPortions {
     housekeeping: Housekeeping,
     /// Each of these has a precondition, so it may be late.
     deletions: std::vec::IntoIter<Write>,
+    portion: usize,
 }
 
 impl InPortions {
     pub(super) fn new(housekeeping: Housekeeping) -> Self {
-        InPortions { housekeeping, deletions: Vec::new().into_iter() }
+        InPortions { housekeeping, deletions: Vec::new().into_iter(), portion: MIN_PORTION }
     }
 }
 
@@ -40,10 +43,11 @@ impl Reconciler for InPortions {
         let mut outcome = Outcome::default();
         if self.deletions.as_slice().is_empty() {
             outcome = self.housekeeping.reconcile(snapshot, key, now);
+            self.portion = outcome.writes.len().div_ceil(MAX_PASSES).max(MIN_PORTION);
             self.deletions = std::mem::take(&mut outcome.writes).into_iter();
         }
         // A key is reconciled again after its writes.
-        outcome.writes.extend(self.deletions.by_ref().take(PORTION));
+        outcome.writes.extend(self.deletions.by_ref().take(self.portion));
         outcome
     }
 }
