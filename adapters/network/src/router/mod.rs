@@ -142,6 +142,21 @@ impl State {
         Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { device } }
     }
 
+    /// Updates the router's routes to other hosts. After an error, the next call makes the changes that are left.
+    fn route_mesh_to(&mut self, ranges: &Ranges) -> io::Result<()> {
+        let way = Way::Device(self.mesh_device, None);
+        let wanted: BTreeSet<Route> = ranges.others.keys().map(|range| Route::new(*range, 24, way)).collect();
+        for route in &self.routes - &wanted {
+            let _replaced = self.routing.remove_route(&route);
+            self.routes.remove(&route);
+        }
+        for route in &wanted - &self.routes {
+            self.routing.add_route(&route)?;
+            self.routes.insert(route);
+        }
+        Ok(())
+    }
+
     /// Updates the host's routes to containers.
     fn route_host_to(&mut self, ranges: &Ranges) -> io::Result<()> {
         let Some((host, device)) = &self.host else { return Ok(()) };
@@ -234,13 +249,7 @@ impl Router {
         if let Some(node) = ranges.own.first().filter(|_| ranges.own != before.own) {
             state.table.replace("sources", rules::sources(*node, &ranges.own))?;
         }
-        let remote = ranges.others.keys().map(|range| Route::new(*range, 24, Way::Device(state.mesh_device, None)));
-        let routes: BTreeSet<Route> = remote.collect();
-        for route in state.routes.difference(&routes) {
-            let _replaced = state.routing.remove_route(route);
-        }
-        routes.difference(&state.routes).try_for_each(|route| state.routing.add_route(route))?;
-        state.routes = routes;
+        state.route_mesh_to(&ranges)?;
         state.route_host_to(&ranges)
     }
 

@@ -3,11 +3,14 @@
 use crate::network::{check_cluster_network, pod_ip, server, service};
 use crate::routed::{load, with_spec};
 use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell_until, start};
+use rustix::net::sockopt::socket_peercred;
 use serde_json::json;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use steersman_domain::network_policy::POD_NETWORK;
+use steersman_network::router::Holder;
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, ip};
@@ -235,5 +238,42 @@ fn the_route_to_a_deleted_service_goes_unless_a_connection_uses_it() {
         until(TIMEOUT, "the unused route is gone", has_lost_route, routes);
         assert!(has_route(used), "{}", routes());
         exchange(&mut connection).expect("the connection outlasts its Service");
+    });
+}
+
+/// Runs `ip` in the namespace of the router of a data directory.
+pub(crate) fn router_ip(data: &Path, words: &str) -> String {
+    let socket = Holder::dial(data).unwrap();
+    let pid = socket_peercred(&socket).unwrap().pid.as_raw_nonzero().to_string();
+    let output = Command::new("nsenter").args(["--net", "--target", &pid, "ip"]).args(words.split(' ')).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Creates a Node that claims to have a router. It has no agent, which would change it again.
+fn add_routed_node(k: &Kubectl, name: &str, range: &str) {
+    apply(k, &[json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"podCIDR": range}})]);
+    let status = json!({"status": {"conditions": [{"type": POD_NETWORK, "status": "True"}]}});
+    k.ok(&["patch", "node", name, "--subresource=status", "--patch", &status.to_string()]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn routes_that_the_kernel_has_refused_are_set_later() {
+    let hosts = Hosts::new("refused");
+    hosts.on(0, || {
+        let up = SteerUp::start_with(options(&hosts, &[]));
+        let k = up.kubectl();
+        let mesh_routes = || router_ip(up.data().path(), "route show dev mesh");
+        let wait_for = |range: &str| until(TIMEOUT, range, || mesh_routes().contains(range), mesh_routes);
+        add_routed_node(&k, "b", "10.216.8.0/24");
+        wait_for("10.216.8.0/24");
+
+        router_ip(up.data().path(), "link set mesh down");
+        add_routed_node(&k, "c", "10.216.9.0/24");
+        until(TIMEOUT, "the warning", || up.output().contains("cannot route to other nodes"), || up.output());
+        router_ip(up.data().path(), "link set mesh up");
+        wait_for("10.216.9.0/24");
     });
 }

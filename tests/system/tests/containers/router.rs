@@ -1,7 +1,8 @@
 //! The rules that a router gives the kernel: those of policies, compared with the function that defines them, and those
 //! of its relay.
 
-use crate::TIMEOUT;
+use crate::host_routes::router_ip;
+use crate::{TIMEOUT, has};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -163,4 +164,25 @@ fn a_connection_to_the_outside_is_accepted_only_when_its_server_has_accepted() {
     assert_eq!(connect(to, Duration::from_millis(500)).unwrap_err().kind(), io::ErrorKind::TimedOut);
     listener.set_nonblocking(true).unwrap();
     assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_range_that_returns_after_a_refused_change_gets_its_route_again() {
+    let lan = Lan::new("returns", 2);
+    let dir = tempfile::tempdir().unwrap();
+    let test = async {
+        let holder = steersman_runtime::hold_router(dir.path(), &[binary().into(), "__shim".into()]);
+        let router = Router::open(holder.unwrap(), 0).unwrap();
+        let route_only = |number| {
+            router.change_ranges(|ranges| ranges.others = [(Ipv4Addr::new(10, 216, number, 0), "b".into())].into())
+        };
+        route_only(8).unwrap();
+        router_ip(dir.path(), "link set mesh down");
+        route_only(9).expect_err("the device is down");
+        router_ip(dir.path(), "link set mesh up");
+        route_only(8).unwrap();
+        has(&router_ip(dir.path(), "route show dev mesh"), "10.216.8.0/24");
+    };
+    lan.on(0, || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test));
 }
