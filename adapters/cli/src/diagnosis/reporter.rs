@@ -88,13 +88,19 @@ impl Reporter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::testing::{plain_client, serve, test_response};
+    use crate::client::testing::{TestResponse, plain_client, serve, test_response};
     use serde_json::json;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use steersman_domain::Kind;
 
     /// Returns a client of a cluster in which every Deployment is paused in the middle of its rollout.
     async fn paused_deployments() -> Api {
-        let (address, _) = serve(|_, uri| match uri.split_once("/deployments/") {
+        plain_client(serve(|_, uri| paused_deployment(uri)).await.0)
+    }
+
+    fn paused_deployment(uri: &str) -> TestResponse {
+        match uri.split_once("/deployments/") {
             Some((_, name)) if !name.contains('/') => {
                 let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
                     "metadata": {"namespace": "default", "name": name, "uid": name},
@@ -102,9 +108,7 @@ mod tests {
                 test_response(200, &deployment.to_string())
             }
             _ => test_response(404, "{}"),
-        })
-        .await;
-        plain_client(address)
+        }
     }
 
     #[tokio::test]
@@ -128,6 +132,32 @@ mod tests {
             reporter.news(&api, &[Key::new(Kind::Deployment, "default", "web")]).await;
             let longest = SHORT_PAUSE.max(began.elapsed() * PAUSE_PER_WORK);
             assert!(reporter.due <= Instant::now() + longest);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_namespace_is_listed_once_for_each_diagnosis_and_lengthens_the_pause() {
+        const SETS: u32 = 2000;
+        let set = |n| json!({"metadata": {"namespace": "default", "name": format!("other-{n}")}});
+        let list = json!({"items": Vec::from_iter((0..SETS).map(set))}).to_string();
+        let lists = Arc::new(AtomicUsize::new(0));
+        let served = Arc::clone(&lists);
+        let (address, _) = serve(move |_, uri| {
+            if !uri.contains("/replicasets") {
+                return paused_deployment(uri);
+            }
+            served.fetch_add(1, Ordering::SeqCst);
+            test_response(200, &list)
+        })
+        .await;
+        let api = plain_client(address);
+        let workloads = ["a", "b", "c"].map(|name| Key::new(Kind::Deployment, "default", name));
+        let mut reporter = Reporter::default();
+        for round in 1..=2 {
+            let began = Instant::now();
+            reporter.news(&api, &workloads).await;
+            assert_eq!(lists.load(Ordering::SeqCst), round);
+            assert!(reporter.due >= began + PAUSE_PER_OBJECT * SETS);
         }
     }
 }
