@@ -69,9 +69,11 @@ pub(super) fn write_entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: 
     }
     if !removed {
         buffer.extend_from_slice(OBJECT_FIELD.as_bytes());
-        match keys.filter(|_| key.kind == Kind::Secret) {
-            Some(keys) => buffer.extend_from_slice(&keys.seal(key, stored.object.encode().into())),
-            None => stored.write_json(buffer),
+        match keys {
+            Some(keys) if key.kind == Kind::Secret => {
+                buffer.extend_from_slice(&keys.seal(key, stored.object.encode().into()));
+            }
+            _ => stored.write_json(buffer),
         }
     }
     buffer.push(b'}');
