@@ -21,10 +21,17 @@ impl std::error::Error for AlreadyPrinted {}
 /// When there is any failure.
 pub fn combine_errors(mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
     if failures.len() > 1 {
-        failures.iter().for_each(|failure| out::eprintln(format_error(failure)));
+        failures.iter().for_each(print_once);
         return Err(AlreadyPrinted(failures.len()).into());
     }
     failures.pop().map_or(Ok(()), Err)
+}
+
+/// Prints an error, unless it is [`AlreadyPrinted`].
+pub fn print_once(error: &anyhow::Error) {
+    if !error.is::<AlreadyPrinted>() {
+        out::eprintln(format_error(error));
+    }
 }
 
 /// Formats an error on one line. Server errors use kubectl's wording.

@@ -3,6 +3,7 @@
 mod other_tools;
 
 use anyhow::{Context as _, bail};
+pub(crate) use other_tools::refuse_project_file;
 use serde_json::Value;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -61,13 +62,6 @@ pub(crate) fn is_manifest(content: Vec<u8>) -> bool {
     documents.iter().map(object_kind).any(|(api_version, kind)| !api_version.is_empty() && !kind.is_empty())
 }
 
-/// Returns the readable files of a directory that have Kubernetes objects.
-pub(crate) fn manifests_in(directory: &Path) -> Vec<PathBuf> {
-    let mut paths = expand(directory, false, ENDINGS).unwrap_or_default();
-    paths.retain(|path| path.is_file() && std::fs::File::open(path).and_then(read_limited).is_ok_and(is_manifest));
-    paths
-}
-
 /// Returns the name and the text of each file. In directories, only those with one of some extensions or names count.
 pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<(String, String)>> {
     let mut texts = Vec::new();
@@ -79,15 +73,18 @@ pub(crate) fn texts(sources: &[PathBuf], recursive: bool, endings: &[&str]) -> a
         }
         other_tools::refuse_url(source)?;
         for path in expand(source, recursive, endings)? {
-            let context = || format!("cannot read {}", path.display());
-            let file = std::fs::File::open(&path).with_context(context)?;
-            let text = read_text(file).with_context(context)?;
+            let text = read_file(&path)?;
             // Before any file is parsed: patches and templates beside this one have errors that would mislead.
-            other_tools::refuse_project_file(&path, &text)?;
+            refuse_project_file(&path, &text)?;
             texts.push((path.display().to_string(), text));
         }
     }
     Ok(texts)
+}
+
+pub(crate) fn read_file(path: &Path) -> anyhow::Result<String> {
+    let context = || format!("cannot read {}", path.display());
+    read_text(std::fs::File::open(path).with_context(context)?).with_context(context)
 }
 
 pub(crate) fn read_limited(reader: impl std::io::Read) -> std::io::Result<Vec<u8>> {

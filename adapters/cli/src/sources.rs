@@ -1,10 +1,14 @@
 //! The sources of `-f` for the commands that deploy: manifests, and the files of one Compose project.
 
+mod neighbours;
+
+use crate::client::Discovery;
 use crate::files::{self, Document};
 use crate::local::shell_quote;
 use crate::out;
 use anyhow::{Context as _, ensure};
 use clap::Args;
+pub use neighbours::Neighbours;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,6 +39,8 @@ impl ComposeFlags {
 pub struct Sources {
     pub manifests: Vec<Document>,
     pub compose: Option<Compose>,
+    /// The manifests in the directory of the project. They are not among the `manifests` until the cluster is known.
+    pub neighbours: Neighbours,
 }
 
 /// A Compose project and its objects.
@@ -86,7 +92,7 @@ fn is_default_file(path: &Path) -> bool {
 
 impl Sources {
     /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that
-    /// project. `namespace` replaces the project's own.
+    /// project and its [`Neighbours`]. `namespace` replaces the project's own.
     ///
     /// # Errors
     /// When a source cannot be read, is malformed, or asks for something that a cluster cannot do.
@@ -96,10 +102,21 @@ impl Sources {
         flags: &ComposeFlags,
         namespace: Option<&str>,
     ) -> anyhow::Result<Self> {
+        let (mut sources, project) = Self::find(paths, recursive)?;
+        sources.compose = project.load(flags, namespace)?;
+        Ok(sources)
+    }
+
+    /// Reads the manifests, and returns them beside the files of the project, which is not loaded yet.
+    ///
+    /// # Errors
+    /// When a source cannot be read, a manifest is malformed, or the sources have no objects.
+    pub fn find(paths: &[PathBuf], recursive: bool) -> anyhow::Result<(Self, ProjectSources)> {
         let mut sources = Self::default();
         let mut project = ProjectSources::default();
         for path in paths {
             if project.add_directory(path) {
+                sources.neighbours.add(path, recursive, paths);
                 continue;
             }
             for (origin, text) in files::texts(std::slice::from_ref(path), recursive, files::ENDINGS)? {
@@ -110,15 +127,22 @@ impl Sources {
                 }
             }
         }
-        if !project.files.is_empty() {
-            sources.compose = Some(project.load(flags, namespace)?);
-            return Ok(sources);
-        }
-        flags.refuse()?;
-        if sources.manifests.is_empty() && !paths.is_empty() {
+        if project.files.is_empty() && sources.manifests.is_empty() && !paths.is_empty() {
             return Err(files::no_objects(paths));
         }
-        Ok(sources)
+        Ok((sources, project))
+    }
+
+    /// Returns whether there is nothing to apply.
+    pub fn is_empty(&self) -> bool {
+        self.compose.is_none() && self.manifests.is_empty() && self.neighbours.is_empty()
+    }
+
+    /// Moves the neighbours that are objects of this cluster to the manifests. They go first, so that a file which the
+    /// command line names has the last word.
+    pub(crate) fn take_neighbours(&mut self, discovery: &Discovery) {
+        let served = std::mem::take(&mut self.neighbours).into_served(discovery, &self.manifests);
+        self.manifests.splice(0..0, served);
     }
 
     /// Returns the objects of the project, and then the manifests.
@@ -167,8 +191,8 @@ fn translate(project: &Project, options: &Options, disk: &Disk) -> anyhow::Resul
 }
 
 /// The sources that belong to the Compose project.
-#[derive(Default)]
-struct ProjectSources {
+#[derive(Debug, Default)]
+pub struct ProjectSources {
     files: Vec<PathBuf>,
     /// The directory that is the only source so far.
     only_directory: Option<PathBuf>,
@@ -182,11 +206,12 @@ impl ProjectSources {
         let Some(first) = found.first() else { return false };
         self.only_directory = if self.files.is_empty() { first.parent().map(Path::to_owned) } else { None };
         self.files.extend(found);
-        for file in files::manifests_in(directory) {
-            let file = file.display();
-            out::eprintln(format!("note: {file} is left out, since its directory has a Compose file: add it with -f"));
-        }
         true
+    }
+
+    /// Returns whether the project comes from a directory alone, so that no argument names a file of it.
+    pub fn is_of_directory(&self) -> bool {
+        self.only_directory.is_some()
     }
 
     /// Returns whether a file belongs to the project. Only the first file needs `services`.
@@ -203,7 +228,15 @@ impl ProjectSources {
         Ok(())
     }
 
-    fn load(self, flags: &ComposeFlags, namespace: Option<&str>) -> anyhow::Result<Compose> {
+    /// Loads and translates the project, if there is one, and prints its warnings.
+    ///
+    /// # Errors
+    /// When a file has a mistake, or asks for something that a cluster cannot do. When there are flags without a project.
+    pub fn load(self, flags: &ComposeFlags, namespace: Option<&str>) -> anyhow::Result<Option<Compose>> {
+        if self.files.is_empty() {
+            flags.refuse()?;
+            return Ok(None);
+        }
         let current = std::env::current_dir().context("cannot find the current directory")?;
         let mut input = Input::new(&current);
         match self.only_directory {
@@ -226,7 +259,7 @@ impl ProjectSources {
         for warning in &translation.warnings {
             out::eprintln(format!("Warning: {warning}"));
         }
-        Ok(Compose { project, options, translation, disk: self.disk })
+        Ok(Some(Compose { project, options, translation, disk: self.disk }))
     }
 }
 
@@ -265,7 +298,7 @@ mod tests {
         ]);
         let whole = read(dir.path(), &["."]);
         assert_eq!((image(&whole), whole.manifests.len()), (Some("two"), 0));
-        assert_eq!(files::manifests_in(dir.path()), [dir.path().join("extra.yaml")]);
+        assert_eq!(Vec::from_iter(whole.neighbours.paths()), [dir.path().join("extra.yaml")]);
         assert_eq!(image(&read(dir.path(), &["docker-compose.yml"])), Some("one"));
         let mixed = read(dir.path(), &["docker-compose.yml", "extra.yaml", "my prod.yml", "volumes.yml"]);
         assert_eq!((image(&mixed), mixed.manifests.len()), (Some("three"), 1));

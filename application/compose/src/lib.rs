@@ -29,6 +29,6 @@ mod translate;
 pub use input::{Files, Input};
 pub use load::{LoadError, default_files, is_compose, load};
 pub use translate::{
-    Object, Options, Problem, PublishedPort, Refusal, SERVICE_LABEL, Translation, image_name, object_name,
-    pod_selector, project_selector, translate,
+    Object, Options, PROJECT_LABEL, Problem, PublishedPort, Refusal, SERVICE_LABEL, Translation, image_name,
+    object_name, pod_selector, project_selector, translate,
 };

@@ -17,7 +17,7 @@ mod workload;
 
 use crate::Files;
 use crate::model::{Place, Project};
-pub use names::{SERVICE_LABEL, image_name, object_name, pod_selector, project_selector};
+pub use names::{PROJECT_LABEL, SERVICE_LABEL, image_name, object_name, pod_selector, project_selector};
 use pod::Pod;
 use report::Report;
 pub use report::{Problem, Refusal};
@@ -147,7 +147,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     }
     for mut object in objects {
         object.manifest["metadata"]["namespace"] = json!(translation.namespace);
-        object.manifest["metadata"]["labels"][names::PROJECT_LABEL] = json!(names::label_value(&project.name));
+        object.manifest["metadata"]["labels"][PROJECT_LABEL] = json!(names::label_value(&project.name));
         translation.objects.push(object);
     }
     translation.warnings = report.finish()?;

@@ -173,11 +173,15 @@ pub async fn apply_sources(
     namespace: Option<&str>,
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
-    let Some(compose) = &mut sources.compose else {
-        return apply_documents(api, &sources.manifests, namespace, options).await;
-    };
-    project::apply(api, compose, options).await?;
-    apply_documents(api, &sources.manifests, namespace, options).await
+    if !sources.neighbours.is_empty() {
+        sources.take_neighbours(&Discovery::load(api).await?);
+    }
+    let mut failures = Vec::new();
+    if let Some(compose) = &mut sources.compose {
+        failures.extend(project::apply(api, compose, options).await.err());
+    }
+    failures.extend(apply_documents(api, &sources.manifests, namespace, options).await.err());
+    crate::errors::combine_errors(failures)
 }
 
 /// Applies documents in order, CustomResourceDefinitions first, and prints each result. Continues

@@ -207,9 +207,10 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
 }
 
 /// Reads the objects of the files. As with `docker compose down`, the volumes of a project stay.
-fn documents(delete: &Delete) -> anyhow::Result<Vec<files::Document>> {
+fn documents(delete: &Delete, discovery: &Discovery) -> anyhow::Result<Vec<files::Document>> {
     let namespace = delete.scope.target.namespace.as_deref();
     let mut sources = Sources::read(&delete.files, delete.recursive, &delete.compose, namespace)?;
+    sources.take_neighbours(discovery);
     if let Some(compose) = &mut sources.compose {
         let translation = &mut compose.translation;
         if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
@@ -224,7 +225,7 @@ fn documents(delete: &Delete) -> anyhow::Result<Vec<files::Document>> {
 
 fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let mut to_delete = Vec::new();
-    let mut documents = documents(delete)?;
+    let mut documents = documents(delete, discovery)?;
     // A definition takes its objects with it, so it goes last.
     documents.sort_by_key(files::is_definition);
     for document in documents {

@@ -19,5 +19,4 @@ mod watcher;
 
 pub(crate) use build::find_images;
 pub use node_images::{NodeImages, node_dir_of};
-pub(crate) use watcher::report;
 pub use watcher::{Watcher, prepare};

@@ -23,7 +23,7 @@ pub(super) fn refuse_url(source: &Path) -> anyhow::Result<()> {
 
 /// Refuses the file that makes its directory a kustomization or a chart. Kubernetes objects in files of
 /// these names pass, such as the Kustomizations of Flux.
-pub(super) fn refuse_project_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn refuse_project_file(path: &Path, text: &str) -> anyhow::Result<()> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_kustomization = matches!(name, "kustomization.yaml" | "kustomization.yml" | "Kustomization");
     if !is_kustomization && name != "Chart.yaml" {

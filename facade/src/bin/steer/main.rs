@@ -33,7 +33,7 @@ use steersman_cli::commands::{
     access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
     past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
-use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
+use steersman_cli::errors::{is_broken_pipe, print_once};
 use steersman_cli::{client, mcp, out};
 
 /// A cluster allocates and frees many small objects on all cores. With the system allocator the
@@ -52,9 +52,7 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            if !error.is::<AlreadyPrinted>() {
-                out::eprintln(format_error(&error));
-            }
+            print_once(&error);
             ExitCode::FAILURE
         }
     }

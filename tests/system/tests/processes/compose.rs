@@ -157,11 +157,69 @@ fn a_file_that_cannot_run_starts_nothing_and_names_every_line() {
     platform: windows/amd64
 ",
     );
-    for line in ["up --listen 127.0.0.1:0", "apply -f .", "convert"] {
+    for line in ["up -f . --listen 127.0.0.1:0", "up --strict --listen 127.0.0.1:0", "apply -f .", "convert"] {
         let output = user.run(line);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {stderr}");
         assert!(stderr.contains("error: compose.yaml:4: ") && stderr.contains("error: compose.yaml:5: "), "{stderr}");
     }
     assert!(!user.home().join(".local/state/steersman").exists());
+}
+
+const SETTINGS: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n";
+
+/// A definition, and an object of its kind.
+const WIDGET: &str = "apiVersion: example.com/v1
+kind: Widget
+metadata: {name: first}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  names: {kind: Widget, plural: widgets}
+  scope: Namespaced
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+";
+
+#[test]
+fn a_directory_is_its_project_and_its_manifests() {
+    let user = User::new("name: shop\nservices:\n  web: {image: 'web:1'}\n");
+    user.write("settings.yaml", SETTINGS);
+    user.write("widget.yaml", WIDGET);
+    user.write("kind.yaml", "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n");
+    user.write("typo.yaml", "apiVersion: v1\nkind: [\n");
+    let output = user.up("--detach --wait -f .");
+    for line in ["deployment.apps/web created", "configmap/settings created", "widget.example.com/first created"] {
+        assert!(output.contains(line), "{line}: {output}");
+    }
+    for file in ["kind.yaml", "typo.yaml"] {
+        assert!(output.contains(&format!("Warning: ./{file} is left out: ")), "{file}: {output}");
+    }
+
+    user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
+    assert_eq!(user.run("apply -f .").status.code(), Some(1), "the cluster refuses an object");
+    user.write("refused.yaml", "");
+
+    let deleted = user.changes("delete -f .");
+    for object in ["web", "settings", "first"] {
+        assert!(deleted.iter().any(|line| line.contains(object)), "{object}: {deleted:?}");
+    }
+    user.ok("down");
+}
+
+#[test]
+fn a_compose_file_that_no_argument_names_stops_no_start() {
+    let user = User::new("services:\n  app: {image: 'app:${TAG:?}'}\n");
+    user.write("settings.yaml", SETTINGS);
+    let output = user.up("--detach");
+    assert!(output.contains("TAG") && output.contains("the cluster starts without the Compose file"), "{output}");
+    assert!(output.contains("./settings.yaml is left out"), "{output}");
+    user.ok("down");
+
+    let output = user.up("--detach -f .");
+    assert!(output.contains("the cluster starts without the Compose file"), "{output}");
+    until(TIMEOUT, "the manifest is applied", || user.run("get configmap settings").status.success(), String::new);
+    user.ok("down");
 }

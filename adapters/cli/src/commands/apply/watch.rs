@@ -2,7 +2,7 @@
 
 use super::{ApplyOptions, project};
 use crate::client::Api;
-use crate::commands::develop::{NodeImages, Watcher, logs, report};
+use crate::commands::develop::{NodeImages, Watcher, logs};
 use crate::follow::progress::workloads;
 use crate::follow::{FollowOptions, Source, follow_in_lines};
 use crate::out;
@@ -52,7 +52,7 @@ async fn roll_out(
             changed = Box::pin(watcher.next_rollout(api, compose, images)) => changed?,
         }
         if let Err(error) = Box::pin(project::apply(api, compose, options)).await {
-            report(&error);
+            crate::errors::print_once(&error);
         }
     }
 }

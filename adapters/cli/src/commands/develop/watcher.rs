@@ -128,14 +128,14 @@ impl Watcher {
                 if let Err(error) =
                     self.reset(service, plans.remove(service).unwrap_or_default(), compose, images).await
                 {
-                    report(&error);
+                    errors::print_once(&error);
                 }
             }
             let mut deployed = Deployed { written: &self.project, compose: &mut *compose, images };
             for (service, synced) in self.synced.iter_mut().filter(|(service, _)| !rebuilt.contains(*service)) {
                 match synced.update(api, &plans.remove(service).unwrap_or_default(), &mut deployed).await {
                     Ok(is_restarting) => needs_apply |= is_restarting,
-                    Err(error) => report(&error.context(service.clone())),
+                    Err(error) => errors::print_once(&error.context(service.clone())),
                 }
             }
             if needs_apply {
@@ -206,7 +206,7 @@ impl Watcher {
             let Some(plan) = plans.get(&service).filter(|plan| plan.rebuilds) else { continue };
             out::eprintln(format!("{service}: rebuilding: {}", plan.describe(&self.project.directory)));
             let built = build_image(&self.project, &service, images).await;
-            let Ok(Some(image)) = built.inspect_err(report) else { continue };
+            let Ok(Some(image)) = built.inspect_err(errors::print_once) else { continue };
             for user in services_with(&self.project, &image) {
                 if self.built.insert(user.clone(), image.id.to_string()).as_deref() != Some(image.id.as_str()) {
                     compose.options.image_ids.insert(user.clone(), image.id.to_string());
@@ -240,11 +240,4 @@ impl Watcher {
 async fn read_trees(rules: &Arc<[Rule]>) -> anyhow::Result<Vec<Tree>> {
     let rules = Arc::clone(rules);
     tokio::task::spawn_blocking(move || rules.iter().map(Tree::read).collect::<anyhow::Result<Vec<Tree>>>()).await?
-}
-
-/// Prints an error after which the watch goes on.
-pub(crate) fn report(error: &anyhow::Error) {
-    if !error.is::<errors::AlreadyPrinted>() {
-        out::eprintln(errors::format_error(error));
-    }
 }

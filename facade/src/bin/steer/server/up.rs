@@ -23,7 +23,7 @@ use std::sync::Arc;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
-use steersman_cli::commands::develop::{self, Watcher};
+use steersman_cli::commands::develop::Watcher;
 use steersman_cli::commands::{apply, why};
 use steersman_cli::follow::{self, FollowOptions, Source, progress};
 use steersman_cli::local;
@@ -225,7 +225,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
     if options.detach && !background::detach_if_background() {
         return background::start(options);
     }
-    let mut sources = folder::read(&mut options, folder, start.as_mut())?;
+    let (mut sources, need) = folder::read(&mut options, folder, start.as_mut())?;
     let rules = RecoveryRules { restarts: options.node_restarts, ..RecoveryRules::default() };
     let builder = options.serve.builder()?.healing(options.serve.healing().recovery(rules));
     let program = std::env::current_exe().context("cannot find the path of this program")?;
@@ -245,7 +245,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         let watcher = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
-            prepared = develop::prepare(&mut sources, &images, options.watch) => prepared?,
+            prepared = folder::prepare(&mut sources, &images, options.watch, need) => prepared?,
         };
         let (in_process, provisioned) = options.nodes;
         let builder = builder
@@ -325,7 +325,7 @@ async fn apply_and_follow(
     let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;
     let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
-    if !options.files.is_empty() {
+    if !sources.is_empty() {
         if let Some(compose) = &mut sources.compose {
             // The node may not have reported its status yet, by which an apply would find it.
             compose.options.node = cluster.local_nodes().next().map(str::to_owned);
@@ -335,9 +335,7 @@ async fn apply_and_follow(
             if options.strict {
                 return Err(error);
             }
-            if !error.is::<steersman_cli::errors::AlreadyPrinted>() {
-                out::eprintln(steersman_cli::errors::format_error(&error));
-            }
+            steersman_cli::errors::print_once(&error);
             out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
         }
         let documents = sources.documents();

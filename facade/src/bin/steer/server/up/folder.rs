@@ -1,15 +1,17 @@
 //! The sources of `steer up`, whose default is the Compose file of the current directory.
 //!
 //! Releases up to 0.1.2 started an empty cluster in such a directory. Their clusters keep that behaviour, and so do
-//! services of systemd, whose directory no user has chosen.
+//! services of systemd, whose directory no user has chosen. For the same reason, a start goes on without a Compose file
+//! that cannot run, unless its command line asks for that file.
 
 use super::{UpOptions, check};
 use crate::config::Start;
 use anyhow::{Context as _, bail};
 use std::path::Path;
+use steersman_cli::commands::develop::{self, NodeImages, Watcher};
 use steersman_cli::local::shell_quote;
-use steersman_cli::out;
-use steersman_cli::sources::{Sources, compose_files};
+use steersman_cli::sources::{ComposeFlags, Sources, compose_files};
+use steersman_cli::{errors, out};
 
 /// The part that the current directory has in a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +22,30 @@ pub(super) enum Folder {
     Applied,
     /// It has a Compose file, but the cluster is that of an earlier release.
     LeftOut,
+}
+
+/// How much a start depends on its Compose project.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// The command line names the project, or has a flag that is about it. An error of the project ends the start.
+    Required,
+    /// The project only lies in the current directory, or beside the manifests of a named directory.
+    Optional,
+}
+
+impl Need {
+    /// Returns the error of a required project, and prints that of an optional one.
+    fn excuse(self, error: anyhow::Error) -> anyhow::Result<()> {
+        if self == Need::Required {
+            return Err(error);
+        }
+        errors::print_once(&error);
+        out::eprintln(
+            "Warning: the cluster starts without the Compose file: correct it, then run `steer apply`. With --strict, \
+             this ends the start",
+        );
+        Ok(())
+    }
 }
 
 /// Makes the current directory the source if that is the default. A service has no `start`.
@@ -36,7 +62,11 @@ pub(super) fn add_default(options: &mut UpOptions, start: Option<&Start>) -> Fol
 }
 
 /// Reads and checks the sources, and offers the devices that their services name.
-pub(super) fn read(options: &mut UpOptions, folder: Folder, start: Option<&mut Start>) -> anyhow::Result<Sources> {
+pub(super) fn read(
+    options: &mut UpOptions,
+    folder: Folder,
+    start: Option<&mut Start>,
+) -> anyhow::Result<(Sources, Need)> {
     match folder {
         Folder::Unused => {}
         Folder::Applied => {
@@ -49,29 +79,66 @@ pub(super) fn read(options: &mut UpOptions, folder: Folder, start: Option<&mut S
     if options.wait && options.files.is_empty() {
         bail!("--wait needs manifests to wait for: add --filename");
     }
-    let sources = Sources::read(&options.files, false, &options.compose, None)?;
+    let (mut sources, project) = Sources::find(&options.files, false)?;
+    let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.neighbours.paths().count() == 0);
+    let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
+    let need = if is_named || has_flags { Need::Required } else { Need::Optional };
+    if folder == Folder::Applied {
+        for file in std::mem::take(&mut sources.neighbours).paths() {
+            out::eprintln(format!("note: {} is left out, since no -f names it or its directory", file.display()));
+        }
+    }
+    match project.load(&options.compose, None) {
+        Ok(compose) => sources.compose = compose,
+        Err(error) => need.excuse(error)?,
+    }
     if options.strict {
         check::documents(&sources.manifests)?;
     }
-    if let Some(compose) = &sources.compose {
-        for device in &compose.translation.devices {
-            let setting = device.parse().with_context(|| format!("cannot offer the device {device}"))?;
-            if !options.devices.devices.contains(&setting) {
-                options.devices.devices.push(setting);
-            }
-        }
-        if let Some(start) = start {
-            start.compose_devices.clone_from(&compose.translation.devices);
+    if let Some(compose) = &sources.compose
+        && let Err(error) = offer_devices(&compose.translation.devices, options, start)
+    {
+        need.excuse(error)?;
+        sources.compose = None;
+    }
+    Ok((sources, need))
+}
+
+fn offer_devices(devices: &[String], options: &mut UpOptions, start: Option<&mut Start>) -> anyhow::Result<()> {
+    for device in devices {
+        let setting = device.parse().with_context(|| format!("cannot offer the device {device}"))?;
+        if !options.devices.devices.contains(&setting) {
+            options.devices.devices.push(setting);
         }
     }
-    Ok(sources)
+    if let Some(start) = start {
+        start.compose_devices = devices.to_vec();
+    }
+    Ok(())
+}
+
+/// Builds the images of the project, and returns the watcher of its files if `is_watching`.
+pub(super) async fn prepare(
+    sources: &mut Sources,
+    images: &dyn NodeImages,
+    is_watching: bool,
+    need: Need,
+) -> anyhow::Result<Option<Watcher>> {
+    match develop::prepare(sources, images, is_watching).await {
+        Ok(watcher) => Ok(watcher),
+        Err(error) => {
+            need.excuse(error)?;
+            sources.compose = None;
+            Ok(None)
+        }
+    }
 }
 
 /// Returns the command to run next on a cluster that has just started.
 pub(super) fn next_command(sources: &Sources) -> String {
     match &sources.compose {
         Some(compose) => format!("steer get pods -n {}", shell_quote(&compose.translation.namespace)),
-        None if sources.manifests.is_empty() => "steer apply -f FILE".to_owned(),
+        None if sources.is_empty() => "steer apply -f FILE".to_owned(),
         None => "steer get pods".to_owned(),
     }
 }
