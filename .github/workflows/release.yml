@@ -1,4 +1,4 @@
-# A tag such as v0.1.3 gives a draft of a release with all packages. Nothing is sent to PyPI, npm or a registry of images.
+# A tag such as v0.1.4 gives a draft of a release with all packages. Nothing is sent to PyPI, npm or a registry of images.
 name: Release
 
 on:

@@ -1,5 +1,6 @@
 //! `bench`: measures `steer` from outside, with `tests/src/bin/figures`.
 
+use crate::binaries::TASK_PROGRAMS;
 use crate::clients::GO;
 use crate::run::{cargo, root, run, target_dir};
 use anyhow::Result;
@@ -20,7 +21,7 @@ pub(crate) fn bench(options: &[&str]) -> Result<()> {
         (target_dir()?.join("dist/steer"), options)
     };
     let parts = if parts.is_empty() { &DEFAULT_PARTS } else { parts };
-    let mut figures = cargo(&["run", "--quiet", "--release", "--package=steersman-tests", "--features=programs"])?;
+    let mut figures = cargo(&["run", "--quiet", "--release", "--package=steersman-tests", TASK_PROGRAMS])?;
     figures.args(["--bin=figures", "--"]);
     figures.args(parts).env("STEERSMAN_BIN", steer).env("STEERSMAN_KUBERNETES", &kubernetes);
     let installed = std::env::var_os("PATH").unwrap_or_default();

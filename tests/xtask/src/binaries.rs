@@ -1,5 +1,6 @@
 //! Test binaries built by cargo.
 
+use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::run::{capture, cargo, root, run, target_dir};
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -57,6 +58,31 @@ pub(crate) struct Binary {
     pub(crate) program: PathBuf,
     /// Directory of its package, in which cargo runs tests.
     pub(crate) dir: PathBuf,
+}
+
+/// The feature of the programs that only their tasks run, as an argument of cargo.
+pub(crate) const TASK_PROGRAMS: &str = "--features=steersman-tests/task-programs";
+
+/// Builds `steer` and the tests of both tiers in the profile `suite`.
+///
+/// # Errors
+/// When the build fails.
+pub(crate) fn build_all(uses_cache: bool) -> Result<()> {
+    let cache = if uses_cache { Some(Cache::restore("suite", target_dir()?.join("suite"))?) } else { None };
+    let mut used = UsedCrates::default();
+    used.compile(&mut Profile::Suite.cargo(&[
+        "build",
+        "--quiet",
+        "--bin=steer",
+        "--tests",
+        "--timings",
+        REPORT_CRATES,
+    ])?)?;
+    println!("-- the time of each crate is in {}", target_dir()?.join("cargo-timings/cargo-timing.html").display());
+    if let Some(cache) = cache {
+        cache.save(&used);
+    }
+    Ok(())
 }
 
 /// Builds `steer` and further targets in the profile `suite`. Returns `steer`; other programs are beside it.

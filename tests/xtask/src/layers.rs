@@ -1,6 +1,6 @@
 //! `layers`: compares the trees of generated images in `steer` and in containerd. See `tests/src/bin/layers`.
 
-use crate::binaries::build_steer;
+use crate::binaries::{TASK_PROGRAMS, build_steer};
 use crate::packages::with_libraries;
 use crate::run::{is_root, run};
 use anyhow::{Context, Result, bail, ensure};
@@ -25,7 +25,7 @@ pub(crate) fn layers(options: &[&str]) -> Result<()> {
     let package = with_libraries("busybox-static")?;
     let mut places = ["usr/bin/busybox", "bin/busybox"].into_iter().map(|path| package.join(path));
     let busybox = places.find(|path| path.exists()).context("busybox-static has no busybox")?;
-    let steer = build_steer(&["--bin", "layers"])?;
+    let steer = build_steer(&["--bin", "layers", TASK_PROGRAMS])?;
     // No mount outlives the run, and neither program reaches a network.
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "sh", "-c", r#""$2" ip link set lo up && exec "$0" "$@""#]);

@@ -10,6 +10,7 @@ mod arch;
 mod backups;
 mod bench;
 mod binaries;
+mod cache;
 mod clients;
 mod compare;
 mod compose_applications;
@@ -31,6 +32,7 @@ mod guides;
 mod kubectl;
 mod kubernetes;
 mod kubernetes_module;
+mod lanes;
 mod layers;
 mod machine;
 mod moves;
@@ -41,13 +43,14 @@ mod pictures;
 mod postgres;
 mod prerequisites;
 mod python;
+mod qualify;
 mod released;
 #[path = "../../../domain/src/kubernetes_version/releases.rs"]
 mod releases;
 mod run;
 mod s3;
 mod schema;
-mod semver_report;
+mod semver;
 mod simulate;
 mod site;
 mod soak;
@@ -67,15 +70,18 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  verify [--all] [--install-packages]
-                    format, lints, the programs of the guides, documentation, licences, crate archives, workflows,
-                    field tables: reads only. --all adds every combination of features, macOS, and a build of each archive
+  verify [--all] [--cache] [--install-packages]
+                    format, lints, the site, licences, crate archives, workflows, field tables: reads only. --all adds every
+                    combination of features, the programs of the guides, rustdoc, macOS, and a build of each archive
+  qualify           run all checks that CI leaves out: verify --all, semver, outside, vm and released. A second call goes on
+                    with those that have not passed
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages]
                     run the first tier of tests, which needs only Rust and a C compiler. The second tier needs Debian 12,
                     and downloads the tools of its suites. --all runs both tiers. No package is installed without
                     --install-packages
-  build             only build `steer` and the tests of both tiers, with optimised libraries
+  build [--cache]   only build `steer` and the tests of both tiers, with optimised libraries. --cache keeps the compiled
+                    third-party crates for other checkouts, in ~/.cache/steersman-ci
   clients           run the example operators in Go and Java against `steer envtest-assets`
   controller-runtime [PACKAGE...]
                     run controller-runtime's own suites, or those of packages such as `cache`, against `steer envtest-assets`
@@ -121,9 +127,9 @@ usage: cargo xtask TASK
                     run clusters with and without root, and the tests of the process runtime, on Debian's own kernel in an
                     emulated machine, and load the router's rules on Linux 5.10. --short runs only the cluster without root
   outside           install `steer` from the last commit, and run a host program that depends on it, both without our lock file
-  released [--filter NAME]
+  released [--commit COMMIT] [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
-  semver            compare the public API with that of each released commit
+  semver [--record] compare the public API with that of the newest release, or store the description of that release
   site              build the documents as a web site in target/site/book, and check its links
   pictures          as root, take the screenshots in docs/pictures from a running cluster
   schema [--check]  generate the field tables of the served kinds, or only say whether they are up to date
@@ -141,7 +147,8 @@ fn main() -> ExitCode {
         ["pictures"] => pictures::pictures(),
         ["fix"] => verify::fix(),
         ["test", options @ ..] => test::test(options),
-        ["build"] => binaries::build_steer(&["--tests"]).map(drop),
+        ["build"] => binaries::build_all(false),
+        ["build", "--cache"] => binaries::build_all(true),
         ["clients"] => clients::clients(),
         ["controller-runtime", packages @ ..] => controller_runtime::controller_runtime(packages),
         ["simulate", options @ ..] => simulate::simulate(options),
@@ -164,10 +171,11 @@ fn main() -> ExitCode {
         ["failures", options @ ..] => failures::failures(options),
         ["vm", options @ ..] => vm::vm(options),
         ["dist", argv @ ..] => dist::dist(argv),
-        ["released"] => released::mixed(None),
-        ["released", "--filter", name] => released::mixed(Some(name)),
+        ["released", options @ ..] => released::mixed(options),
+        ["qualify"] => qualify::qualify(),
         ["outside"] => outside::outside(),
-        ["semver"] => released::semver(),
+        ["semver"] => semver::semver(),
+        ["semver", "--record"] => semver::record(),
         ["schema"] => schema::run(false),
         ["schema", "--check"] => schema::run(true),
         ["help" | "--help" | "-h"] => {

@@ -3,8 +3,9 @@
 //! Every other check builds the versions in `Cargo.lock`. Users get the newest versions that the manifests allow, and only the
 //! features of other crates that the manifests ask for.
 
+use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::packages::with_libraries;
-use crate::run::{Steps, capture, cargo, is_root, root, run, target_dir};
+use crate::run::{Steps, capture, cargo, git, is_root, root, run, target_dir};
 use anyhow::{Context, Result};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -42,25 +43,29 @@ pub(crate) fn outside() -> Result<()> {
     // `cargo install` would take the crates that it has built from another commit as up to date.
     run(&mut cargo_in(&root()?, &["clean", "--quiet", "--workspace"])?)?;
 
+    let cache = Cache::restore("outside", target_dir()?.join("outside/debug"))?;
+    let mut used = UsedCrates::default();
     let mut steps = Steps::default();
     steps.step("cargo install without --locked", || {
         let mut install = cargo_in(dir, &["install", "--quiet", "--debug", "--git", &url, "--rev", &commit])?;
-        run(install.arg("--root").arg(dir).arg("steersman"))
+        used.compile(install.arg(REPORT_CRATES).arg("--root").arg(dir).arg("steersman"))
     });
-    steps.step("a host program with the default features runs a function and a container", || run_host(dir));
+    steps.step("a host program with the default features runs a function and a container", || {
+        used.compile(&mut cargo_in(dir, &["build", "--quiet", REPORT_CRATES])?)?;
+        run_host(dir)
+    });
     for features in FEATURES {
         steps.step(&format!("a host program with only {features}"), || {
             let features: Vec<String> = features.split(',').map(|name| format!("steersman/{name}")).collect();
-            let mut check = cargo_in(dir, &["check", "--quiet", "--no-default-features", "--features"])?;
+            let mut check = cargo_in(dir, &["check", "--quiet", REPORT_CRATES, "--no-default-features", "--features"])?;
             // It stands in for the host's own choice of a feature of k8s-openapi.
-            run(check.arg(features.join(",")).env("K8S_OPENAPI_ENABLED_VERSION", "1.35"))
+            used.compile(check.arg(features.join(",")).env("K8S_OPENAPI_ENABLED_VERSION", "1.35"))
         });
     }
-    steps.finish()
-}
-
-fn git(args: &[&str]) -> Result<String> {
-    Ok(capture(Command::new("git").args(args).current_dir(root()?))?.trim().to_owned())
+    // After a failed build, the list of its crates is incomplete.
+    steps.finish()?;
+    cache.save(&used);
+    Ok(())
 }
 
 /// Prepares cargo in the folder. The results stay in `target/outside`, so that a later run reuses the dependencies.
@@ -98,9 +103,8 @@ package."*".codegen-units = 1
     Ok(())
 }
 
-/// Builds the host program, loads its image with the installed `steer`, and runs it.
+/// Loads the image of the host program with the installed `steer`, and runs the program.
 fn run_host(dir: &Path) -> Result<()> {
-    run(&mut cargo_in(dir, &["build", "--quiet"])?)?;
     let data_dir = dir.join("state");
     let mut load = Command::new(dir.join("bin/steer"));
     load.env_clear().env("HOME", dir).args(["image", "load", "--data-dir"]).arg(&data_dir);

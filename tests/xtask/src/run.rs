@@ -72,6 +72,14 @@ pub(crate) fn capture(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Runs git in the workspace, and returns its output without the last line break.
+///
+/// # Errors
+/// As [`capture`].
+pub(crate) fn git(args: &[&str]) -> Result<String> {
+    Ok(capture(Command::new("git").args(args).current_dir(root()?))?.trim_end().to_owned())
+}
+
 /// Formats a command line.
 fn command_line(command: &Command) -> String {
     std::iter::once(command.get_program())

@@ -106,6 +106,10 @@ fn build_tool(name: &str, version: &str) -> Result<PathBuf> {
     println!("   building {name} {version} once into {}", tools.join("bin").display());
     // It runs for seconds, while an optimized build takes minutes.
     let mut install = cargo(&["install", "--debug", "--quiet", "--locked", name, "--version", version, "--force"])?;
+    // The manifest of a tool may ask for optimised dependencies even in this profile.
+    for setting in ["opt-level=0", "debug-assertions=false", "overflow-checks=false", "codegen-units=1"] {
+        install.arg("--config").arg(format!(r#"profile.dev.package."*".{setting}"#));
+    }
     // A separate target directory avoids the lock of the workspace and keeps its cache small.
     let build = tools.join(format!("build-{name}"));
     install.arg("--root").arg(&tools).arg("--target-dir").arg(&build).env("CARGO_PROFILE_DEV_DEBUG", "0");

@@ -1,12 +1,13 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
-use crate::run::{Steps, cargo, run};
+use crate::binaries::TASK_PROGRAMS;
+use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
+use crate::run::{Steps, cargo, run, target_dir};
 use crate::{clients, features, guides, prerequisites, python, schema, tools};
 use anyhow::{Result, bail};
 
-/// Checks formatting, lints, the library's features, the programs of the guides, the documentation and its site, the
-/// licences, bans and sources of all dependencies, that each is used, and that the generated field tables are current.
-/// `--all` adds what compiles the library many more times.
+/// Checks formatting, lints, the site, the licences, bans and sources of all dependencies, that each is used, and that
+/// the generated field tables are current. `--all` adds the checks that compile the library again.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
@@ -14,8 +15,8 @@ use anyhow::{Result, bail};
 /// # Errors
 /// Names the failed steps; all steps run.
 pub(crate) fn verify(options: &[&str]) -> Result<()> {
-    if let Some(unknown) = options.iter().find(|option| !["--all", "--install-packages"].contains(option)) {
-        bail!("verify has no option {unknown}: use --all or --install-packages");
+    if let Some(unknown) = options.iter().find(|option| !["--all", "--cache", "--install-packages"].contains(option)) {
+        bail!("verify has no option {unknown}: use --all, --cache or --install-packages");
     }
     let is_thorough = options.contains(&"--all");
     prerequisites::require(&prerequisites::VERIFY, options.contains(&"--install-packages"))?;
@@ -25,36 +26,15 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
         run(cargo(&["metadata", "--locked", "--format-version", "1"])?.stdout(std::process::Stdio::null()))
     });
     steps.step("format", || run(&mut cargo(&["fmt", "--all", "--check"])?));
-    steps.step("lints", || {
-        run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "--deny", "warnings"])?)
-    });
-    // Otherwise only the combinations that the guides name are linted.
+    steps.step("lints", || lint_workspace(options.contains(&"--cache")));
     if is_thorough {
         steps.step("combinations of features", features::check);
-    }
-    steps.step("programs of the guides", guides::check);
-    // The embeddable crate alone, with only those features of its dependencies that it asks for.
-    steps.step("small crate", || {
-        run(&mut cargo(&[
-            "clippy",
-            "--quiet",
-            "--package",
-            "steersman",
-            "--no-default-features",
-            "--",
-            "--deny",
-            "warnings",
-        ])?)
-    });
-    if is_thorough {
+        steps.step("programs of the guides", guides::check);
+        steps.step("small crate", lint_small_crate);
+        steps.step("documentation", check_documentation);
         steps.step("macOS", crate::targets::check_macos);
     }
     steps.step("site", crate::site::site);
-    steps.step("documentation", || {
-        // With the examples, cargo selects the features of the tests, and reuses the dependencies of the step `lints`.
-        let mut doc = cargo(&["doc", "--quiet", "--workspace", "--no-deps", "--lib", "--bins", "--examples"])?;
-        run(doc.env("RUSTDOCFLAGS", "--deny warnings"))
-    });
     steps.step("licences, bans and sources", || {
         let deny = tools::cargo_deny()?;
         run(std::process::Command::new(deny).current_dir(crate::run::root()?).args([
@@ -77,6 +57,29 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     steps.finish()
 }
 
+fn lint_workspace(uses_cache: bool) -> Result<()> {
+    let cache = if uses_cache { Some(Cache::restore("lints", target_dir()?.join("debug"))?) } else { None };
+    let mut clippy = cargo(&["clippy", "--quiet", "--workspace", "--all-targets", TASK_PROGRAMS, REPORT_CRATES])?;
+    let mut used = UsedCrates::default();
+    used.compile(clippy.args(["--", "--deny", "warnings"]))?;
+    if let Some(cache) = cache {
+        cache.save(&used);
+    }
+    Ok(())
+}
+
+/// Lints the embeddable crate alone, with only those features of its dependencies that it asks for.
+fn lint_small_crate() -> Result<()> {
+    run(&mut cargo(&["clippy", "--quiet", "--package=steersman", "--no-default-features", "--", "--deny", "warnings"])?)
+}
+
+fn check_documentation() -> Result<()> {
+    // With the examples, cargo selects the features of the tests, and reuses the dependencies of the step `lints`.
+    let mut doc =
+        cargo(&["doc", "--quiet", "--workspace", "--no-deps", "--lib", "--bins", "--examples", TASK_PROGRAMS])?;
+    run(doc.env("RUSTDOCFLAGS", "--deny warnings"))
+}
+
 /// Lints the workflows in `.github`.
 fn check_workflows() -> Result<()> {
     let mut lint = std::process::Command::new(clients::ACTIONLINT.dir()?.join("actionlint"));
@@ -97,6 +100,7 @@ pub(crate) fn fix() -> Result<()> {
             "--quiet",
             "--workspace",
             "--all-targets",
+            TASK_PROGRAMS,
             "--fix",
             "--allow-dirty",
             "--allow-staged",

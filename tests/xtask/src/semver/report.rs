@@ -11,28 +11,14 @@ const PATH_LINTS: [&str; 6] = [
     "trait_missing",
 ];
 
-/// The added fields that `docs/compatibility.md` lists.
-const ADDED_FIELDS: [&str; 7] = [
-    "Container.termination_message_path",
-    "Container.termination_message_policy",
-    "Field.always",
-    "Field.quiet",
-    "Field.values",
-    "Volume.downward_api",
-    "Volume.projected",
-];
-
 /// Returns the findings that are breaking changes, or `None` if the text has no findings at all.
-pub(crate) fn breaking_changes(report: &str) -> Option<Vec<String>> {
+pub(super) fn breaking_changes(report: &str) -> Option<Vec<String>> {
     let mut changes = Vec::new();
     for failure in report.split_once("--- failure ")?.1.split("--- failure ") {
         let (lint, rest) = failure.split_once(':')?;
         let items = rest.split_once("Failed in:\n")?.1.lines().take_while(|line| !line.is_empty()).map(str::trim);
-        let is_listed = |item: &str| {
-            lint == "constructible_struct_adds_field" && item.split(' ').any(|word| ADDED_FIELDS.contains(&word))
-        };
         if !PATH_LINTS.contains(&lint) {
-            changes.extend(items.filter(|item| !is_listed(item)).map(|item| format!("{lint}: {item}")));
+            changes.extend(items.map(|item| format!("{lint}: {item}")));
         }
     }
     Some(changes)
@@ -43,9 +29,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_paths_and_listed_fields_are_excused() {
+    fn only_paths_are_excused() {
         let report = "--- failure struct_missing: x ---\nFailed in:\n  struct a::B\n\n\
-            --- failure constructible_struct_adds_field: x ---\nFailed in:\n  field Field.quiet in a\n  field A.b in a\n";
+            --- failure constructible_struct_adds_field: x ---\nFailed in:\n  field A.b in a\n";
         assert_eq!(breaking_changes(report).unwrap(), ["constructible_struct_adds_field: field A.b in a"]);
         assert_eq!(breaking_changes("error: unsupported format"), None);
     }
