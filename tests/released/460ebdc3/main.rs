@@ -15,6 +15,7 @@ mod data;
 // Programs of guides: they are as they were published.
 #[allow(unused, clippy::all, clippy::print_stdout, clippy::large_futures)]
 mod programs;
+mod scripts;
 mod settings;
 #[path = "../790b5b7/subset.rs"]
 mod subset;

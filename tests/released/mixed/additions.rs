@@ -1,4 +1,4 @@
-//! Kinds and fields of Kubernetes that the earlier releases lack.
+//! Kinds and fields of Kubernetes that the releases before 0.1.3 lack.
 
 use crate::cluster::{Cluster, Release, TIMEOUT};
 use serde_json::{Value, json};
@@ -36,18 +36,19 @@ pub(crate) fn new_kinds_outlive_an_old_leader() {
     assert_eq!(uids(&new), before);
 }
 
-/// Checks that a field is refused until the last server is updated, and kept when that server goes back.
+/// Checks that a field is refused until the last server knows it, and kept when that server goes back.
 pub(crate) fn a_new_field_waits_for_the_update_and_outlives_a_rollback() {
     let mut cluster = Cluster::start([Release::New, Release::New, Release::Old]);
     let new = cluster.server(0).kubectl();
     let deployment = deployment_with_new_field().to_string();
-    // A server notices the release of another after some seconds.
-    eventually(TIMEOUT, "the field is refused", || {
-        let seen = new.run_with(&["create", "--dry-run=server", "--filename", "-"], &deployment, &[]);
-        if seen.stderr.contains("runs an earlier release") { Ok(()) } else { Err(seen.to_string()) }
-    });
-
-    cluster.replace_server(2, Release::New);
+    if Release::Old.is_before([0, 1, 3]) {
+        // A server notices the release of another after some seconds.
+        eventually(TIMEOUT, "the field is refused", || {
+            let seen = new.run_with(&["create", "--dry-run=server", "--filename", "-"], &deployment, &[]);
+            if seen.stderr.contains("runs an earlier release") { Ok(()) } else { Err(seen.to_string()) }
+        });
+        cluster.replace_server(2, Release::New);
+    }
     eventually(TIMEOUT, "the field is accepted", || {
         let seen = new.run_with(&CREATE, &deployment, &[]);
         if seen.status == Some(0) { Ok(()) } else { Err(seen.to_string()) }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use steersman_tests::kubectl::Kubectl;
 
-/// Checks that no image passes between the releases, and that the waiting pods get theirs after the update.
+/// Checks that images pass between the releases. For one before 0.1.3, the pods wait, and get their images after its update.
 pub(crate) fn loaded_images_are_copied_once_both_nodes_are_updated() {
     let help = Command::new(Release::Old.binary()).args(["image", "--help"]).output().expect("steer starts");
     if !help.status.success() {
@@ -22,10 +22,12 @@ pub(crate) fn loaded_images_are_copied_once_both_nodes_are_updated() {
     }
 
     let strangers = [("old", "new"), ("new", "old")].map(|(image, node)| (create_pod(&kubectl, image, node), image));
-    for (pod, _) in &strangers {
-        kubectl.wait_for(TIMEOUT, pod, "{.status.containerStatuses[0].state.waiting.reason}", "ErrImageNeverPull");
+    if Release::Old.is_before([0, 1, 3]) {
+        for (pod, _) in &strangers {
+            kubectl.wait_for(TIMEOUT, pod, "{.status.containerStatuses[0].state.waiting.reason}", "ErrImageNeverPull");
+        }
+        cluster.replace_agent("old", Release::New);
     }
-    cluster.replace_agent("old", Release::New);
     for (pod, image) in &strangers {
         wait_for_image(&kubectl, pod, image);
     }

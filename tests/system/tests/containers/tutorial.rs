@@ -1,5 +1,5 @@
 //! Runs the command of the README and then those of `docs/getting-started.md`, as an ordinary user on a host of its own,
-//! and compares their output.
+//! and compares their output. Also replays the tutorials of the releases.
 
 use crate::browser::Browser;
 use crate::develop::Docker;
@@ -8,9 +8,11 @@ use crate::registry::Registry;
 use crate::rootless::{RANGES, wrapper};
 use crate::{TIMEOUT, catalog, has};
 use std::net::TcpListener;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use steersman_tests::netns::Hosts;
 use steersman_tests::process::{Signal, kill_all_using, signal, using_dir};
+use steersman_tests::scripts::{Script, run_to_end};
 use steersman_tests::steer::{NO_INTERNET, watchdog};
 use steersman_tests::tree::root;
 use steersman_tests::wait::{eventually, until};
@@ -41,12 +43,11 @@ struct Shell {
 }
 
 impl Shell {
-    fn new(mirror: String) -> Self {
+    fn new(mirror: String, examples: &Path) -> Self {
         let shell = Shell { home: tempfile::tempdir().unwrap(), programs: wrapper(RANGES), mirror };
         // That user may be unable to read the checkout itself.
-        let examples = root().join("docs/examples");
-        let copy = format!("mkdir -p docs/examples && cp -r {0}/*.yaml {0}/app docs/examples", examples.display());
-        assert_eq!(shell.run(&format!("{copy} && chmod -R a+rX docs")), "");
+        let copy = format!("mkdir docs && cp -rL '{}' docs/examples && chmod -R a+rX docs", examples.display());
+        assert_eq!(shell.run(&copy), "");
         shell
     }
 
@@ -80,6 +81,10 @@ impl Drop for Shell {
         self.run("steer down --data-dir ~/second; steer down");
         kill_all_using(self.home.path());
     }
+}
+
+fn examples() -> PathBuf {
+    root().join("docs/examples")
 }
 
 /// Returns the URL that an output has for an Ingress.
@@ -140,7 +145,7 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
     Hosts::new("tutorial").on(0, || {
         let registry = Registry::start();
         registry.push("library/nginx:1.27", &catalog::nginx());
-        let shell = Shell::new(format!("http://{}", registry.host()));
+        let shell = Shell::new(format!("http://{}", registry.host()), &examples());
         let _docker = install_docker(&shell);
         follow_the_readme(&shell);
         let mut has_opened_the_page = false;
@@ -165,12 +170,38 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
     });
 }
 
+/// Runs the tutorial of a release, whose commands have to keep their exit codes.
+fn replay_tutorial(commit: &str) {
+    let script = Script::of(commit, "tutorial");
+    Hosts::new(commit).on(0, || {
+        let registry = Registry::start();
+        registry.push("library/nginx:1.27", &catalog::nginx());
+        let shell = Shell::new(format!("http://{}", registry.host()), &script.examples());
+        let _docker = install_docker(&shell);
+        if let Err(output) = run_to_end(&mut shell.command(&script.line())) {
+            panic!("the tutorial has failed at its last command:\n{output}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_tutorial_of_0_1_2_still_works() {
+    replay_tutorial("460ebdc3");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_tutorial_of_0_1_3_still_works() {
+    replay_tutorial("8f744b65");
+}
+
 #[test]
 #[ignore = "needs root"]
 fn the_port_for_browsers_may_be_taken() {
     Hosts::new("taken").on(0, || {
         let _of_another_program = TcpListener::bind("127.0.0.1:11080").unwrap();
-        let shell = Shell::new(NO_INTERNET.into());
+        let shell = Shell::new(NO_INTERNET.into(), &examples());
         let plain = "sed -e '/^  tls:/,+1d' docs/examples/shop.yaml | steer up --detach --wait -f -";
         let output = shell.run(plain);
         assert_eq!(printed_url(&output, "shop"), Some("http://shop.localhost:10080"), "{output}");

@@ -1,0 +1,1 @@
+../../460ebdc3/examples/shop.yaml
