@@ -89,8 +89,20 @@ fn merged(address: &Address, document: &Value, stored: Option<&Stored>) -> Resul
     decode_object(address, value.map_err(|error| error.to_string())?, stored, false).map_err(|failure| failure.message)
 }
 
+fn without_kind(document: &Value) -> ApplyError {
+    let message = if document["services"].is_object() {
+        "it is a Compose file, which only `steer` reads: apply the manifests that `steer convert` prints"
+    } else {
+        "a manifest needs apiVersion, kind and metadata"
+    };
+    ApplyError::Object { what: "a document has no kind".to_owned(), message: message.to_owned() }
+}
+
 async fn apply_one(client: &dyn Client, mut document: Value) -> Result<Arc<Stored>, ApplyError> {
     let gvk = Gvk::of(&document);
+    if gvk.kind.is_empty() {
+        return Err(without_kind(&document));
+    }
     let name = text(&document["metadata"]["name"]);
     let subject = format!("{} {name:?}", gvk.kind);
     let invalid = |message: String| ApplyError::Object { what: subject.clone(), message };

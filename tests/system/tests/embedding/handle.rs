@@ -121,6 +121,8 @@ async fn bad_manifests_are_refused_with_a_reason() {
     let cluster = Cluster::builder().start().await.expect("starts");
     let cases = [
         ("a: [", "not YAML"),
+        ("{apiVersion: v1, metadata: {name: a}}", "a document has no kind: a manifest needs"),
+        ("services:\n  web:\n    image: nginx\n", "it is a Compose file"),
         ("{apiVersion: v1, kind: Pot, metadata: {name: a}}", "unknown kind \"v1\" \"Pot\""),
         ("{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {kontainers: []}}", "spec.kontainers"),
         ("{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: []}}", "spec.containers: Required"),
