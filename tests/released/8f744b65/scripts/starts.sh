@@ -11,7 +11,7 @@ test ! -e ~/.local/state/steersman
 steer test-cluster --kubernetes-version 1.35 -- kubectl get --raw /version | grep '"v1.35'
 steer envtest-assets bin/k8s/1.35.0-linux-amd64
 
-mkdir ~/.kube
+mkdir -p ~/.kube
 steer test-cluster --detach > ~/.kube/config
 KUBECONFIG=~/.kube/config steer apply -f docs/examples/hello.yaml --wait --timeout 2m
 # Without a local cluster, commands that only read use the kubeconfig of kubectl.
