@@ -3,7 +3,7 @@
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 use anyhow::{Context, Result, bail};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -21,21 +21,27 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
-    /// Prepares a program of libtest with the priority and the threads of this lane.
-    pub(crate) fn test_command(self, program: &Path) -> Command {
+    /// Prepares a program of libtest with the priority and the threads of this lane, in a run that has these `lanes`.
+    pub(crate) fn test_command(self, program: &Path, lanes: &BTreeSet<Lane>) -> Command {
+        let mut command = Command::new(program);
+        if self == Self::Background {
+            command = Command::new("nice");
+            command.args(["-n", "19"]).arg(program);
+        }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        // Long tests mostly wait for processes, so a core has several.
-        let (mut command, tests_per_core) = match self {
-            Self::First => (Command::new(program), 3),
-            Self::Second => (Command::new(program), 2),
-            Self::Background => {
-                let mut nice = Command::new("nice");
-                nice.args(["-n", "19"]).arg(program);
-                (nice, 1)
-            }
-        };
-        command.arg(format!("--test-threads={}", tests_per_core * cores));
+        command.arg(format!("--test-threads={}", self.tests_per_core(lanes) * cores));
         command
+    }
+
+    /// A core has three tests with deadlines, since they mostly wait for processes. With more, they come close to their
+    /// deadlines, and their polling takes the time that the waits had left.
+    fn tests_per_core(self, lanes: &BTreeSet<Lane>) -> usize {
+        let is_shared = lanes.contains(&Self::First) && lanes.contains(&Self::Second);
+        match self {
+            Self::First | Self::Second if !is_shared => 3,
+            Self::First => 2,
+            Self::Second | Self::Background => 1,
+        }
     }
 }
 

@@ -124,7 +124,7 @@ fn is_installed(package: &str) -> bool {
 /// Returns the apt options with which the package is available, updating the package lists if
 /// needed.
 pub(crate) fn apt_options(package: &str) -> Result<Vec<OsString>> {
-    let mut options: Vec<OsString> = Vec::new();
+    let mut options = binary_cache(&tools_dir()?.join("apt-of-system"))?;
     if !has_candidate(&options, package)? {
         if !is_root()? {
             options = private_state(&tools_dir()?.join("apt"))?;
@@ -255,6 +255,14 @@ fn candidate(policy: &str) -> bool {
     policy.lines().filter_map(|line| line.trim().strip_prefix("Candidate:")).any(|version| version.trim() != "(none)")
 }
 
+/// Returns options with which apt keeps its parsed lists in a directory. Container images turn that cache off, and each
+/// start of apt then takes a second.
+fn binary_cache(dir: &Path) -> Result<Vec<OsString>> {
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    let option = |name: &str| OsString::from(format!("-oDir::Cache::{name}={}/{name}.bin", dir.display()));
+    Ok(vec![option("pkgcache"), option("srcpkgcache")])
+}
+
 /// Returns options for an apt with its lists and cache in a directory, since only root may write
 /// to those of the system.
 fn private_state(state: &Path) -> Result<Vec<OsString>> {
@@ -266,14 +274,16 @@ fn private_state(state: &Path) -> Result<Vec<OsString>> {
         option.push(state.join(dir));
         option
     };
-    Ok(vec![
+    let mut options = binary_cache(state)?;
+    options.extend([
         "-o".into(),
         set("Dir::State", "state"),
         "-o".into(),
         set("Dir::Cache", "cache"),
         "-o".into(),
         "Dir::State::status=/var/lib/dpkg/status".into(),
-    ])
+    ]);
+    Ok(options)
 }
 
 #[cfg(test)]

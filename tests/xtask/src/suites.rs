@@ -33,13 +33,13 @@ pub(crate) const DOCUMENTATION: Suite = Suite { name: "doc", targets: &[], tools
 
 /// The suites of the second tier. They need `steer`, a tool, root, or optimised libraries.
 pub(crate) const SECOND_TIER: [Suite; 14] = [
-    Suite { name: "bad_input", targets: &["--test=bad_input"], tools: &[Kubectl], lane: Lane::Second },
+    Suite { name: "bad_input", targets: &["--test=bad_input"], tools: &[Kubectl], lane: Lane::First },
     Suite { name: "budgets", targets: &["--test=budgets"], tools: &[], lane: Lane::First },
     Suite {
         name: "clients",
         targets: &["--test=clients"],
         tools: &[Kubectl, ClientPrograms, ClientLibraries],
-        lane: Lane::Second,
+        lane: Lane::First,
     },
     Suite { name: "compare", targets: &["--bin=compare"], tools: &[], lane: Lane::First },
     Suite {

@@ -1,7 +1,7 @@
 //! `test`: builds and runs a tier of tests, or some suites with their tools.
 
 use crate::binaries::{self, Binary, Profile};
-use crate::lanes::{self, Program};
+use crate::lanes::{self, Lane, Program};
 use crate::prerequisites;
 use crate::run::is_root;
 use crate::stopwatch::Stopwatch;
@@ -58,7 +58,8 @@ impl Run<'_> {
     fn all(&mut self) -> Result<()> {
         self.fetch_tools()?;
         let binaries = self.build()?;
-        let mut programs: Vec<Program> = binaries.iter().map(|it| self.program(it)).collect::<Result<_>>()?;
+        let lanes = binaries.iter().map(|binary| suites::lane_of(&binary.target)).collect();
+        let mut programs: Vec<Program> = binaries.iter().map(|it| self.program(it, &lanes)).collect::<Result<_>>()?;
         if self.options.suites.contains(&&DOCUMENTATION) {
             let mut command = self.profile.cargo(&["test", "--doc", "--no-fail-fast"])?;
             command.args(self.options.filter).envs(self.environment.iter().cloned());
@@ -97,9 +98,9 @@ impl Run<'_> {
         Ok(binaries)
     }
 
-    fn program(&self, binary: &Binary) -> Result<Program> {
+    fn program(&self, binary: &Binary, lanes: &BTreeSet<Lane>) -> Result<Program> {
         let lane = suites::lane_of(&binary.target);
-        let mut command = lane.test_command(&binary.program);
+        let mut command = lane.test_command(&binary.program, lanes);
         command.current_dir(&binary.dir).args(self.options.filter).envs(self.environment.iter().cloned());
         // In the profile `test`, this flag would add the slow tests as well.
         if self.profile == Profile::Suite && is_root()? {

@@ -8,13 +8,13 @@ use steersman_tests::manifests::Web;
 /// Two measurement windows, one evaluation of the autoscaler, and a margin.
 const SCALE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A workload that keeps a thread busy and requests a fifth of a core.
+/// A workload that keeps a thread busy. Its limit is twice its request, and leaves the cores to the other tests.
 fn busy(name: &str) -> String {
     let web = Web { replicas: 1, ..Web::named(name) }.deployment();
     let args = web.find("          args:").expect("it has arguments");
     let ports = web.find("          ports:").expect("it has ports");
     format!(
-        "{}          resources: {{requests: {{cpu: 200m}}}}\n",
+        "{}          resources: {{requests: {{cpu: 50m}}, limits: {{cpu: 100m}}}}\n",
         web[..args].replace("[steer, example, http]", "[steer, example, burn-cpu]") + &web[ports..ports]
     )
 }
