@@ -100,6 +100,11 @@ impl DeleteFlags {
     }
 }
 
+/// The kinds whose deletion takes files or other objects along. Among the manifests beside a Compose file they stay, as
+/// the volumes of the project do.
+const KINDS_WITH_DATA: [&str; 4] =
+    ["CustomResourceDefinition", "Namespace", "PersistentVolume", "PersistentVolumeClaim"];
+
 /// An object to delete.
 pub(super) struct ToDelete {
     pub(super) resource: Resource,
@@ -123,7 +128,7 @@ pub async fn run(delete: Delete) -> anyhow::Result<()> {
     let to_delete = if delete.files.is_empty() {
         select_by_args(&delete, &api, &discovery).await?
     } else {
-        select_by_files(&delete, &api, &discovery)?
+        select_by_files(&delete, &api, &discovery).await?
     };
     if to_delete.is_empty() {
         out::eprintln("No resources found");
@@ -206,11 +211,10 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
     Ok(to_delete)
 }
 
-/// Reads the objects of the files. As with `docker compose down`, the volumes of a project stay.
-fn documents(delete: &Delete, discovery: &Discovery) -> anyhow::Result<Vec<files::Document>> {
+/// Reads the files. As with `docker compose down`, the volumes of a project stay.
+fn sources(delete: &Delete) -> anyhow::Result<Sources> {
     let namespace = delete.scope.target.namespace.as_deref();
     let mut sources = Sources::read(&delete.files, delete.recursive, &delete.compose, namespace)?;
-    sources.take_neighbours(discovery);
     if let Some(compose) = &mut sources.compose {
         let translation = &mut compose.translation;
         if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
@@ -220,29 +224,45 @@ fn documents(delete: &Delete, discovery: &Discovery) -> anyhow::Result<Vec<files
         }
         translation.objects.retain(|object| !matches!(object.kind(), "Namespace" | "PersistentVolumeClaim"));
     }
-    Ok(sources.documents())
+    Ok(sources)
 }
 
-fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
-    let mut to_delete = Vec::new();
-    let mut documents = documents(delete, discovery)?;
+async fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+    let mut sources = sources(delete)?;
+    let mut documents = sources.documents();
+    for document in std::mem::take(&mut sources.neighbours).into_served(discovery, &sources.manifests) {
+        let (api_version, kind) = files::object_kind(&document.object);
+        // The project may have been applied without its neighbours.
+        if discovery.of_kind(api_version, kind).is_err()
+            || api.find(ApiRequest::get(address(&document, delete, api, discovery)?.path())).await?.is_none()
+        {
+            continue;
+        }
+        if KINDS_WITH_DATA.contains(&kind) {
+            let origin = &document.origin;
+            out::eprintln(format!("note: the {kind} of {origin} stays with its data: name that file to delete it"));
+        } else {
+            documents.push(document);
+        }
+    }
     // A definition takes its objects with it, so it goes last.
     documents.sort_by_key(files::is_definition);
-    for document in documents {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let object = &document.object;
-        let (api_version, kind) = files::object_kind(object);
-        let resource = discovery.of_kind(api_version, kind)?.clone();
-        let name = text(&object["metadata"]["name"]);
-        if name.is_empty() {
-            bail!("{} has no metadata.name", document.origin);
-        }
-        let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
-        let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
-        let namespace = resource.namespaced.then_some(namespace);
-        to_delete.push(ToDelete { resource, namespace, name });
+    documents.iter().map(|document| address(document, delete, api, discovery)).collect()
+}
+
+fn address(document: &files::Document, delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<ToDelete> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let object = &document.object;
+    let (api_version, kind) = files::object_kind(object);
+    let resource = discovery.of_kind(api_version, kind)?.clone();
+    let name = text(&object["metadata"]["name"]);
+    if name.is_empty() {
+        bail!("{} has no metadata.name", document.origin);
     }
-    Ok(to_delete)
+    let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
+    let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
+    let namespace = resource.namespaced.then_some(namespace);
+    Ok(ToDelete { resource, namespace, name })
 }
 
 /// Waits until the object is gone, or another object has its name.

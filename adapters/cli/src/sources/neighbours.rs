@@ -63,7 +63,7 @@ impl Neighbours {
 
     /// Returns the objects of the kinds that the cluster serves, or that a definition among them or the `manifests` adds.
     /// Prints the reason for all that is left out.
-    pub(super) fn into_served(self, discovery: &Discovery, manifests: &[Document]) -> Vec<Document> {
+    pub(crate) fn into_served(self, discovery: &Discovery, manifests: &[Document]) -> Vec<Document> {
         let documents = self.documents();
         let definitions: Vec<&Document> =
             documents.iter().chain(manifests).filter(|it| files::is_definition(it)).collect();

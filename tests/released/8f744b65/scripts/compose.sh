@@ -24,6 +24,8 @@ steer up --detach --wait
 steer kubeconfig --merge
 steer get pods -n shop
 exits 1 steer get configmap extra
+steer delete -f .
+steer apply -f compose.yaml --wait
 
 steer convert > shop.yaml
 kubectl apply -f shop.yaml

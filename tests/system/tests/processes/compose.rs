@@ -200,12 +200,18 @@ fn a_directory_is_its_project_and_its_manifests() {
 
     user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
     assert_eq!(user.run("apply -f .").status.code(), Some(1), "the cluster refuses an object");
-    user.write("refused.yaml", "");
+    user.write("refused.yaml", &SETTINGS.replace("settings", "never-applied"));
+    let claim = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: uploads}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
+    user.write("claim.yaml", claim);
+    user.ok("apply -f claim.yaml");
 
     let deleted = user.changes("delete -f .");
     for object in ["web", "settings", "first"] {
         assert!(deleted.iter().any(|line| line.contains(object)), "{object}: {deleted:?}");
     }
+    user.ok("get pvc uploads");
+    user.ok("get crd widgets.example.com");
     user.ok("down");
 }
 
