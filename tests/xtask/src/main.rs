@@ -32,7 +32,6 @@ mod guides;
 mod kubectl;
 mod kubernetes;
 mod kubernetes_module;
-mod lanes;
 mod layers;
 mod machine;
 mod moves;

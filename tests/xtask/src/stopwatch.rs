@@ -26,11 +26,6 @@ impl Stopwatch {
         Self { started: Instant::now(), cpu: cpu_of_children() }
     }
 
-    /// Returns this stopwatch without the CPU time of the children that have ended so far.
-    pub(crate) fn without_ended_children(self) -> Self {
-        Self { cpu: cpu_of_children(), ..self }
-    }
-
     /// Returns the time since the start. The CPU time is that of the child processes that have ended since, with their
     /// own children. A process that outlives its parent, as the shim of a pod may, is not counted.
     pub(crate) fn stop(self) -> Cost {

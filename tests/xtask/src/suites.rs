@@ -1,6 +1,5 @@
 //! The two tiers of tests, and the tools that each suite needs.
 
-use crate::lanes::Lane;
 use crate::test_tools::TestTool::{self, *};
 use anyhow::{Context, Result};
 
@@ -25,44 +24,34 @@ pub(crate) struct Suite {
     /// Its test programs, as arguments of cargo.
     pub(crate) targets: &'static [&'static str],
     pub(crate) tools: &'static [TestTool],
-    pub(crate) lane: Lane,
 }
 
 /// The documentation tests, which rustdoc builds and runs itself.
-pub(crate) const DOCUMENTATION: Suite = Suite { name: "doc", targets: &[], tools: &[], lane: Lane::First };
+pub(crate) const DOCUMENTATION: Suite = Suite { name: "doc", targets: &[], tools: &[] };
+
+/// Servers under injected faults, in virtual time.
+pub(crate) const SIMULATOR: Suite = Suite { name: "simulator", targets: &["--test=seeds"], tools: &[] };
 
 /// The suites of the second tier. They need `steer`, a tool, root, or optimised libraries.
 pub(crate) const SECOND_TIER: [Suite; 14] = [
-    Suite { name: "bad_input", targets: &["--test=bad_input"], tools: &[Kubectl], lane: Lane::First },
-    Suite { name: "budgets", targets: &["--test=budgets"], tools: &[], lane: Lane::First },
-    Suite {
-        name: "clients",
-        targets: &["--test=clients"],
-        tools: &[Kubectl, ClientPrograms, ClientLibraries],
-        lane: Lane::First,
-    },
-    Suite { name: "compare", targets: &["--bin=compare"], tools: &[], lane: Lane::First },
+    Suite { name: "bad_input", targets: &["--test=bad_input"], tools: &[Kubectl] },
+    Suite { name: "budgets", targets: &["--test=budgets"], tools: &[] },
+    Suite { name: "clients", targets: &["--test=clients"], tools: &[Kubectl, ClientPrograms, ClientLibraries] },
+    Suite { name: "compare", targets: &["--bin=compare"], tools: &[] },
     Suite {
         name: "containers",
         targets: &["--test=containers"],
         tools: &[Kubectl, ClientPrograms, Bind, Chromium, Curl, Images, Nftables, Pebble, Prometheus],
-        lane: Lane::First,
     },
-    Suite {
-        name: "dashboard",
-        targets: &["--test=dashboard"],
-        tools: &[Kubectl, ClientPrograms, Chromium, Axe],
-        lane: Lane::Second,
-    },
-    Suite { name: "embedding", targets: &["--test=embedding"], tools: &[Kubectl], lane: Lane::First },
-    Suite { name: "founding", targets: &["--test=founding"], tools: &[Python], lane: Lane::Second },
-    Suite { name: "kubectl", targets: &["--test=kubectl"], tools: &[Kubectl], lane: Lane::Second },
-    Suite { name: "process", targets: &["--test=process"], tools: &[], lane: Lane::First },
+    Suite { name: "dashboard", targets: &["--test=dashboard"], tools: &[Kubectl, ClientPrograms, Chromium, Axe] },
+    Suite { name: "embedding", targets: &["--test=embedding"], tools: &[Kubectl] },
+    Suite { name: "founding", targets: &["--test=founding"], tools: &[Python] },
+    Suite { name: "kubectl", targets: &["--test=kubectl"], tools: &[Kubectl] },
+    Suite { name: "process", targets: &["--test=process"], tools: &[] },
     Suite {
         name: "processes",
         targets: &["--test=processes"],
         tools: &[Kubectl, Faketime, Images, Nftables, Postgres, Prometheus, Restic],
-        lane: Lane::First,
     },
     Suite {
         name: "released",
@@ -73,9 +62,8 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
             "--test=released-8f744b65",
         ],
         tools: &[Kubectl, Curl, Postgres, Restic],
-        lane: Lane::Second,
     },
-    Suite { name: "simulator", targets: &["--test=seeds"], tools: &[], lane: Lane::Background },
+    SIMULATOR,
     DOCUMENTATION,
 ];
 
@@ -86,11 +74,6 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
 pub(crate) fn find(name: &str) -> Result<&'static Suite> {
     let suite = SECOND_TIER.iter().find(|suite| suite.name == name);
     suite.with_context(|| format!("there is no suite {name:?}: choose from {}", names()))
-}
-
-/// Returns the lane of a test program, which is given as an argument of cargo.
-pub(crate) fn lane_of(target: &str) -> Lane {
-    SECOND_TIER.iter().find(|suite| suite.targets.contains(&target)).map_or(Lane::First, |suite| suite.lane)
 }
 
 /// Lists the suites of the second tier.
@@ -124,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_unknown_suite_is_refused_with_the_known_ones() {
-        assert_eq!(find("simulator").unwrap().targets, ["--test=seeds"]);
+        assert_eq!(find("simulator").unwrap(), &SIMULATOR);
         let error = find("simulators").unwrap_err().to_string();
         assert!(error.contains("choose from bad_input, budgets"), "{error}");
     }

@@ -23,6 +23,8 @@ pub(crate) struct Tally {
     pub(crate) ignored: Vec<String>,
     /// Time of each step and suite, in order.
     pub(crate) costs: Vec<(String, Cost)>,
+    /// Number of failures before the current suite.
+    pub(crate) failed_before: u64,
 }
 
 impl Tally {
@@ -59,19 +61,16 @@ impl Tally {
         }
     }
 
-    /// Adds the tally of a program that has ended. If the program failed without a failed test, its build failed or it
-    /// crashed, which counts as one failure.
-    pub(crate) fn add(&mut self, name: &str, mut program: Tally, cost: Cost, succeeded: bool) {
-        if !succeeded && program.failed == 0 {
-            program.failed = 1;
-            program.failures.push("it did not build, or died (see above)".to_owned());
+    /// Ends a suite. If it failed without a failed test, the build failed or the binary crashed,
+    /// which counts as one failure.
+    pub(crate) fn end(&mut self, suite: &str, cost: Cost, succeeded: bool) {
+        if !succeeded && self.failed == self.failed_before {
+            self.failed += 1;
+            self.failures.push(format!("{suite}: it did not build, or died (see above)"));
         }
-        self.passed += program.passed;
-        self.failed += program.failed;
-        self.failures.extend(program.failures.iter().map(|test| format!("{name}: {test}")));
-        self.reports.append(&mut program.reports);
-        self.ignored.append(&mut program.ignored);
-        self.costs.push((name.to_owned(), cost));
+        self.failed_before = self.failed;
+        self.is_in_report = false;
+        self.costs.push((suite.to_owned(), cost));
     }
 
     /// Returns the last line of a run.
@@ -118,7 +117,8 @@ mod tests {
             (good, false, "15 passed, 2 failed"),
             ("", false, "15 passed, 3 failed"),
         ] {
-            tally.add("suite", read(lines), Cost::default(), succeeded);
+            lines.lines().for_each(|line| tally.read(line));
+            tally.end("suite", Cost::default(), succeeded);
             assert_eq!(tally.summary(), summary);
         }
         assert_eq!(tally.costs.len(), 4);

@@ -1,19 +1,23 @@
 //! `test`: builds and runs a tier of tests, or some suites with their tools.
 
 use crate::binaries::{self, Binary, Profile};
-use crate::lanes::{self, Lane, Program};
 use crate::prerequisites;
 use crate::run::is_root;
 use crate::stopwatch::Stopwatch;
-use crate::suites::{self, DOCUMENTATION};
+use crate::suites::{self, DOCUMENTATION, SIMULATOR};
 use crate::tally::Tally;
 use crate::test_options::Options;
 use crate::test_tools::Environment;
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
 
 /// With the value `suite`, the first tier uses the build of the second one. CI sets it, so that nothing compiles twice.
 const PROFILE_VARIABLE: &str = "XTASK_PROFILE";
+
+/// Tests per core, since long tests mostly wait for processes.
+const THREADS_PER_CORE: usize = 3;
 
 /// Fetches the tools of the selected tests, builds the tests and runs them. The last line printed is
 /// `N passed, M failed`.
@@ -58,14 +62,34 @@ impl Run<'_> {
     fn all(&mut self) -> Result<()> {
         self.fetch_tools()?;
         let binaries = self.build()?;
-        let lanes = binaries.iter().map(|binary| suites::lane_of(&binary.target)).collect();
-        let mut programs: Vec<Program> = binaries.iter().map(|it| self.program(it, &lanes)).collect::<Result<_>>()?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+
+        // The simulator needs CPU but has no deadlines, while the other tests have deadlines and leave the CPU idle.
+        // So the simulator runs beside them, with the lowest priority.
+        let (simulators, others): (Vec<_>, Vec<_>) =
+            binaries.iter().partition(|binary| SIMULATOR.targets.contains(&binary.target.as_str()));
+        let mut simulator = None;
+        if let Some(binary) = simulators.first() {
+            let mut command = Command::new("nice");
+            command.args(["-n", "19"]).arg(&binary.program);
+            self.add_arguments(&mut command, binary, cores)?;
+            simulator = Some(self.start("simulator", &mut command)?);
+        }
+        for binary in others {
+            let mut command = Command::new(&binary.program);
+            self.add_arguments(&mut command, binary, THREADS_PER_CORE * cores)?;
+            let child = self.start(&binary.name, &mut command)?;
+            self.follow(&binary.name, child)?;
+        }
         if self.options.suites.contains(&&DOCUMENTATION) {
             let mut command = self.profile.cargo(&["test", "--doc", "--no-fail-fast"])?;
-            command.args(self.options.filter).envs(self.environment.iter().cloned());
-            programs.push(Program { name: "documentation".to_owned(), lane: DOCUMENTATION.lane, command });
+            let child = self.start("documentation", command.args(self.options.filter))?;
+            self.follow("documentation", child)?;
         }
-        lanes::run(programs, self.tally)
+        if let Some(child) = simulator {
+            self.follow("simulator, after the others", child)?;
+        }
+        Ok(())
     }
 
     fn fetch_tools(&mut self) -> Result<()> {
@@ -98,15 +122,35 @@ impl Run<'_> {
         Ok(binaries)
     }
 
-    fn program(&self, binary: &Binary, lanes: &BTreeSet<Lane>) -> Result<Program> {
-        let lane = suites::lane_of(&binary.target);
-        let mut command = lane.test_command(&binary.program, lanes);
-        command.current_dir(&binary.dir).args(self.options.filter).envs(self.environment.iter().cloned());
+    fn add_arguments(&self, command: &mut Command, binary: &Binary, threads: usize) -> Result<()> {
+        command.current_dir(&binary.dir).args(self.options.filter).arg(format!("--test-threads={threads}"));
         // In the profile `test`, this flag would add the slow tests as well.
         if self.profile == Profile::Suite && is_root()? {
             command.arg("--include-ignored");
         }
-        Ok(Program { name: binary.name.clone(), lane, command })
+        Ok(())
+    }
+
+    fn start(&self, name: &str, command: &mut Command) -> Result<Child> {
+        command.envs(self.environment.iter().cloned()).stdin(Stdio::null()).stdout(Stdio::piped());
+        command.spawn().with_context(|| format!("cannot start {name}"))
+    }
+
+    /// Shows the output of a test program and counts its tests, until it ends.
+    fn follow(&mut self, name: &str, mut child: Child) -> Result<()> {
+        println!("\n-- {name}");
+        let stopwatch = Stopwatch::start();
+        let stdout = child.stdout.take().with_context(|| format!("{name} has no standard output"))?;
+        for line in BufReader::new(stdout).split(b'\n') {
+            // Tests may print invalid UTF-8, which is shown with replacement characters.
+            let line = line.with_context(|| format!("cannot read what {name} prints"))?;
+            let line = String::from_utf8_lossy(&line);
+            println!("{line}");
+            self.tally.read(&line);
+        }
+        let status = child.wait().with_context(|| format!("cannot wait for {name}"))?;
+        self.tally.end(name, stopwatch.stop(), status.success());
+        Ok(())
     }
 }
 
