@@ -8,10 +8,10 @@ soon "curl -s http://hello.localhost:10080 | grep -o -m1 'Welcome to nginx!'"
 
 sed 's/index.html/health/' docs/examples/hello.yaml | steer apply -f -
 steer get deployments
-steer why
+soon 'exits 1 steer why'
 steer history deploy/hello
-soon 'steer rollout undo deploy/hello'
-steer why
+steer rollout undo deploy/hello
+soon 'steer why'
 
 steer agent --detach --server https://127.0.0.1:6443 --token "$(steer token create --token-only)" --node-name second --data-dir ~/second
 soon "steer get nodes | grep '^second  *Ready'"

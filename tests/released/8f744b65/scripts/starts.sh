@@ -16,7 +16,7 @@ steer test-cluster --detach > ~/.kube/config
 KUBECONFIG=~/.kube/config steer apply -f docs/examples/hello.yaml --wait --timeout 2m
 # Without a local cluster, commands that only read use the kubeconfig of kubectl.
 steer get nodes
-steer why
+steer why deploy/hello
 exits 1 steer delete deployment hello
 ln -s steer "$(dirname "$(command -v steer)")/kubectl-why"
 kubectl why deploy/hello

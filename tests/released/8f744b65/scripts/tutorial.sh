@@ -8,10 +8,10 @@ soon "curl -s http://hello.localhost:11080 | grep -o -m1 'Welcome to nginx!'"
 
 sed 's/index.html/health/' docs/examples/hello.yaml | steer apply -f -
 steer get deployment hello
-steer why
+soon 'exits 1 steer why'
 steer history deploy/hello
-soon 'steer rollout undo deploy/hello'
-steer why
+steer rollout undo deploy/hello
+soon 'steer why'
 
 steer apply -f docs/examples/app --wait
 soon "curl -s --cacert ~/.local/state/steersman/ca.crt https://app.localhost:10443 | grep 'Hello from my application'"
