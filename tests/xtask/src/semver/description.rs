@@ -30,8 +30,6 @@ impl Description {
         let mut doc = cargo(&["doc", "--quiet", "--locked", "--no-deps", "--lib", "--no-default-features"])?;
         doc.args(CRATES.iter().flat_map(|name| ["--package", name])).current_dir(workspace);
         doc.arg("--features").arg(features(workspace)?.join(","));
-        // Nothing is linked, so the C code of dependencies needs no compiler.
-        doc.env("CC", "true").env("AR", "true");
         // rustdoc's JSON is unstable. The feature `kube` requires a Kubernetes version.
         doc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", "-Z unstable-options --output-format json");
         run(doc.env("K8S_OPENAPI_ENABLED_VERSION", "1.35").env("CARGO_TARGET_DIR", target))?;
