@@ -39,7 +39,10 @@ impl Reconciler for StatefulSets {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::StatefulSet => vec![change.key().clone()],
-            Kind::Pod => pod_versions(change).flat_map(|pod| affected_sets(pod, snapshot)).collect(),
+            Kind::Pod => {
+                let affected = pod_versions(change).flat_map(|pod| affected_sets(pod, snapshot));
+                affected.chain(set_with_freed_name(change, snapshot)).collect()
+            }
             Kind::ControllerRevision => {
                 let stored = match change {
                     Change::Put { after, .. } => after,
@@ -96,6 +99,15 @@ fn affected_sets(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
             && Selector::from_labels(&set.spec.selector).is_ok_and(|s| !s.is_empty() && s.matches(&pod.metadata.labels))
     };
     snapshot.in_namespace::<StatefulSet>(&pod.metadata.namespace).filter(matches).map(|set| set.key()).collect()
+}
+
+/// Returns the StatefulSet that can use the name of a deleted pod. It may have waited for a pod of another owner, such as
+/// an earlier StatefulSet of its own name.
+fn set_with_freed_name(change: &Change, snapshot: &Snapshot) -> Option<Key> {
+    let Change::Delete { .. } = change else { return None };
+    let pod = change.key();
+    let (set, _ordinal) = pod.name.rsplit_once('-')?;
+    snapshot.get::<StatefulSet>(&pod.namespace, set).map(|set| set.key())
 }
 
 /// Input of a decision about a StatefulSet.

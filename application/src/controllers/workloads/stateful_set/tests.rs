@@ -111,6 +111,22 @@ fn reasons(cluster: &Cluster) -> String {
 }
 
 #[test]
+fn a_set_that_is_created_again_gets_its_pod_when_the_old_one_is_gone() {
+    let mut cluster = cluster_with(set(1, "Retain", "Retain"));
+    converge(&mut cluster);
+    cluster.remove(&key());
+    let mut new = set(1, "Retain", "Retain");
+    new.metadata.uid = "second".into();
+    let new = cluster.put(new);
+    cluster.converge(&mut StatefulSets);
+    assert!(reasons(&cluster).contains("belongs to another owner"), "{}", reasons(&cluster));
+
+    cluster.remove(&Key::new(Kind::Pod, "d", "db-0"));
+    cluster.process_changes(&mut StatefulSets);
+    assert_eq!(cluster.get::<Pod>("d", "db-0").metadata.owner_references, [controller_reference(&*new)]);
+}
+
+#[test]
 fn scaling_down_halts_while_several_pods_are_unready() {
     let mut cluster = cluster_with(set(3, "Retain", "Retain"));
     converge(&mut cluster);
