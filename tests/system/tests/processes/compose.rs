@@ -226,6 +226,19 @@ fn a_compose_file_that_no_argument_names_stops_no_start() {
 
     let output = user.up("--detach -f .");
     assert!(output.contains("the cluster starts without the Compose file"), "{output}");
-    until(TIMEOUT, "the manifest is applied", || user.run("get configmap settings").status.success(), String::new);
+    user.ok("get configmap settings");
     user.ok("down");
+}
+
+#[test]
+fn a_start_in_the_background_shows_what_the_cluster_refuses() {
+    let user = User::new("name: shop\nservices:\n  web: {image: 'web:1'}\n");
+    user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
+    let output = user.up("--detach -f .");
+    assert!(output.contains("deployment.apps/web created") && output.contains("No_Name"), "{output}");
+    user.ok("down");
+
+    let strict = user.run("up --detach --strict -f .");
+    let output = String::from_utf8_lossy(&[strict.stdout, strict.stderr].concat()).into_owned();
+    assert!(strict.status.code() == Some(1) && output.contains("No_Name"), "{output}");
 }

@@ -314,7 +314,7 @@ async fn apply_and_follow(
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
         host_check::warn_of_gaps(cluster, started).await;
     }
-    // The terminal of such a start sees nothing of what follows.
+    // The terminal of such a start does not see the progress of the pods.
     if let Some(compose) = &sources.compose
         && options.detach
         && !options.wait
@@ -322,7 +322,8 @@ async fn apply_and_follow(
         apply::warn_of_unkept_volumes(&api, compose).await;
     }
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
-    let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
+    // A service is ready with its API. A terminal stays for the result of the apply, and with `--wait` for the workloads.
+    let mut _watchdog = if options.wait || options.detach { None } else { Some(notify_ready()) };
     let mut only = None;
     let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
     if !sources.is_empty() {
@@ -336,7 +337,9 @@ async fn apply_and_follow(
                 return Err(error);
             }
             steersman_cli::errors::print_once(&error);
-            out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
+            out::eprintln(
+                "the cluster runs without the rejected objects: correct them, then run `steer apply -f FILE`",
+            );
         }
         let documents = sources.documents();
         if let Err(error) = ignore_closed_output(why::print_addresses(&api, &documents, &api.namespace).await) {
@@ -351,6 +354,8 @@ async fn apply_and_follow(
             follow::follow(source.clone(), FollowOptions { until_ready: true, ..following.clone() }).await,
         )?;
         ignore_closed_output(out::println("all ready"))?;
+    }
+    if options.wait || options.detach {
         _watchdog = Some(notify_ready());
     }
     // The cluster keeps running when the watch or the display fails.

@@ -24,7 +24,7 @@ pub(super) enum Folder {
     LeftOut,
 }
 
-/// How much a start depends on its Compose project.
+/// Whether a start requires its Compose project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     /// The command line names the project, or has a flag that is about it. An error of the project ends the start.
@@ -41,8 +41,8 @@ impl Need {
         }
         errors::print_once(&error);
         out::eprintln(
-            "Warning: the cluster starts without the Compose file: correct it, then run `steer apply`. With --strict, \
-             this ends the start",
+            "Warning: the cluster starts without the Compose file: correct it, then run `steer apply -f FILE`. With \
+             --strict, this ends the start",
         );
         Ok(())
     }
