@@ -138,10 +138,9 @@ impl Sources {
         self.compose.is_none() && self.manifests.is_empty() && self.neighbours.is_empty()
     }
 
-    /// Moves the neighbours that are objects of this cluster to the manifests. They go first, so that a file which the
-    /// command line names has the last word.
-    pub(crate) fn take_neighbours(&mut self, discovery: &Discovery) {
-        let served = std::mem::take(&mut self.neighbours).into_served(discovery, &self.manifests);
+    /// Moves the neighbours that are objects of this cluster to the start of the manifests.
+    pub(crate) fn take_neighbours(&mut self, discovery: &Discovery, namespace: &str) {
+        let served = std::mem::take(&mut self.neighbours).into_served(discovery, &self.documents(), namespace);
         self.manifests.splice(0..0, served);
     }
 

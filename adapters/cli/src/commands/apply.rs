@@ -174,7 +174,7 @@ pub async fn apply_sources(
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
     if !sources.neighbours.is_empty() {
-        sources.take_neighbours(&Discovery::load(api).await?);
+        sources.take_neighbours(&Discovery::load(api).await?, namespace.unwrap_or(&api.namespace));
     }
     let mut failures = Vec::new();
     if let Some(compose) = &mut sources.compose {

@@ -230,7 +230,8 @@ fn sources(delete: &Delete) -> anyhow::Result<Sources> {
 async fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let mut sources = sources(delete)?;
     let mut documents = sources.documents();
-    for document in std::mem::take(&mut sources.neighbours).into_served(discovery, &sources.manifests) {
+    let namespace = delete.scope.target.namespace(&api.namespace);
+    for document in std::mem::take(&mut sources.neighbours).into_served(discovery, &documents, &namespace) {
         let (api_version, kind) = files::object_kind(&document.object);
         // The project may have been applied without its neighbours.
         if discovery.of_kind(api_version, kind).is_err()

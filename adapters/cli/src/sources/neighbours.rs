@@ -7,6 +7,7 @@ use crate::client::Discovery;
 use crate::errors::format_causes;
 use crate::files::{self, Document};
 use crate::out;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use steersman_compose::PROJECT_LABEL;
 
@@ -33,8 +34,10 @@ impl Neighbours {
         });
         let named = named_apart_from(directory, named);
         for path in paths {
-            let Ok(real_path) = path.canonicalize() else { continue };
-            if !real_path.is_file() || named.iter().any(|source| real_path.starts_with(source)) {
+            // A link without a target goes on, and gets the warning.
+            if let Ok(real_path) = path.canonicalize()
+                && (!real_path.is_file() || named.iter().any(|source| real_path.starts_with(source)))
+            {
                 continue;
             }
             match files::read_file(&path) {
@@ -61,12 +64,12 @@ impl Neighbours {
         self.files.iter().map(|file| file.path.as_path())
     }
 
-    /// Returns the objects of the kinds that the cluster serves, or that a definition among them or the `manifests` adds.
-    /// Prints the reason for all that is left out.
-    pub(crate) fn into_served(self, discovery: &Discovery, manifests: &[Document]) -> Vec<Document> {
-        let documents = self.documents();
+    /// Returns the objects of the kinds that the cluster serves, or that a definition among them or the `others` adds.
+    /// Prints the reason for all that is left out. `namespace` is that of the objects that name none.
+    pub(crate) fn into_served(self, discovery: &Discovery, others: &[Document], namespace: &str) -> Vec<Document> {
+        let documents = without_clashes(self.documents(), others, namespace);
         let definitions: Vec<&Document> =
-            documents.iter().chain(manifests).filter(|it| files::is_definition(it)).collect();
+            documents.iter().chain(others).filter(|it| files::is_definition(it)).collect();
         let mut served = Vec::new();
         for document in &documents {
             let (api_version, kind) = files::object_kind(&document.object);
@@ -91,11 +94,7 @@ impl Neighbours {
             }
             let origin = path.display().to_string();
             match files::parse(&origin, text) {
-                // They would replace the objects of the project with those of an earlier Compose file.
-                Ok(parsed) if parsed.iter().any(is_converted) => {
-                    out::eprintln(format!("note: {origin} is left out, since `steer convert` has written it"));
-                }
-                Ok(parsed) => documents.extend(parsed),
+                Ok(parsed) => documents.extend(without_converted(parsed, &origin)),
                 Err(error) => out::eprintln(format!("Warning: {origin} is left out: {}", format_causes(&error))),
             }
         }
@@ -111,14 +110,46 @@ fn named_apart_from(project: &Path, named: &[PathBuf]) -> Vec<PathBuf> {
 
 /// Returns whether a text has Kubernetes objects, or would have them without a mistake.
 fn looks_like_manifest(text: &str) -> bool {
-    let is_api_version =
-        |line: &str| line.starts_with("apiVersion:") || line.trim_start().starts_with("\"apiVersion\":");
-    files::is_manifest(text.as_bytes().to_vec())
-        || (steersman_kubernetes::yaml_documents(text).is_err() && text.lines().any(is_api_version))
+    let Ok(values) = steersman_kubernetes::yaml_documents(text) else {
+        return text.contains("\"apiVersion\":") || text.lines().any(|line| line.starts_with("apiVersion:"));
+    };
+    values.iter().any(|value| {
+        let (api_version, kind) = files::object_kind(value);
+        !api_version.is_empty() || (!kind.is_empty() && value["metadata"].is_object())
+    })
 }
 
-fn is_converted(document: &Document) -> bool {
-    document.object["metadata"]["labels"].get(PROJECT_LABEL).is_some()
+/// Drops the objects of Compose projects, which would undo later changes of the Compose file.
+fn without_converted(documents: Vec<Document>, file: &str) -> Vec<Document> {
+    let is_converted = |document: &Document| document.object["metadata"]["labels"].get(PROJECT_LABEL).is_some();
+    let (converted, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(is_converted);
+    if !converted.is_empty() {
+        out::eprintln(format!(
+            "note: the objects of {file} with the label {PROJECT_LABEL} are left out, since they come from a Compose file"
+        ));
+    }
+    others
+}
+
+/// Drops the objects that one of the `others` describes too, since the two would replace each other in every apply.
+fn without_clashes(mut documents: Vec<Document>, others: &[Document], namespace: &str) -> Vec<Document> {
+    // A manifest may add labels to the namespace of the project.
+    let others = others.iter().filter(|other| other.object["kind"] != "Namespace");
+    let origins: BTreeMap<_, _> = others.map(|other| (identity(other, namespace), &other.origin)).collect();
+    documents.retain(|document| {
+        let Some(other) = origins.get(&identity(document, namespace)) else { return true };
+        out::eprintln(format!("Warning: {} is left out, since {other} describes the same object", document.origin));
+        false
+    });
+    documents
+}
+
+/// Returns the API version, kind, namespace and name of an object.
+fn identity(document: &Document, default_namespace: &str) -> [String; 4] {
+    let (api_version, kind) = files::object_kind(&document.object);
+    let metadata = &document.object["metadata"];
+    let namespace = metadata["namespace"].as_str().unwrap_or(default_namespace);
+    [api_version, kind, namespace, metadata["name"].as_str().unwrap_or_default()].map(str::to_owned)
 }
 
 fn defines(definition: &Document, api_version: &str, kind: &str) -> bool {
@@ -155,16 +186,34 @@ mod tests {
             ("compose.yaml", "services: {}"),
             ("package.json", "{\"name\": \"shop\"}"),
             ("shop.yaml", converted),
+            ("shop-and-more.yaml", &format!("{converted}---\n{MANIFEST}")),
             ("template.yaml", "apiVersion: v1\nkind: [\n"),
         ];
-        assert_eq!(taken(&files, false, &[]), ["app.yaml"]);
+        assert_eq!(taken(&files, false, &[]), ["app.yaml", "shop-and-more.yaml, document 2"]);
     }
 
     #[test]
     fn a_manifest_with_a_mistake_is_told_from_other_malformed_files() {
         assert!(looks_like_manifest("apiVersion: v1\r\nkind: [\r\n"));
         assert!(looks_like_manifest("{\n  \"apiVersion\": \"v1\",\n"));
+        assert!(looks_like_manifest("{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\"}}"));
+        assert!(looks_like_manifest("apiVersion: v1\nmetadata: {name: a}\n"));
+        assert!(looks_like_manifest("apiversion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"));
         assert!(!looks_like_manifest("{ // a comment\n  \"compilerOptions\": [\n"));
+        assert!(!looks_like_manifest("apiVersion: 1\ndatasources: []\n"), "a file of Grafana");
+        assert!(!looks_like_manifest("kind: pipeline\nsteps: []\n"), "a file of Drone");
+    }
+
+    #[test]
+    fn an_object_that_the_project_has_too_is_left_out() {
+        let project =
+            files::parse("compose.yaml", &MANIFEST.replace("extra", "extra, namespace: shop")).expect("valid");
+        let count_kept = |text: &str, namespace: &str| {
+            without_clashes(files::parse("a.yaml", text).expect("valid"), &project, namespace).len()
+        };
+        assert_eq!(count_kept(MANIFEST, "shop"), 0);
+        assert_eq!(count_kept(MANIFEST, "default"), 1);
+        assert_eq!(count_kept(&MANIFEST.replace("ConfigMap", "Secret"), "shop"), 1);
     }
 
     #[test]
