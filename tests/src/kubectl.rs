@@ -259,8 +259,8 @@ impl Kubectl {
         let path = std::env::var_os("PATH").unwrap_or_default();
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LC_ALL", "C");
         command.env("KUBECONFIG", &self.kubeconfig);
-        // With the default, garbage collection takes a third of a short run.
-        command.env("GOGC", "1000");
+        // With the defaults, garbage collection takes a third of a short run, and idle threads a fifth of the rest.
+        command.env("GOGC", "1000").env("GOMAXPROCS", "1");
         // `steer` takes flags only after its subcommand.
         let (first, rest) = args.split_at(usize::from(self.binary.ends_with("steer")));
         command.args(first);

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// Bounds of the polling interval, which is a tenth of the time waited so far. Most probes start a
-/// kubectl, so a long wait at the shortest interval would occupy a core.
+/// Bounds of the pause between probes. It is a tenth of the time waited so far, and at least as long as the last probe:
+/// most probes start a kubectl, which would take the CPU from the cluster that they wait for.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -20,12 +20,16 @@ pub fn eventually<T>(deadline: Duration, description: &str, probe: impl FnMut() 
 fn poll<T, E: std::fmt::Display>(deadline: Duration, description: &str, mut probe: impl FnMut() -> Result<T, E>) -> T {
     let start = Instant::now();
     loop {
+        let probe_start = Instant::now();
         match probe() {
             Ok(found) => return found,
             Err(last) if start.elapsed() >= deadline => {
                 panic!("not within {:.1} s: {description}\nlast seen: {last}", deadline.as_secs_f64())
             }
-            Err(_) => std::thread::sleep((start.elapsed() / 10).clamp(MIN_INTERVAL, MAX_INTERVAL)),
+            Err(_) => {
+                let pause = (start.elapsed() / 10).max(probe_start.elapsed());
+                std::thread::sleep(pause.clamp(MIN_INTERVAL, MAX_INTERVAL));
+            }
         }
     }
 }
