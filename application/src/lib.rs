@@ -27,6 +27,8 @@
 pub mod authority;
 pub mod autoscaling;
 #[doc(hidden)]
+pub mod backups;
+#[doc(hidden)]
 pub mod claims;
 pub mod client;
 pub mod controllers;
@@ -51,7 +53,6 @@ mod lookup;
 pub mod network;
 #[doc(hidden)]
 pub mod pod;
-#[doc(hidden)]
 #[doc(hidden)]
 pub mod pod_certificates;
 pub mod pod_security;

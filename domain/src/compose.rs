@@ -4,6 +4,9 @@
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
 use serde::Deserialize;
 
+/// The label of the objects and the pods of a project. Its value is the name of the project.
+pub const PROJECT_LABEL: &str = "steersman.io/project";
+
 /// On a Service: further names in the DNS domain of its namespace, separated by commas. They may have underscores and
 /// dots. On a pod: names that `/etc/hosts` gives to the pod's own address.
 pub const ALIASES: &str = "steersman.io/aliases";

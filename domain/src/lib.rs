@@ -15,6 +15,8 @@ pub mod amounts;
 mod auto_traits;
 mod backoff;
 #[doc(hidden)]
+pub mod backups;
+#[doc(hidden)]
 pub mod certificates;
 #[doc(hidden)]
 pub mod compose;

@@ -258,10 +258,14 @@ impl Copies {
     }
 }
 
-/// Returns whether an update gives a volume to the node that has activated its standby.
+/// Returns whether an update gives a volume to the node that has activated its standby, or to the one that a later
+/// generation is on than a restored record knows.
 pub(crate) fn is_handover(new: &PersistentVolume, old: &PersistentVolume) -> bool {
-    let Some(copies) = Copies::of(old) else { return false };
-    copies.stage.has_arrived() && new.made_by().is_some() && new.made_by() == copies.standby_node()
+    let copies = Copies::of(old).unwrap_or_default();
+    let has_arrived = copies.stage.has_arrived() && new.made_by() == copies.standby_node();
+    let is_later = Copies::of(new).is_some_and(|later| later.generation > copies.generation);
+    new.made_by().is_some()
+        && (has_arrived || is_later && old.made_by().is_some_and(|node| new.made_by() != Some(node)))
 }
 
 #[cfg(test)]

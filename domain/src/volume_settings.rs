@@ -8,6 +8,11 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause that can be allowed. No pod expects to stand still for longer.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
+/// The parameter of a class that allows a standby on a node which the selectors of the volume's pods exclude.
+pub const ANY_NODE_PARAMETER: &str = "standbyOnAnyNode";
+/// The annotation of a claim that overrides [`ANY_NODE_PARAMETER`].
+pub const ANY_NODE_ANNOTATION: &str = "steersman.io/standby-on-any-node";
+
 /// The reaction to the loss of the node of a volume with a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -101,6 +106,13 @@ impl Setting {
 /// provisioners.
 pub fn local_parameters(class: &StorageClass) -> Map<Str> {
     if class.provisioner == LOCAL_PROVISIONER { class.extra.parse("parameters") } else { Map::new() }
+}
+
+/// Returns whether the standby of a claim may be on a node which the selectors of its pods exclude.
+pub fn allows_any_node(claim: &PersistentVolumeClaim, class: Option<&StorageClass>) -> bool {
+    let parameters = class.map(local_parameters).unwrap_or_default();
+    let value = claim.metadata.annotations.get(ANY_NODE_ANNOTATION).or(parameters.get(ANY_NODE_PARAMETER));
+    value.is_some_and(|value| value == "true")
 }
 
 impl VolumeSettings {

@@ -116,13 +116,7 @@ pub mod services;
 mod settings;
 pub mod simulation;
 
-pub use crate::backups::{
-    Backup, BackupFolder, BackupRepository, BackupRepositoryError, BackupRetention, Backups, InvalidBackupRetention,
-};
-#[doc(hidden)]
-pub use crate::backups::{
-    ClusterArchive, RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, VolumeArchives, VolumeCopy,
-};
+pub use crate::backups::Backups;
 pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
 pub use crate::nodes::provisioned::Provisioner;
 pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};
@@ -144,6 +138,8 @@ pub use live::{OsEntropy, SystemClock, TokioSpawner};
 pub use network::{NETWORK_ARGUMENT, serve_network};
 pub use network::{NetworkSettings, PathError};
 pub use settings::{Settings, SettingsError};
+#[doc(hidden)]
+pub use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest, RestoreRequest};
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
 pub use steersman_application::healing::RecoveryRules;
@@ -152,7 +148,13 @@ pub use steersman_application::pod_security::PodSecurity;
 pub use steersman_application::sandbox::{AllowedSysctl, InvalidSysctl};
 pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;
+pub use steersman_backup::{Backup, BackupFolder, BackupRepository, BackupRepositoryError};
+#[doc(hidden)]
+pub use steersman_backup::{ClusterArchive, VolumeArchives};
 pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
+pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
+#[doc(hidden)]
+pub use steersman_domain::backups::{RepositoryBackup, VolumeCopy};
 pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
 pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
 pub use steersman_gateway::acme::AcmeSettings;

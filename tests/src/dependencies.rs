@@ -20,6 +20,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The atomic replacement of files, which several adapters share; ADR 0045.
     ("steersman-files", &[]),
     ("steersman-store", &["steersman-domain", "steersman-files"]),
+    // It reads saved states, and selects backups by the rules of the application; ADR 0048.
+    ("steersman-backup", &["steersman-domain", "steersman-application", "steersman-store"]),
     // It replaces a dependency of the Raft library; ADR 0026.
     ("base2histogram", &[]),
     // It replicates the state that all stores serve from; ADR 0022.
@@ -72,6 +74,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-domain",
             "steersman-application",
             "steersman-apiserver",
+            "steersman-backup",
             "steersman-cli",
             "steersman-dashboard",
             "steersman-diagnosis",

@@ -32,6 +32,7 @@ mod older_servers;
 mod permits;
 pub(crate) mod routing;
 pub mod serve;
+mod serve_waiting;
 mod service;
 mod shares;
 pub(crate) mod streams;

@@ -10,6 +10,7 @@ use crate::auth::registration::NodeConnection;
 #[doc(hidden)]
 pub use crate::deprecated::{Doors, Guest};
 use crate::permits::{Permit, Unclaimed};
+use crate::serve_waiting;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -83,11 +84,13 @@ pub trait SniHandler: Send + Sync + 'static {
 pub struct SniRouter<H> {
     api: watch::Sender<Option<(Arc<ServerConfig>, H)>>,
     sni_handler: OnceLock<Arc<dyn SniHandler>>,
+    /// The reason why the API is not registered yet, with the TLS configuration for telling clients so.
+    waiting: watch::Sender<Option<(Arc<ServerConfig>, String)>>,
 }
 
 impl<H> Default for SniRouter<H> {
     fn default() -> Self {
-        SniRouter { api: watch::Sender::new(None), sni_handler: OnceLock::new() }
+        SniRouter { api: watch::Sender::new(None), sni_handler: OnceLock::new(), waiting: watch::Sender::new(None) }
     }
 }
 
@@ -108,10 +111,41 @@ impl<H: Handler> SniRouter<H> {
         let _first = self.sni_handler.set(sni_handler);
     }
 
-    async fn api(&self) -> io::Result<(Arc<ServerConfig>, H)> {
+    /// Lets clients get a reason with status 503 until the next call, or with `None` lets them wait for the API again.
+    #[doc(hidden)]
+    pub fn set_waiting(&self, waiting: Option<(Arc<ServerConfig>, String)>) {
+        self.waiting.send_replace(waiting);
+    }
+
+    /// Waits until the API is registered, or there is a reason why it is not.
+    async fn api(&self) -> io::Result<(Arc<ServerConfig>, SniTarget<'_, H>)> {
         let mut api = self.api.subscribe();
-        let open = api.wait_for(Option::is_some).await.map_err(io::Error::other)?;
-        open.clone().ok_or_else(|| io::ErrorKind::NotConnected.into())
+        let mut waiting = self.waiting.subscribe();
+        let target = tokio::select! {
+            biased;
+            open = api.wait_for(Option::is_some) => {
+                open.map_err(io::Error::other)?.clone().map(|(tls, handler)| (tls, SniTarget::Api(handler)))
+            }
+            waiting = waiting.wait_for(Option::is_some) => {
+                waiting.map_err(io::Error::other)?.clone().map(|(tls, reason)| (tls, SniTarget::Waiting(reason)))
+            }
+        };
+        target.ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
+    /// Answers the requests of a connection with the reason for the wait. The connection ends with the wait, so that its
+    /// client comes to the API.
+    async fn serve_waiting(&self, stream: TlsStream<TcpStream>, reason: String) {
+        let has_certificate = stream.get_ref().1.peer_certificates().is_some();
+        let service = service_fn(|request: Request<Incoming>| {
+            std::future::ready(Ok::<_, Infallible>(serve_waiting::respond(&request, &reason, has_certificate)))
+        });
+        let builder = auto::Builder::new(TokioExecutor::new());
+        let mut waiting = self.waiting.subscribe();
+        tokio::select! {
+            _ = tokio::time::timeout(HEADER_TIMEOUT, builder.serve_connection(TokioIo::new(stream), service)) => {}
+            _ = waiting.wait_for(Option::is_none) => {}
+        }
     }
 }
 
@@ -164,6 +198,8 @@ async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> io::Result<
 /// Handler for the server name of a connection.
 enum SniTarget<'a, H> {
     Api(H),
+    /// The API is not registered, for this reason.
+    Waiting(String),
     Other(&'a Arc<dyn SniHandler>),
 }
 
@@ -200,7 +236,7 @@ async fn accept_tls<H: Handler>(
         });
         let (tls, target) = match sni_handler {
             Some(sni_handler) => (sni_handler.tls(), SniTarget::Other(sni_handler)),
-            None => router.api().await.map(|(tls, handler)| (tls, SniTarget::Api(handler)))?,
+            None => router.api().await?,
         };
         let stream = start.into_stream(tls).await;
         // A client that only disconnects is not suspicious.
@@ -224,6 +260,11 @@ async fn serve_connection<H: Handler>(
     let source = stream.peer_addr()?;
     let (mut stream, handler) = match accept_tls(stream, router).await? {
         (stream, SniTarget::Api(handler)) => (stream, handler),
+        (stream, SniTarget::Waiting(reason)) => {
+            drop(watcher);
+            Box::pin(router.serve_waiting(stream, reason)).await;
+            return Ok(());
+        }
         (stream, SniTarget::Other(sni_handler)) => {
             // The handler ends its connections itself.
             drop(watcher);

@@ -58,6 +58,9 @@ pub async fn create_single_member(
 /// Returns the state of a stopped member from its files, and the other members of its cluster. The
 /// state may be stale if the member was behind or partitioned.
 ///
+/// It has the whole log. The commit index is recorded with some delay, so entries beyond it may have been acknowledged.
+/// The others among them are writes whose outcome no client has learnt.
+///
 /// # Errors
 /// If the files cannot be read.
 pub async fn read(
@@ -82,10 +85,7 @@ pub async fn read(
         EntryPayload::Blank | EntryPayload::Normal(_) => None,
     });
     let members = members.unwrap_or_else(|| applied_members.membership().clone());
-    // A single voter's log is committed as a whole. Other members record the commit index with some
-    // delay.
-    let committed = if members.voter_ids().eq([id]) { u64::MAX } else { log.committed_count() };
-    for entry in entries.into_iter().take_while(|entry| entry.log_id.index < committed) {
+    for entry in entries {
         machine.apply_one(entry).map_err(MemberError::Snapshot)?;
     }
     let peers = members.nodes().map(|(id, peer)| (*id, peer.clone())).collect();

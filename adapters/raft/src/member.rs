@@ -1,7 +1,8 @@
 //! A member of a Raft cluster: it votes, leads or follows, applies committed entries, and handles
 //! the RPCs of other members.
 
-pub(crate) mod batcher;
+pub(crate) mod addresses;
+mod batcher;
 pub(crate) mod clean_stop;
 pub(crate) mod consensus;
 pub(crate) mod disk_monitor;

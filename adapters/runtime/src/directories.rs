@@ -2,21 +2,32 @@
 
 #[cfg(test)]
 mod archive_tests;
+mod attributes;
+pub(crate) mod budget;
 mod change_times;
 mod generation;
-pub(crate) mod pack;
-pub(crate) mod rounds;
+mod host_paths;
+mod inventory;
+mod pack;
+mod pax;
+mod places;
+mod restore;
+mod rounds;
+mod sparse;
+pub(crate) mod task;
 mod transfer;
-pub(crate) mod unpack;
+mod unpack;
+mod walk;
 
 use crate::image::LocalImages;
 use crate::process::helper::Helper;
 use crate::tree_removal::remove_tree;
 use crate::tree_size;
 use async_trait::async_trait;
+use budget::MemoryPool;
 use parking_lot::Mutex;
 use rounds::driver::Driver;
-use rounds::{Task, standby};
+use rounds::standby;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -24,9 +35,14 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::Time;
+use steersman_domain::backups::{Inventory, Place, Swap};
 use steersman_domain::ports::{
     PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, VolumeUsage, is_directory_name,
 };
+use task::Task;
+use transfer::Worker;
+use unpack::Top;
+use walk::Source;
 
 /// The directory of the standbys, below the root. No volume can have this name.
 const STANDBYS: &str = ".standbys";
@@ -58,8 +74,8 @@ fn usage_of(volume: &Path, helper: Option<&Helper>) -> Option<VolumeUsage> {
 #[derive(Clone, Debug)]
 pub struct Directories {
     root: PathBuf,
-    helper: Option<Helper>,
-    /// Held while a volume is unpacked.
+    worker: Worker,
+    /// Held while an archive is unpacked, since the thread of an abandoned attempt may still work on the same files.
     restoring: Arc<Mutex<()>>,
 }
 
@@ -70,20 +86,30 @@ impl Directories {
     /// When the root cannot be created.
     pub fn open(root: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(root)?;
-        Ok(Directories { root: root.canonicalize()?, helper: None, restoring: Arc::default() })
+        let worker = Worker { helper: None, memory: Arc::new(MemoryPool::of_process()) };
+        Ok(Directories { root: root.canonicalize()?, worker, restoring: Arc::default() })
     }
 
     /// Gives access to the files that containers have written. Without root, they belong to other
     /// users.
     #[must_use]
-    pub fn for_containers(self, images: &LocalImages) -> Self {
-        Directories { helper: Some(images.helper().clone()), ..self }
+    pub fn for_containers(mut self, images: &LocalImages) -> Self {
+        self.worker.helper = Some(images.helper().clone());
+        self
     }
 
     /// Like [`Self::for_containers`], with the command that starts a shim.
     #[must_use]
-    pub fn with_shim(self, shim: Vec<OsString>) -> Self {
-        Directories { helper: Some(Helper::new(shim)), ..self }
+    pub fn with_shim(mut self, shim: Vec<OsString>) -> Self {
+        self.worker.helper = Some(Helper::new(shim));
+        self
+    }
+
+    /// Sets the memory that all copies of volumes share. Default: half of what this process may use.
+    #[must_use]
+    pub fn with_memory(mut self, bytes: u64) -> Self {
+        self.worker.memory = Arc::new(MemoryPool::new(bytes));
+        self
     }
 
     fn path(&self, name: &str) -> Result<PathBuf, RuntimeError> {
@@ -103,18 +129,37 @@ impl Directories {
         Ok(self.root.join(GENERATIONS).join(name))
     }
 
-    /// Performs a task on a standby.
-    async fn perform(&self, standby: &Path, task: Task) -> Result<(), RuntimeError> {
-        let helper = self.helper.clone();
-        let done = tokio::task::spawn_blocking(move || transfer::perform(helper.as_ref(), task, None)).await;
-        let done = done.map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
-        done.map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", standby.display())))
+    /// Returns the path of a place, without links.
+    async fn locate(&self, place: &Place) -> Result<PathBuf, RuntimeError> {
+        match place {
+            Place::Volume(name) => self.path(name),
+            Place::Host(path) => {
+                let root = self.root.clone();
+                blocking(path.clone(), move |path| host_paths::resolve(path, &root)).await
+            }
+        }
+    }
+
+    /// Returns the path and the files of a place.
+    async fn source(&self, place: &Place) -> Result<(PathBuf, Source), RuntimeError> {
+        let path = self.locate(place).await?;
+        let source = match place {
+            Place::Volume(_) => Source::directory(path.clone()),
+            Place::Host(_) => blocking(path.clone(), host_paths::source).await?,
+        };
+        Ok((path, source))
+    }
+
+    /// Performs a task without input or output. Its errors name `path`.
+    async fn perform(&self, path: &Path, task: Task) -> Result<(), RuntimeError> {
+        let worker = self.worker.clone();
+        blocking(path.to_owned(), move |_| worker.perform(task, None).map(drop).map_err(io::Error::other)).await
     }
 
     /// Performs a task at the other end of a stream. Its errors name `path`.
     fn open_task(&self, path: PathBuf, task: Task) -> Result<PodStream, RuntimeError> {
-        let helper = self.helper.clone();
-        transfer::open(path, move |_, socket| transfer::perform(helper.as_ref(), task, Some(socket)).map(|()| 0))
+        let worker = self.worker.clone();
+        transfer::open(path, move |socket| worker.perform(task, Some(socket)))
     }
 
     /// Removes the generation of a volume that is gone, and the table that it has kept from its last round.
@@ -138,7 +183,10 @@ async fn blocking<T: Send + 'static>(
     operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, RuntimeError> {
     let task = tokio::task::spawn_blocking(move || {
-        operation(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
+        operation(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported => RuntimeError::Refused(format!("{}: {error}", path.display())),
+            _ => RuntimeError::Unavailable(format!("{}: {error}", path.display())),
+        })
     });
     task.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
 }
@@ -173,49 +221,111 @@ impl VolumeDirectories for Directories {
 
     async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
         // Symbolic links are removed, never followed.
-        let helper = self.helper.clone();
+        let helper = self.worker.helper.clone();
         let remove = move |path: &Path| {
             helper.map_or_else(|| remove_tree(path), |helper| helper.remove_tree(path)).map(|()| true)
         };
         self.run_blocking(name, remove).await?;
+        self.discard_unpacked(&Place::Volume(name.into())).await?;
         self.forget(name).await;
         Ok(())
     }
 
     async fn usage(&self, name: &str) -> Result<Option<VolumeUsage>, RuntimeError> {
         let path = self.path(name)?;
-        let helper = self.helper.clone();
+        let helper = self.worker.helper.clone();
         let measured = tokio::task::spawn_blocking(move || usage_of(&path, helper.as_ref())).await;
         measured.map_err(|error| RuntimeError::Unavailable(error.to_string()))
     }
 
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {
-        blocking(self.root.clone(), names_in).await
+        let list = |root: &Path| {
+            let mut names = Vec::new();
+            for name in names_in(root)? {
+                if host_paths::is_note(&name) {
+                    names.extend(host_paths::noted_aside(&root.join(name))?.map(|aside| aside.display().to_string()));
+                } else {
+                    names.push(name);
+                }
+            }
+            Ok(names)
+        };
+        blocking(self.root.clone(), list).await
     }
 
     async fn pack(&self, name: &str) -> Result<PodStream, RuntimeError> {
-        let helper = self.helper.clone();
-        transfer::open(self.path(name)?, move |path, socket| transfer::save(helper.as_ref(), path, socket))
+        let path = self.path(name)?;
+        self.open_task(path.clone(), Task::Pack(Source::directory(path)))
     }
 
     async fn unpack(&self, name: &str) -> Result<PodStream, RuntimeError> {
-        let Directories { helper, restoring, .. } = self.clone();
-        transfer::open(self.path(name)?, move |path, socket| {
+        let Directories { worker, restoring, .. } = self.clone();
+        let place = self.path(name)?;
+        transfer::open(place.clone(), move |socket| {
             let _only_one = restoring.lock();
-            transfer::restore(helper.as_ref(), path, socket)
+            worker.perform(Task::Unpack { place: place.clone(), top: Top::Volume, warns: false }, Some(socket))?;
+            restore::swap(&place)?;
+            Ok(0)
         })
     }
 
+    async fn host_has_files(&self, path: &Path) -> Result<bool, RuntimeError> {
+        blocking(path.to_owned(), host_paths::has_files).await
+    }
+
+    async fn inventory(&self, place: &Place) -> Result<Option<Inventory>, RuntimeError> {
+        let (path, source) = match self.source(place).await {
+            Err(RuntimeError::Refused(_)) => return Ok(None),
+            source => source?,
+        };
+        let json = transfer::read_to_end(self.open_task(path, Task::Inventory(source))?).await?;
+        serde_json::from_slice(&json).map_err(|error| RuntimeError::Unavailable(error.to_string()))
+    }
+
+    async fn pack_host(&self, path: &Path) -> Result<PodStream, RuntimeError> {
+        let (path, source) = self.source(&Place::Host(path.to_owned())).await?;
+        self.open_task(path, Task::Pack(source))
+    }
+
+    async fn unpack_beside(&self, place: &Place) -> Result<Option<PodStream>, RuntimeError> {
+        let Directories { worker, restoring, .. } = self.clone();
+        let top = if matches!(place, Place::Host(_)) { Top::Wrapper } else { Top::Volume };
+        let place = self.locate(place).await?;
+        let stream = transfer::open(place.clone(), move |socket| {
+            let _only_one = restoring.lock();
+            worker.perform(Task::Unpack { place, top, warns: true }, Some(socket))
+        });
+        stream.map(Some)
+    }
+
+    async fn swap(&self, place: &Place) -> Result<Swap, RuntimeError> {
+        let swap = blocking(self.locate(place).await?, restore::swap).await?;
+        if let (Place::Host(_), Swap::Replaced(aside)) = (place, &swap) {
+            let aside = aside.clone();
+            blocking(self.root.clone(), move |root| host_paths::note_aside(&aside, root)).await?;
+        }
+        Ok(swap)
+    }
+
+    async fn discard_unpacked(&self, place: &Place) -> Result<(), RuntimeError> {
+        let path = self.locate(place).await?;
+        if blocking(path.clone(), |path| Ok(restore::has_leftovers(path))).await? {
+            self.perform(&path, Task::Discard(path.clone())).await?;
+        }
+        Ok(())
+    }
+
     async fn begin_round(&self, request: &RoundRequest, standby: PodStream) -> Result<Box<dyn Round>, RuntimeError> {
-        let volume = self.path(&request.volume)?;
+        let place = request.host_path.clone().map_or_else(|| Place::Volume(request.volume.clone()), Place::Host);
+        let (path, source) = self.source(&place).await?;
         let task = Task::Send {
-            volume: volume.clone(),
+            volume: source.top,
+            only: source.only,
             scratch: self.root.join(SCRATCH),
             generation: request.generation,
             keeps_table: request.keeps_table,
         };
-        let sender = self.open_task(volume, task)?;
-        let driver = Driver::begin(sender, standby).await?;
+        let driver = Driver::begin(self.open_task(path, task)?, standby).await?;
         Ok(Box::new(driver))
     }
 
@@ -232,6 +342,12 @@ impl VolumeDirectories for Directories {
         blocking(path, standby::describe).await
     }
 
+    async fn standby_damage(&self, name: &str) -> Result<Option<String>, RuntimeError> {
+        let path = self.standby_path(name)?;
+        let text = transfer::read_to_end(self.open_task(path.clone(), Task::Compare(path))?).await?;
+        Ok((!text.is_empty()).then(|| String::from_utf8_lossy(&text).into_owned()))
+    }
+
     async fn standbys(&self) -> Result<Vec<String>, RuntimeError> {
         let list = |path: &Path| if path.try_exists()? { names_in(path) } else { Ok(Vec::new()) };
         blocking(self.root.join(STANDBYS), list).await
@@ -240,8 +356,7 @@ impl VolumeDirectories for Directories {
     async fn pack_standby(&self, name: &str) -> Result<PodStream, RuntimeError> {
         let standby = self.standby(name).await?;
         let standby = standby.ok_or_else(|| RuntimeError::Refused(format!("standby {name} shows no moment")))?;
-        let helper = self.helper.clone();
-        transfer::open(standby.path, move |path, socket| transfer::save(helper.as_ref(), path, socket))
+        self.open_task(standby.path.clone(), Task::Pack(Source::directory(standby.path)))
     }
 
     async fn remove_standby(&self, name: &str) -> Result<(), RuntimeError> {

@@ -14,11 +14,15 @@
 
 pub mod api;
 mod background_write;
+#[doc(hidden)]
+pub mod backups;
 pub mod controllers;
 mod deprecated;
+mod events;
 pub mod housekeeping;
 pub mod leadership;
 pub mod node_agent;
+mod overlap;
 mod pacing;
 pub mod provisioning;
 mod replies;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::pin::Pin;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,6 +16,17 @@ pub(crate) fn from_output(output: Box<dyn StreamReceiver>) -> PodStream {
 /// Returns a stream whose output is a value as JSON.
 pub(crate) fn json(value: &impl Serialize) -> PodStream {
     from_output(once(serde_json::json!(value).to_string().into()))
+}
+
+/// Returns a stream whose output is the result of some work as JSON. Dropping the stream aborts the work.
+pub(crate) fn later<T: Serialize>(work: impl Future<Output = Result<T, RuntimeError>> + Send + 'static) -> PodStream {
+    let json = async move { work.await.map(|value| serde_json::json!(value).to_string().into()) };
+    from_output(Box::new(Later(Some(Box::pin(json)))))
+}
+
+/// Returns a stream that ends with an error.
+pub(crate) fn failure(error: RuntimeError) -> PodStream {
+    later(async { Err::<(), _>(error) })
 }
 
 /// Returns an output with one message.
@@ -69,5 +81,20 @@ struct Once(Option<Bytes>);
 impl StreamReceiver for Once {
     async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
         Ok(self.0.take().map_or(StreamOutput::End(0), StreamOutput::Data))
+    }
+}
+
+type Work = Pin<Box<dyn Future<Output = Result<Bytes, RuntimeError>> + Send>>;
+
+/// The work, until its result is read.
+struct Later(Option<Work>);
+
+#[async_trait::async_trait]
+impl StreamReceiver for Later {
+    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
+        let Some(work) = &mut self.0 else { return Ok(StreamOutput::End(0)) };
+        let result = work.await;
+        self.0 = None;
+        result.map(StreamOutput::Data)
     }
 }

@@ -44,7 +44,7 @@ impl Companions {
     }
 
     /// Merges the groups of these volumes.
-    fn join(&mut self, volumes: &[Str]) {
+    pub fn join(&mut self, volumes: &[Str]) {
         let merged: BTreeSet<Str> = volumes.iter().map(|volume| self.group_of(volume)).collect();
         let Some(first) = merged.first() else { return };
         for group in self.groups.values_mut().filter(|group| merged.contains(&**group)) {

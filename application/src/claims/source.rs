@@ -16,6 +16,8 @@ use steersman_domain::{
 pub const CLONE_OF: &str = "steersman.io/clone-of";
 /// The reason of the Event by which a node reports that it cannot copy a volume.
 pub const CLONE_FAILED: &str = "CloneFailed";
+/// The reason of the Event of a claim whose node copies other clones first.
+pub const CLONE_WAITING: &str = "CloneWaiting";
 
 /// The reason why the local provisioner cannot give a claim the data of its source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

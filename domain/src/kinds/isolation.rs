@@ -60,6 +60,11 @@ impl Container {
         !self.image.is_empty() && self.image != NO_IMAGE
     }
 
+    /// Returns whether the image must be on the node already.
+    pub fn never_pulls(&self) -> bool {
+        self.image_pull_policy() == "Never"
+    }
+
     /// Returns `imagePullPolicy`, or its default for the image.
     pub fn pull_policy(&self, image: &ImageReference) -> PullPolicy {
         PullPolicy::named(&self.image_pull_policy(), image)

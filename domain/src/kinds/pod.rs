@@ -2,6 +2,7 @@
 
 use crate::entity::{Omit, entity};
 use crate::ledger::Resources;
+use crate::selector::Selector;
 use crate::{
     Affinity, Condition, HostAlias, HttpHeader, IntOrString, Kind, Map, ObjectMeta, PodDnsConfig, PodStatus, Probe,
     Protocol, Quantity, Shared, Str, Time, Toleration, TopologySpreadConstraint, Volume, meta,
@@ -278,6 +279,16 @@ pub struct Gang<'a> {
     pub name: &'a Str,
     /// Number of pods that are scheduled together. Additional pods are scheduled individually.
     pub size: usize,
+}
+
+impl PodSpec {
+    /// Returns whether `nodeSelector` and the required node affinity allow a node.
+    pub fn selects(&self, node: &ObjectMeta) -> bool {
+        let affinity = self.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+        let required = affinity.and_then(|affinity| affinity.required.as_ref());
+        Selector::from_map(&self.node_selector).matches(&node.labels)
+            && required.is_none_or(|terms| terms.matches(&node.name, &node.labels))
+    }
 }
 
 impl Pod {

@@ -2,6 +2,7 @@
 
 use super::{PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeUsage};
 use crate::Time;
+use crate::backups::{Inventory, Place, Swap};
 use std::path::Path;
 
 /// Directories on a node that outlive pods, agents and restarts. Each is created once and only
@@ -31,7 +32,8 @@ pub trait VolumeDirectories: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the names of the directories that hold files, in order. The default has none.
+    /// Returns the names of the directories that hold files, in order. Files that a restore has kept aside elsewhere on
+    /// the host appear with their paths. The default has none.
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {
         Ok(Vec::new())
     }
@@ -46,6 +48,45 @@ pub trait VolumeDirectories: Send + Sync {
     /// the former directory stays under another name. The default refuses.
     async fn unpack(&self, _name: &str) -> Result<PodStream, RuntimeError> {
         Err(without_files())
+    }
+
+    /// Returns whether a path of the host has data: it exists, and is no empty directory. The default refuses.
+    #[doc(hidden)]
+    async fn host_has_files(&self, _path: &Path) -> Result<bool, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Walks the files of a place that exists. Returns `None` for a path of the host that no backup can have, as the
+    /// default does for every place.
+    #[doc(hidden)]
+    async fn inventory(&self, _place: &Place) -> Result<Option<Inventory>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Like [`Self::pack`], for a path of the host. The default refuses.
+    #[doc(hidden)]
+    async fn pack_host(&self, _path: &Path) -> Result<PodStream, RuntimeError> {
+        Err(without_files())
+    }
+
+    /// Opens a stream whose input is an archive, and leaves its files beside a place for [`Self::swap`]. The output has
+    /// warnings as text. The default returns `None`, since it can only [`Self::unpack`].
+    #[doc(hidden)]
+    async fn unpack_beside(&self, _place: &Place) -> Result<Option<PodStream>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Puts the files that wait beside a place into it. The former ones stay under another name, which [`Self::list`]
+    /// returns for as long as they exist.
+    #[doc(hidden)]
+    async fn swap(&self, _place: &Place) -> Result<Swap, RuntimeError> {
+        Ok(Swap::NotUnpacked)
+    }
+
+    /// Removes the files that wait beside a place, if there are any.
+    #[doc(hidden)]
+    async fn discard_unpacked(&self, _place: &Place) -> Result<(), RuntimeError> {
+        Ok(())
     }
 
     /// Begins a round to the stream that [`Self::receive_round`] has opened, on this node or on another one. The default
@@ -63,6 +104,12 @@ pub trait VolumeDirectories: Send + Sync {
     /// Returns a standby, or `None` if it shows no moment. It first completes a round that is stored but not yet applied,
     /// as after a crash. The default has none.
     async fn standby(&self, _name: &str) -> Result<Option<Standby>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Compares a standby with what its rounds have written. Returns a difference, if something else has changed its files
+    /// since the last round. The next round mends that. The default finds none.
+    async fn standby_damage(&self, _name: &str) -> Result<Option<String>, RuntimeError> {
         Ok(None)
     }
 

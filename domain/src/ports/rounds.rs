@@ -38,12 +38,15 @@ pub struct RoundRequest {
     /// If true, the volume keeps the standby's table of hashes, which the next round then need not fetch. A volume keeps
     /// one table, so this is for its standby on another node.
     pub keeps_table: bool,
+    /// A path of the host to send in place of the volume. The standby gets it as its only entry.
+    #[doc(hidden)]
+    pub host_path: Option<PathBuf>,
 }
 
 impl RoundRequest {
     /// Creates a request of generation 0 that keeps no table.
     pub fn new(volume: impl Into<Str>) -> Self {
-        RoundRequest { volume: volume.into(), generation: 0, keeps_table: false }
+        RoundRequest { volume: volume.into(), generation: 0, keeps_table: false, host_path: None }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Test support for adapters: conformance suites, a manual clock and seeded randomness. Every
 //! effect port has a suite, which panics with the reason for a failure.
 
+#[doc(hidden)]
+pub mod backups;
 pub mod clock;
 pub mod consensus;
 pub mod decisions;

@@ -2,7 +2,7 @@
 //! they exist (`pkg/api/pod/warnings.go`).
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
-use crate::volume_settings::{Setting, local_parameters};
+use crate::volume_settings::{ANY_NODE_PARAMETER, Setting, local_parameters};
 use crate::{
     Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, PodSpec, Quantity, StorageClass, Str,
 };
@@ -35,7 +35,7 @@ pub fn advice(object: &Object) -> Vec<String> {
 
 /// Warns of the parameters that a local class does not know, since a misspelt `standby` protects nothing.
 fn unknown_parameters(class: &StorageClass) -> Vec<String> {
-    let known = Setting::ALL.map(Setting::parameter);
+    let known = [Setting::ALL.map(Setting::parameter).as_slice(), &[ANY_NODE_PARAMETER]].concat();
     let parameters = local_parameters(class);
     let unknown = parameters.keys().filter(|name| !known.contains(&name.as_str()));
     unknown.map(|name| format!("parameters[{name}] has no effect: the known ones are {}", known.join(", "))).collect()
@@ -159,7 +159,8 @@ mod tests {
             let class = json!({"provisioner": provisioner, "parameters": {"standBy": "5m", "maxPause": "1s"}});
             advice(&Object::from_value(Kind::StorageClass, class).expect("decodes"))
         };
-        let expected = "parameters[standBy] has no effect: the known ones are standby, maxPause, onNodeLoss, maxLoss";
+        let expected = "parameters[standBy] has no effect: the known ones are standby, maxPause, onNodeLoss, maxLoss, \
+            standbyOnAnyNode";
         assert_eq!(of("steersman.io/local"), [expected]);
         assert!(of("example.com/disk").is_empty());
     }

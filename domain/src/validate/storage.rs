@@ -3,7 +3,7 @@
 use super::path::{Errors, Path};
 use super::{meta, pod};
 use crate::volume_copies::is_handover;
-use crate::volume_settings::{Setting, VolumeSettings, local_parameters};
+use crate::volume_settings::{ANY_NODE_ANNOTATION, ANY_NODE_PARAMETER, Setting, VolumeSettings, local_parameters};
 use crate::{
     Map, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, Quantity, StorageClass, Str, names,
 };
@@ -95,11 +95,26 @@ pub(super) fn claim(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     let root = Path::root();
     claim_spec(&claim.spec, &root.field("spec"), errors);
     let metadata = root.field("metadata");
-    settings(&claim.metadata.annotations, Setting::annotation, &metadata.field("annotations"), errors);
+    settings(
+        &claim.metadata.annotations,
+        Setting::annotation,
+        ANY_NODE_ANNOTATION,
+        &metadata.field("annotations"),
+        errors,
+    );
 }
 
 /// Validates the settings among the annotations of a claim, or among the parameters of a class.
-fn settings(values: &Map<Str>, name_of: fn(Setting) -> &'static str, path: &Path<'_>, errors: &mut Errors) {
+fn settings(
+    values: &Map<Str>,
+    name_of: fn(Setting) -> &'static str,
+    any_node: &str,
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
+    if let Some(value) = values.get(any_node).filter(|value| !["true", "false"].contains(&value.as_str())) {
+        errors.ratcheting(|errors| errors.invalid(&path.key(any_node), value.as_str(), "must be `true` or `false`"));
+    }
     for setting in Setting::ALL {
         let name = name_of(setting);
         if let Some(value) = values.get(name)
@@ -173,7 +188,7 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
     } else {
         errors.check_name(&provisioner, &class.provisioner, names::qualified_name(&class.provisioner.to_lowercase()));
     }
-    settings(&local_parameters(class), Setting::parameter, &root.field("parameters"), errors);
+    settings(&local_parameters(class), Setting::parameter, ANY_NODE_PARAMETER, &root.field("parameters"), errors);
     if !class.reclaim_policy.is_empty() {
         errors.one_of(&root.field("reclaimPolicy"), &class.reclaim_policy, &["Delete", "Retain"]);
     }

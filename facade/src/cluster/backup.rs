@@ -301,7 +301,7 @@ impl ClusterBuilder {
         let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
         let name = "steer state move";
         let member = Member { name: name.into(), ..Member::default() };
-        let opener = Opener { member, clock: Arc::new(SystemClock::new()), router: None };
+        let opener = Opener { member, clock: Arc::new(SystemClock::new()), router: None, show_wait: None };
         // The files of a Raft member are only read. Starting it would contact the other servers.
         let mut objects = match storage::is_replicated(&self) {
             true => storage::open_local(&self, data_dir.as_ref(), None).await?,

@@ -391,6 +391,18 @@ impl ClusterBuilder {
 
     /// Sets a repository, to which the leader writes objects and volumes on the schedule of [`ClusterBuilder::backups`].
     /// It needs a data directory. Default: none.
+    ///
+    /// ```
+    /// use steersman::{BackupRepository, Backups, Cluster};
+    ///
+    /// let repository = BackupRepository::new("s3:https://s3.example.com/backups", "/etc/shop/backup.key")?
+    ///     .env_file("/etc/shop/s3.env")
+    ///     .retention("last=4,daily=14".parse()?);
+    /// let builder =
+    ///     Cluster::builder().data_dir("/var/lib/shop").backups(Backups::at("@hourly")?).backup_repository(repository);
+    /// # let _ = builder;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn backup_repository(mut self, repository: BackupRepository) -> Self {
         self.backup_repository = Some(repository);

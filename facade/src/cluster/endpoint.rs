@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_domain::container_network::{HOST_ALIAS, NODE_LOOPBACK};
 use steersman_http::ApiService;
-use steersman_http::auth::pki::{Authority, PkiError};
+use steersman_http::auth::pki::{Authority, Identity, PkiError};
 use steersman_http::serve::SniRouter;
 
 /// The server certificate of the API.
@@ -38,23 +38,43 @@ fn reachable_ips(listen: SocketAddr, host: IpAddr) -> BTreeSet<IpAddr> {
     local.into_iter().chain([IpAddr::V4(Ipv4Addr::LOCALHOST), listen.ip(), host]).collect()
 }
 
+/// Issues a certificate for the names of the API and these addresses, to which it adds those of the settings.
+fn issue_for(authority: &Authority, ip_sans: &mut BTreeSet<IpAddr>, further: &[TlsSan]) -> Result<Identity, PkiError> {
+    let hostname = machine::hostname();
+    let service_names =
+        ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
+    let mut names: Vec<&str> = ["localhost", &hostname].into_iter().chain(service_names).collect();
+    for TlsSan(subject) in further {
+        match subject {
+            Subject::Name(name) => names.push(name),
+            Subject::Address(address) => ip_sans.extend([*address]),
+        }
+    }
+    authority.server(&names, &Vec::from_iter(ip_sans.iter().copied()))
+}
+
+/// Takes the reason why the API is not served yet, and `None` when the wait is over.
+pub(super) type ShowWait = Arc<dyn Fn(Option<&str>) + Send + Sync>;
+
+/// Returns the function that lets the port answer while the server waits for the others.
+pub(super) fn show_wait(options: &ClusterBuilder, authority: &Arc<Authority>, listener: &ApiListener) -> ShowWait {
+    let listen = listener.address;
+    let host = options.address.unwrap_or_else(|| host_address(listen));
+    let further = options.api_server.tls_sans.clone();
+    let authority = authority.clone();
+    let router = listener.router.clone();
+    Arc::new(move |reason| {
+        let tls = || authority.serve(&issue_for(&authority, &mut reachable_ips(listen, host), &further)?);
+        router.set_waiting(reason.and_then(|reason| Some((Arc::new(tls().ok()?), reason.to_owned()))));
+    })
+}
+
 impl ApiCertificate {
     /// Issues a new certificate and presents it to new connections.
     fn issue(&mut self) -> Result<String, PkiError> {
         let mut ip_sans = reachable_ips(self.listen, self.host);
         ip_sans.extend([self.cluster_ip, HOST_ALIAS.into(), NODE_LOOPBACK.into()]);
-        let hostname = machine::hostname();
-        let service_names =
-            ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
-        let mut names: Vec<&str> = ["localhost", &hostname].into_iter().chain(service_names).collect();
-        for TlsSan(subject) in &self.further {
-            match subject {
-                Subject::Name(name) => names.push(name),
-                Subject::Address(address) => ip_sans.extend([*address]),
-            }
-        }
-        let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
-        let identity = self.authority.server(&names, &addresses)?;
+        let identity = issue_for(&self.authority, &mut ip_sans, &self.further)?;
         self.router.open(Arc::new(self.authority.serve(&identity)?), self.service.clone());
         self.ip_sans = ip_sans;
         Ok(identity.certificate)

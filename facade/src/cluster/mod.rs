@@ -6,6 +6,7 @@ mod adapters;
 mod addresses;
 mod api_server;
 mod backup;
+mod backup_tasks;
 mod builder;
 mod cluster_cidr;
 mod data_dir_lease;

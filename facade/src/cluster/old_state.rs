@@ -21,6 +21,9 @@ use steersman_store::write_whole;
 const MARKER: &str = "restore.unfinished";
 /// Name prefix of directories with old states, followed by the time.
 const OLD_STATE_PREFIX: &str = "before-restore-";
+/// The same for the schemas of PostgreSQL.
+#[cfg(feature = "postgres")]
+pub(super) const OLD_SCHEMA_PREFIX: &str = "steersman_before_";
 
 /// Phase of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +60,20 @@ fn files(options: &ClusterBuilder) -> Option<(PathBuf, Vec<String>)> {
             Some((dir.clone(), group.into_iter().chain(database(SQLITE_FILE)).collect()))
         }
     }
+}
+
+/// Returns the places of the old states that restores have left, in order.
+pub(super) async fn kept_aside(options: ClusterBuilder) -> Vec<String> {
+    #[cfg(feature = "postgres")]
+    if let Storage::Postgres(url) = &options.storage {
+        let schemas = steersman_store::SqlStore::postgres_schemas(url, OLD_SCHEMA_PREFIX).await.unwrap_or_default();
+        return schemas.into_iter().map(|name| format!("the schema {name}")).collect();
+    }
+    let entries = files(&options).and_then(|(dir, _)| fs::read_dir(dir).ok()).into_iter().flatten().flatten();
+    let old = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(OLD_STATE_PREFIX));
+    let mut places: Vec<String> = old.map(|entry| entry.path().display().to_string()).collect();
+    places.sort();
+    places
 }
 
 fn read_marker(dir: &Path) -> io::Result<Option<(Phase, PathBuf)>> {

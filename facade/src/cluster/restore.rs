@@ -1,12 +1,14 @@
 //! Restores a stopped cluster from a saved state.
 
 use super::backup::service_address;
+#[cfg(feature = "postgres")]
+use super::old_state::OLD_SCHEMA_PREFIX;
 use super::old_state::OldState;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage};
 use crate::DataDirError;
-use crate::backups::{PENDING, remove_if_present};
 #[cfg(feature = "raft")]
 use crate::replication;
+use steersman_backup::DiskQueue;
 use steersman_domain::Time;
 use steersman_store::{InitialState, KeyRing, StateFile};
 
@@ -30,6 +32,25 @@ impl ClusterBuilder {
     /// When the state or its keys are unusable, a server uses the store, or a write fails. The old
     /// state stays in place then.
     pub async fn restore_state(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
+        Box::pin(self.replace_state(state, now, true)).await
+    }
+
+    /// Like [`ClusterBuilder::restore_state`], with the state that the server has itself. So the volumes that it has yet
+    /// to restore stay in its queue.
+    #[doc(hidden)]
+    pub async fn continue_alone(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
+        Box::pin(self.replace_state(state, now, false)).await
+    }
+
+    /// Returns the names of the other servers that replicate the store of a stopped server.
+    #[doc(hidden)]
+    pub async fn other_servers_of_store(&self) -> Result<Vec<String>, StartError> {
+        storage::ensure_exists(self)?;
+        let _only_reader = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
+        Ok(self.other_servers(&storage::keys(self).ok_or(StartError::NoPlace)??).await)
+    }
+
+    async fn replace_state(self, state: &StateFile, now: Time, is_other: bool) -> Result<Restored, StartError> {
         if self.repositories.is_some() {
             let problem = "the next start would replace the restored pods and nodes by those of the `repositories`: \
                 leave them out";
@@ -47,9 +68,9 @@ impl ClusterBuilder {
             self.data_dir.as_deref().map(|path| DataDirLease::open_any_version(path, services)).transpose()?;
         #[cfg(feature = "postgres")]
         if let Storage::Postgres(url) = &self.storage {
-            let old = format!("steersman_before_{}", now.to_string().replace(['-', ':'], "").to_lowercase());
+            let old = format!("{OLD_SCHEMA_PREFIX}{}", now.to_string().replace(['-', ':'], "").to_lowercase());
             let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
-            discard_pending_volumes(data_dir.as_ref())?;
+            discard_pending_volumes(data_dir.as_ref().filter(|_| is_other))?;
             return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]
@@ -62,7 +83,7 @@ impl ClusterBuilder {
             old.undo()?;
             return Err(error);
         }
-        discard_pending_volumes(data_dir.as_ref())?;
+        discard_pending_volumes(data_dir.as_ref().filter(|_| is_other))?;
         let former = old.finish()?.map(|dir| dir.display().to_string());
         Ok(Restored { former, others })
     }
@@ -87,6 +108,6 @@ impl ClusterBuilder {
 
 /// Removes the archives that an earlier restore has left for the server. They belong to another state.
 fn discard_pending_volumes(data_dir: Option<&DataDirLease>) -> Result<(), StartError> {
-    let Some(path) = data_dir.map(|data_dir| data_dir.dir.path().join(PENDING)) else { return Ok(()) };
-    Ok(remove_if_present(&path).map_err(|source| DataDirError::Io { path, source })?)
+    let Some(queue) = data_dir.map(|data_dir| DiskQueue::new(data_dir.dir.path(), None)) else { return Ok(()) };
+    Ok(queue.clear().map_err(|source| DataDirError::Io { path: queue.path().to_owned(), source })?)
 }

@@ -5,8 +5,9 @@ use super::Storage;
 use super::access::{EndpointPublisher, build_service};
 use super::addresses::advertised_url;
 use super::backup::StoreAdmin;
+use super::backup_tasks::BackupTasks;
 use super::cluster_cidr;
-use super::endpoint::open;
+use super::endpoint::{open, show_wait};
 use super::kubeconfig::Kubeconfig;
 use super::node_holders::hold_nodes;
 use super::nodes::{node_names, start_nodes};
@@ -17,7 +18,6 @@ use super::storage::is_replicated;
 use super::storage::{self, OpenStore, Opener};
 use super::{ApiListener, Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::Handle;
-use crate::backups::{BackupFolder, BackupTask, Backups, PENDING, RepositoryService, RestoreQueue, VolumeRestore};
 use crate::certificates::Certificates;
 use crate::core::{Core, CorePorts, custom_loops};
 use crate::functions::Functions;
@@ -51,7 +51,7 @@ impl ClusterBuilder {
     /// # Errors
     /// When the data directory, an address or a key is unavailable. Nothing is left running.
     pub async fn start(mut self) -> Result<Cluster, StartError> {
-        self.history.memory = crate::history::available_memory();
+        self.history.memory = steersman_runtime::available_memory();
         let tls = self.api_server.tls.clone();
         let cluster = Box::pin(start(self)).await?;
         if let Some(tls) = &tls {
@@ -124,8 +124,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |clock| clock.0);
     let authority = authority.map(|authority| Arc::new(authority.with_clock(clock.clone())));
     let mut certificates = Certificates::new(clock.clone());
-    let opener =
-        Opener { member: local, clock: clock.clone(), router: socket.as_ref().map(|socket| socket.router.clone()) };
+    let opener = opener(local, &clock, socket.as_ref().zip(authority.as_ref()), &options);
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
     let OpenStore { store, meter, lease: storage, group, membership, backend, .. } = objects;
@@ -178,16 +177,26 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     watch_servers(&mut cluster, &core);
     // Before any pod of this process gets a token.
     Box::pin(cluster.service.agree_on_signatures()).await;
-    let volumes = prepare_volume_restore(&mut cluster, &core, &options).await;
-    let restores = volumes.as_ref().map(|restore| restore.queue.clone());
+    let backups = Box::pin(BackupTasks::prepare(&cluster, &core, &options, &server)).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
-    cluster.loops.extend(volumes.map(|restore| spawn(core.supervisor.once("restore", Box::pin(restore.run())))));
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
     send_findings(&mut cluster, &core, &options);
-    start_repository(&mut cluster, &core, &options, restores)?;
-    start_backups(cluster, &core, &options, &server)
+    backups.start(&mut cluster, &core, &options)?;
+    Ok(cluster)
+}
+
+/// Returns this server as the store knows it.
+fn opener(
+    member: Member,
+    clock: &Arc<dyn Clock>,
+    api: Option<(&ApiListener, &Arc<Authority>)>,
+    options: &ClusterBuilder,
+) -> Opener {
+    let router = api.map(|(listener, _)| listener.router.clone());
+    let show_wait = api.map(|(listener, authority)| show_wait(options, authority, listener));
+    Opener { member, clock: clock.clone(), router, show_wait }
 }
 
 /// Joins the servers of another cluster, if the options name one.
@@ -195,7 +204,8 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
 async fn join_servers(options: &ClusterBuilder, data_dir: Option<&DataDirLease>, name: &str) -> Result<(), StartError> {
     let Some((server, token)) = &options.join else { return Ok(()) };
     let data_dir = data_dir.ok_or(StartError::NoPlace)?;
-    replication::join(data_dir.dir.path(), server, token.as_ref(), name).await
+    let keys = storage::keys(options).ok_or(StartError::NoPlace)??;
+    replication::join(data_dir.dir.path(), server, token.as_ref(), name, &keys).await
 }
 
 /// Binds the listener of the API, if it is to be served.
@@ -228,62 +238,6 @@ fn watch_servers(cluster: &mut Cluster, core: &Arc<Core>) {
     let conditions =
         ConditionReporter { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
     cluster.loops.push(tokio::spawn(core.supervised("readiness", move |_| Box::pin(conditions.clone().watch()))));
-}
-
-/// Returns the restore of a backup's volumes if any are left or may come, after it has blocked their pods.
-async fn prepare_volume_restore(cluster: &mut Cluster, core: &Core, options: &ClusterBuilder) -> Option<VolumeRestore> {
-    let directory = cluster.data_dir.as_ref()?.dir.path().join(PENDING);
-    let waits_for_more = options.backup_repository.is_some();
-    if !waits_for_more && !directory.exists() {
-        return None;
-    }
-    let task = VolumeRestore {
-        queue: Arc::new(RestoreQueue::new(directory)),
-        waits_for_more,
-        client: core.client(),
-        service: cluster.service.clone(),
-        clock: core.clock.clone(),
-    };
-    Box::pin(task.prepare()).await;
-    Some(task)
-}
-
-/// Starts to write backups to the repository and to restore from it, if there is one.
-fn start_repository(
-    cluster: &mut Cluster,
-    core: &Arc<Core>,
-    options: &ClusterBuilder,
-    restores: Option<Arc<RestoreQueue>>,
-) -> Result<(), StartError> {
-    let Some(repository) = &options.backup_repository else { return Ok(()) };
-    let (Some(data_dir), Some(restores)) = (&cluster.data_dir, restores) else { return Err(StartError::NoPlace) };
-    let service =
-        RepositoryService::new(repository.clone(), core.clone(), cluster.admin.clone(), data_dir.dir.path(), restores);
-    let service = Arc::new(service);
-    cluster.service.set_backups(service.clone());
-    if let Some(schedule) = options.backups.as_ref().map(|backups| backups.schedule) {
-        cluster.loops.push(spawn(core.supervised("repository", move |_| service.clone().schedule(schedule))));
-    }
-    Ok(())
-}
-
-/// Starts scheduled backups, if configured.
-fn start_backups(
-    mut cluster: Cluster,
-    core: &Core,
-    options: &ClusterBuilder,
-    server: &str,
-) -> Result<Cluster, StartError> {
-    let Some(backups) = options.backups.clone() else { return Ok(cluster) };
-    let dir = match (&backups.folder, &cluster.data_dir) {
-        (Some(dir), _) => dir.clone(),
-        (None, Some(data_dir)) => data_dir.dir.path().join(Backups::FOLDER),
-        (None, None) => return Err(StartError::NoPlace),
-    };
-    let task = BackupTask::new(backups, BackupFolder::new(dir), server, cluster.admin.clone(), core.clock.clone());
-    core.meters.add(task.meter());
-    cluster.loops.push(spawn(core.supervisor.once("backups", Box::pin(task.run()))));
-    Ok(cluster)
 }
 
 /// Creates the initial objects, and registers the metrics of this process. Returns the range of containers.

@@ -1,5 +1,6 @@
 //! Opens the store of a cluster.
 
+use super::endpoint::ShowWait;
 use super::host_ports::HostStore;
 use super::lease::StoreLease;
 #[cfg(feature = "raft")]
@@ -89,6 +90,8 @@ pub(super) struct Opener {
     pub(super) clock: Arc<dyn Clock>,
     /// Router for connections from other servers.
     pub(super) router: Option<Arc<SniRouter<ApiService>>>,
+    /// Tells clients why the server waits.
+    pub(super) show_wait: Option<ShowWait>,
 }
 
 fn memory(store: MemoryStore, keys: Option<KeyRing>) -> OpenStore {
@@ -289,6 +292,8 @@ async fn open_replicated(
         router: opener.router.clone(),
         partitions: options.partitions.clone(),
         timing: options.history.raft_timing(),
+        hints: options.join.iter().map(|(server, _)| server.trim_end_matches('/').into()).collect(),
+        show_wait: opener.show_wait.clone(),
     };
     let group = Arc::new(replication::open(config, import).await?);
     let marker = marker_beside(path.join(SQLITE_FILE));

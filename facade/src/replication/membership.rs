@@ -1,9 +1,10 @@
 //! The [`Membership`] port of this server. It refuses changes that would reduce the fault tolerance
 //! of the Raft cluster.
 
-use super::promotion::is_healthy;
+use super::promotion::{has_caught_up, is_healthy};
 use super::raft_handler::RaftHandler;
-use super::{GroupError, PEERS_DIR, POLL_INTERVAL, issue_certificate};
+use super::waiting::POLL_INTERVAL;
+use super::{GroupError, PEERS_DIR, issue_certificate};
 use crate::error::StartError;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
@@ -52,6 +53,30 @@ fn to_membership_error(error: MemberError) -> MembershipError {
     }
 }
 
+/// The time within which the agents of a single server learn the address of another one.
+const AGENTS_LEARN_WITHIN: Duration = Duration::from_secs(7);
+
+/// Like [`to_membership_error`], with the names of the servers in place of their numbers.
+fn with_names(error: MemberError, status: &GroupStatus) -> MembershipError {
+    let rename = |mut text: String| {
+        for server in &status.servers {
+            text = text.replace(&format!("member {} ", server.id), &format!("server {} ", server.member.name));
+        }
+        text
+    };
+    match to_membership_error(error) {
+        MembershipError::Refused(reason) => MembershipError::Refused(rename(reason)),
+        MembershipError::Unavailable(reason) => MembershipError::Unavailable(rename(reason)),
+        other => other,
+    }
+}
+
+/// Returns the voter of a cluster that has only one.
+fn only_voter(status: &GroupStatus) -> Option<&ServerStatus> {
+    let mut voters = status.servers.iter().filter(|server| server.role != ServerRole::Learner);
+    voters.next().filter(|_| voters.next().is_none())
+}
+
 impl Group {
     pub(super) fn new(
         member: Member,
@@ -87,6 +112,17 @@ impl Group {
     #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code, reason = "only a move uses it"))]
     pub(crate) fn reject_joins(&self, reject: bool) {
         self.handler.set_closed(reject);
+    }
+
+    /// Lets the only voter hand over to a learner. Both vote until the former one is removed.
+    async fn hand_over(&self, status: &GroupStatus, to: Option<&ServerStatus>) -> Result<(), MembershipError> {
+        let Some(learner) = to.filter(|learner| has_caught_up(learner)) else {
+            let reason = "the only voter can hand over only to a server that runs and has caught up: see \
+                `steer cluster members`";
+            return Err(MembershipError::Refused(reason.into()));
+        };
+        self.member.promote(learner.id).await.map_err(|error| with_names(error, status))?;
+        self.member.transfer_leader(learner.id).await.map_err(|error| with_names(error, status))
     }
 
     /// Finds a server by name, and returns the status of the cluster with its ID. Waits for a
@@ -142,7 +178,7 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
             "{} voters tolerate no more failures than {}, and need one more server for a quorum: add another server \
-                (`steer cluster add`), and both become voters",
+                (`steer cluster add`), and both become voters. To move a single server, remove it: it then hands over",
             voters.len() + 1,
             voters.len()
         )
@@ -168,7 +204,14 @@ impl Membership for Group {
     }
 
     async fn troubles(&self) -> BTreeMap<u64, String> {
-        self.member.leadership_blockers().await
+        let mut troubles = self.member.leadership_blockers().await;
+        // With a leader, its status has the times of silence.
+        if self.member.status().await.leader.is_none() {
+            for (id, peer) in self.member.silent_voters().await {
+                troubles.insert(id, format!("it does not answer at {}, and no leader is elected", peer.address));
+            }
+        }
+        troubles
     }
 
     async fn inheritance(&self) -> Result<JoinBundle, MembershipError> {
@@ -192,10 +235,14 @@ impl Membership for Group {
         if status.servers.len() == 1 {
             return Err(MembershipError::Refused("this is the only server: to end the cluster, stop it".into()));
         }
-        if let Some(reason) = removal_objection(&status, id).filter(|_| !force) {
+        if only_voter(&status).is_some_and(|voter| voter.id == id) {
+            let successor = status.servers.iter().find(|server| server.id != id && has_caught_up(server));
+            self.hand_over(&status, successor).await?;
+            tokio::time::sleep(AGENTS_LEARN_WITHIN).await;
+        } else if let Some(reason) = removal_objection(&status, id).filter(|_| !force) {
             return Err(MembershipError::Refused(format!("{reason}; --force removes it anyway")));
         }
-        self.member.remove_member(id).await.map_err(to_membership_error)
+        self.member.remove_member(id).await.map_err(|error| with_names(error, &status))
     }
 
     async fn promote(&self, name: &str) -> Result<(), MembershipError> {
@@ -203,12 +250,15 @@ impl Membership for Group {
         if let Some(reason) = promotion_objection(&status, id) {
             return Err(MembershipError::Refused(reason));
         }
-        self.member.promote(id).await.map_err(to_membership_error)
+        self.member.promote(id).await.map_err(|error| with_names(error, &status))
     }
 
     async fn transfer_leader(&self, name: &str) -> Result<(), MembershipError> {
-        let (_, id) = self.find(name).await?;
-        self.member.transfer_leader(id).await.map_err(to_membership_error)
+        let (status, id) = self.find(name).await?;
+        if only_voter(&status).is_some_and(|voter| voter.id != id) {
+            return self.hand_over(&status, status.servers.iter().find(|server| server.id == id)).await;
+        }
+        self.member.transfer_leader(id).await.map_err(|error| with_names(error, &status))
     }
 
     async fn resign(&self) {

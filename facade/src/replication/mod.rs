@@ -8,6 +8,7 @@ mod membership;
 mod partitions;
 mod promotion;
 mod raft_handler;
+mod waiting;
 
 use crate::error::{GroupError, StartError};
 use crate::live::{OsEntropy, TokioSpawner};
@@ -17,28 +18,21 @@ use partitions::PartitionedPeers;
 pub(crate) use partitions::Partitions;
 pub(crate) use promotion::promote_learners;
 use raft_handler::RaftHandler;
-use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
-use steersman_domain::ports::{self, Clock, JoinBundle, Store as _};
+use steersman_domain::Str;
+use steersman_domain::ports::{self, Clock, JoinBundle};
 use steersman_http::auth::pki::{Authority, write_private};
 use steersman_http::serve::SniRouter;
 use steersman_http::{ApiService, JoinToken, join_servers};
-use steersman_raft::{
-    Disk as _, Host, LocalDisk, Member, MemberError, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers,
-};
+use steersman_raft::{Disk as _, Host, LocalDisk, Member, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers};
 use steersman_store::{InitialState, KeyRing, Reserve};
+use waiting::{ShowWait, Wait};
 
 /// Folder of the Raft log and its snapshots.
 const RAFT_DIR: &str = "raft";
 /// Folder of the CA that signs the certificates between servers.
 const PEERS_DIR: &str = "peers";
-/// Interval between checks whether the server has caught up.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval between log lines while the server waits for the others.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The configuration of a Raft member.
 pub(crate) struct GroupConfig<'a> {
@@ -53,6 +47,9 @@ pub(crate) struct GroupConfig<'a> {
     /// Simulated network partitions between the servers of this process.
     pub(crate) partitions: Option<Partitions>,
     pub(crate) timing: Timing,
+    /// Addresses at which other servers may be, if they are not at those that this one knows.
+    pub(crate) hints: Vec<Str>,
+    pub(crate) show_wait: Option<ShowWait>,
 }
 
 /// Returns the folder of the CA for certificates between servers, and creates it if it is missing.
@@ -85,8 +82,17 @@ pub(crate) fn check_format(path: &Path) -> Result<(), GroupError> {
 /// # Errors
 /// When the directory belongs to another cluster, or the others reject the server. The directory is
 /// unchanged then.
-pub(crate) async fn join(path: &Path, server: &str, token: Option<&JoinToken>, name: &str) -> Result<(), StartError> {
-    if Identity::read(path)?.is_some_and(|identity| identity.id != FIRST_MEMBER_ID) {
+pub(crate) async fn join(
+    path: &Path,
+    server: &str,
+    token: Option<&JoinToken>,
+    name: &str,
+    keys: &KeyRing,
+) -> Result<(), StartError> {
+    // The first server has not joined either, but once it has others, the address can only be one of theirs.
+    if let Some(identity) = Identity::read(path)?
+        && (identity.id != FIRST_MEMBER_ID || !other_server_names(path, keys).await.is_empty())
+    {
         return Ok(());
     }
     let cluster_files = ["ca.crt", "objects.db", "journal", RAFT_DIR, KeyRing::FILE, MEMBER_FILE];
@@ -113,7 +119,7 @@ pub(crate) async fn open(
     config: GroupConfig<'_>,
     load_initial: impl AsyncFnOnce() -> Result<Option<(InitialState, u64)>, StartError>,
 ) -> Result<Group, StartError> {
-    let GroupConfig { path, keys, local, clock, router, partitions, timing } = config;
+    let GroupConfig { path, keys, local, clock, router, partitions, timing, hints, show_wait } = config;
     formats::migrate(path, &keys).await?;
     let identity = match Identity::read(path)? {
         Some(identity) if identity.servers.is_empty() && !path.join(RAFT_DIR).exists() => {
@@ -162,14 +168,15 @@ pub(crate) async fn open(
         group.close().await;
         return Err(GroupError::Lost { path: path.to_owned() }.into());
     }
+    let wait = Wait { member: &member, clock: &*clock, hints: &hints, show: show_wait };
     if is_joining {
         let servers = identity.servers.into_iter();
         let known = servers.map(|(id, name, address)| (id, Peer { name: name.into(), address: address.into() }));
-        log_while_waiting(member.join(known.collect()), &*clock, &member).await.map_err(GroupError::from)?;
+        wait.during(member.join(known.collect())).await.map_err(GroupError::from)?;
     }
     // A new Raft cluster is recognised by this file, too.
     Identity::new(id, Vec::new()).save(path)?;
-    wait_until_ready(&member, &peer, &*clock).await?;
+    wait.until_ready(&peer).await?;
     Ok(group)
 }
 
@@ -216,52 +223,4 @@ pub(crate) async fn read(path: &Path, keys: &KeyRing) -> Result<(InitialState, V
 /// Returns the names of the other servers, according to the files of a stopped server.
 pub(crate) async fn other_server_names(path: &Path, keys: &KeyRing) -> Vec<String> {
     read(path, keys).await.map(|(_, others)| others).unwrap_or_default()
-}
-
-/// Waits until a server has caught up, or was removed from the cluster.
-async fn wait_until_ready(member: &Member, local: &Peer, clock: &dyn Clock) -> Result<(), GroupError> {
-    let ready = async {
-        tokio::select! {
-            biased;
-            ready = catch_up(member, local) => ready,
-            // A removed server receives no entries.
-            () = member.removed() => Err(MemberError::Impossible("this server was removed from the cluster".into())),
-            reason = member.halted() => Err(MemberError::Raft(reason)),
-        }
-    };
-    log_while_waiting(ready, clock, member).await.map_err(|error| match error {
-        MemberError::Impossible(_) => GroupError::Dismissed,
-        MemberError::Raft(reason) if member.has_halted() => GroupError::replaced(reason),
-        other => other.into(),
-    })
-}
-
-/// Updates the address of this server in the cluster, and waits until it has caught up, however
-/// long the others take to start.
-async fn catch_up(member: &Member, local: &Peer) -> Result<(), MemberError> {
-    let peers = member.peers();
-    if peers.len() > 1 && peers.get(&member.id()).is_some_and(|known| known != local) {
-        // The others cannot replicate to its old address.
-        member.update_address().await?;
-    }
-    while let Err(error) = member.fresh().await {
-        tracing::debug!(%error, "this server has not caught up yet");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    if member.peers().get(&member.id()) != Some(local) { member.update_address().await } else { Ok(()) }
-}
-
-/// Runs `work`, and logs from time to time what it waits for.
-async fn log_while_waiting<T>(work: impl Future<Output = T>, clock: &dyn Clock, member: &Member) -> T {
-    let mut work = pin!(work);
-    loop {
-        tokio::select! {
-            biased;
-            done = &mut work => return done,
-            () = clock.sleep(LOG_INTERVAL) => match member.leadership_blockers().await.remove(&member.id()) {
-                Some(blocker) => tracing::warn!("this server is not ready: {blocker}"),
-                None => tracing::warn!("waiting for a majority of the servers"),
-            },
-        }
-    }
 }

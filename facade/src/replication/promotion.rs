@@ -21,16 +21,17 @@ pub(super) fn is_healthy(server: &ServerStatus) -> bool {
     server.role == ServerRole::Leader || server.heard.is_some_and(|silence| silence < MAX_SILENCE)
 }
 
+/// Returns whether a server is healthy, and would not delay commits as a voter.
+pub(super) fn has_caught_up(server: &ServerStatus) -> bool {
+    is_healthy(server) && server.behind.is_some_and(|behind| behind < MAX_LAG_ENTRIES)
+}
+
 /// Returns the learner to promote next, if any. Learners are promoted one after the other, so a
 /// pair of them restores an odd number of voters.
 fn next_promotion(status: &GroupStatus) -> Option<&ServerStatus> {
     let (learners, voters): (Vec<_>, Vec<_>) =
         status.servers.iter().partition(|server| server.role == ServerRole::Learner);
-    let ready = || {
-        learners
-            .iter()
-            .filter(|server| is_healthy(server) && server.behind.is_some_and(|behind| behind < MAX_LAG_ENTRIES))
-    };
+    let ready = || learners.iter().filter(|server| has_caught_up(server));
     let wanted = if voters.len() % 2 == 0 { 1 } else { 2 };
     if ready().count() < wanted { None } else { ready().next().copied() }
 }

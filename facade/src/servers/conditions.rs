@@ -101,6 +101,9 @@ impl ConditionReporter {
                 // A single server reports nothing about itself.
                 if self.consensus.members().await.len() > 1 {
                     health.events_since(&former).iter().for_each(|event| tracing::info!(target: EVENTS, "{event}"));
+                    if former.leader.is_some() && health.leader.is_none() {
+                        self.log_troubles().await;
+                    }
                 }
                 before = Some(health);
             }
@@ -108,6 +111,17 @@ impl ConditionReporter {
                 biased;
                 () = self.clock.sleep(CHECK_INTERVAL) => {}
                 () = self.changed(&leadership) => {}
+            }
+        }
+    }
+
+    /// Names the servers for which an election waits.
+    async fn log_troubles(&self) {
+        let Some(group) = &self.membership else { return };
+        let troubles = group.troubles().await;
+        for server in group.status().await.servers {
+            if let Some(trouble) = troubles.get(&server.id) {
+                tracing::info!(target: EVENTS, "{}: {trouble}", server.member.name);
             }
         }
     }

@@ -47,6 +47,9 @@ impl Call<'_> {
             admin.move_to(&parse_body::<MoveRequest>(&body, "store to move to")?.to).await.map_err(failure)?;
             return Ok(self.json(StatusCode::CREATED, &json!({})));
         }
+        if !self.query.get("files").is_empty() {
+            return self.files_of_node(self.query.get("node"), self.query.get("files"));
+        }
         if !self.query.get("volumes").is_empty() {
             return self.volume_archives(self.query.get("volumes")).await;
         }

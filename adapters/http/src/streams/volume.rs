@@ -11,7 +11,7 @@ use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::ports::{PodStream, StdioOptions};
 use steersman_domain::{Key, Kind, PersistentVolume, Str};
-use steersman_driver::api::saves::SaveVolumes;
+use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
 use steersman_driver::api::streams::{VolumeCommand as _, VolumeTransfer};
 
 impl Call<'_> {
@@ -30,6 +30,18 @@ impl Call<'_> {
         self.volume_stream(first, words, stdio).await
     }
 
+    /// Like [`Self::volume_archives`], for a command in JSON that reads files of a node.
+    pub(crate) fn files_of_node(&self, node: &str, command: &str) -> Result<Response<Body>, Failure> {
+        self.check_streams_allowed()?;
+        if !matches!(serde_json::from_str(command), Ok(FilesCommand::Measure(_) | FilesCommand::Save(_))) {
+            return Err(Failure::bad_request("this server does not know that command for files"));
+        }
+        let words = Some(vec![FilesCommand::VERB.to_owned(), command.to_owned()]);
+        let stdio = StdioOptions { stdout: true, stderr: true, ..StdioOptions::default() };
+        let dialer = Dialer::for_node(self.service, &node.into());
+        self.upgrade_to(Command { dialer, container: Str::default(), words, stdio })
+    }
+
     /// Runs a command on the node of a volume.
     async fn volume_stream(
         &self,
@@ -41,7 +53,10 @@ impl Call<'_> {
         let stored = self.api().get(&Key::cluster(Kind::PersistentVolume, name)).await?;
         let volume = stored.typed::<PersistentVolume>().ok_or_else(Failure::no_such_path)?;
         let dialer = Dialer::for_volume(self.service, volume)?;
-        let command = Command { dialer, container: Str::default(), words: Some(words), stdio };
+        self.upgrade_to(Command { dialer, container: Str::default(), words: Some(words), stdio })
+    }
+
+    fn upgrade_to(&self, command: Command) -> Result<Response<Body>, Failure> {
         let upgrade = Upgrade::of(self.headers, self.extensions)?;
         let protocol = upgrade.negotiate(&[V5])?;
         Ok(upgrade

@@ -257,11 +257,6 @@ impl Log {
         self.0.memory.lock().purged
     }
 
-    /// Returns the number of entries that are known to be committed.
-    pub(crate) fn committed_count(&self) -> u64 {
-        self.0.memory.lock().committed.map_or(0, |committed| committed.index + 1)
-    }
-
     /// Returns the index range of the log.
     pub(crate) fn index_range(&self) -> Range<u64> {
         self.0.memory.lock().index_range()

@@ -211,6 +211,12 @@ impl Member {
         self.0.raft.runtime_config().tick(true);
         let metrics = self.metrics();
         if !self.has_leader_lease(&metrics) {
+            // An election may have to come first, and needs the address already.
+            if let Change::UpdatePeer(id, peer) = &change
+                && let Some(recorded) = metrics.membership_config.membership().get_node(id)
+            {
+                self.0.network.redirect(*id, &recorded.address, &peer.address);
+            }
             // Its view of the cluster may be outdated.
             return RaftResponse::Refused(
                 "this member is not the leader, or has not confirmed its leadership yet".into(),

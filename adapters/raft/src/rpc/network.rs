@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
+use steersman_domain::Str;
 
 /// Transport to the other members.
 ///
@@ -85,6 +86,14 @@ pub(crate) struct NetworkFactory {
     /// Current addresses of the members that openraft has connections to, since openraft keeps a
     /// connection when a member moves.
     addresses: Arc<Mutex<BTreeMap<MemberId, SharedPeer>>>,
+    /// The members that were found at another address than the membership has.
+    moved: Arc<Mutex<BTreeMap<MemberId, Moved>>>,
+}
+
+/// An address of a member that is not committed yet.
+struct Moved {
+    recorded: Str,
+    actual: Str,
 }
 
 /// Current address of a member.
@@ -101,6 +110,7 @@ impl NetworkFactory {
             append_timeout,
             transferred_term: Arc::default(),
             addresses: Arc::default(),
+            moved: Arc::default(),
         }
     }
 
@@ -126,6 +136,22 @@ impl NetworkFactory {
         if let Some(address) = self.addresses.lock().get(&id) {
             *address.lock() = peer;
         }
+    }
+
+    /// Sends the requests for a member to another address, until the membership has that one.
+    pub(crate) fn redirect(&self, id: MemberId, recorded: &Str, actual: &Str) {
+        self.moved.lock().insert(id, Moved { recorded: recorded.clone(), actual: actual.clone() });
+    }
+
+    /// Returns a member with the address at which it is.
+    fn locate(&self, id: MemberId, mut peer: Peer) -> Peer {
+        let mut moved = self.moved.lock();
+        match moved.get(&id) {
+            Some(known) if known.actual == peer.address => drop(moved.remove(&id)),
+            Some(known) if known.recorded == peer.address => peer.address = known.actual.clone(),
+            _ => {}
+        }
+        peer
     }
 
     /// Returns whether this member has transferred its leadership in this term.
@@ -158,7 +184,7 @@ impl PeerConnection {
     }
 
     async fn send(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, RpcError> {
-        let peer = self.address.lock().clone();
+        let peer = self.network.locate(self.to, self.address.lock().clone());
         let call = self.network.peers.call(self.to, &peer, request);
         let Ok(response) = Runtime::timeout(timeout, call).await else {
             return Err(RpcError::TimedOut { member: self.to, timeout });

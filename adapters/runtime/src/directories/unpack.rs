@@ -3,41 +3,66 @@
 //! Each entry is created by its last name in a directory that an earlier entry has created, and
 //! replaces nothing. So neither a path nor a link in the archive can lead a write out of the volume.
 
-use super::pack::{BUFFER_BYTES, MAX_DEPTH};
+use super::attributes::{Attributes, Kind, Stamp};
+use super::budget::Budget;
+use super::pack::BUFFER_BYTES;
+use super::pax::{Extensions, sparse_path};
+use super::places::{entry_of, shown};
+use super::sparse::DataMap;
+use super::walk::MAX_DEPTH;
 use flate2::read::GzDecoder;
-use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Timespec, Timestamps, Uid};
-use rustix::io::Errno;
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
+use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Component, Path, PathBuf};
 use tar::{Entry, EntryType, Header};
 
-/// Creates a directory with the content of an archive, and waits until it is on the disk.
-pub(crate) fn unpack(from: impl Read, into: &Path) -> io::Result<()> {
+/// The meaning of the top directory of an archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Top {
+    /// It is the volume.
+    Volume,
+    /// It only holds the one entry of a bind mount, so its attributes do not count.
+    Wrapper,
+}
+
+/// Creates a directory with the content of an archive, and waits until it is on the disk. Returns the number of files
+/// that lack some of their extended attributes.
+pub(super) fn unpack(from: impl Read, into: &Path, top: Top, budget: &Budget<'_>) -> io::Result<u64> {
     rustix::fs::mkdir(into, Mode::RWXU)?;
-    let top = OpenDirectory { path: PathBuf::new(), descriptor: open_directory(CWD, into)?, header: None };
-    let mut tree = Tree { top, below: Vec::new(), buffer: vec![0; BUFFER_BYTES] };
+    let directory = OpenDirectory { path: PathBuf::new(), descriptor: open_directory(CWD, into)?, attributes: None };
+    let mut tree = Tree { top: directory, below: Vec::new(), buffer: vec![0; BUFFER_BYTES], incomplete: 0, budget };
     let mut archive = tar::Archive::new(BufReader::with_capacity(BUFFER_BYTES, GzDecoder::new(from)));
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
-        tree.add(&path, &mut entry)
-            .map_err(|error| io::Error::new(error.kind(), format!("entry {path:?}: {error}")))?;
+        tree.add(&path, &mut entry).map_err(|error| {
+            io::Error::new(error.kind(), format!("entry {}: {error}", shown(path.as_os_str().as_bytes())))
+        })?;
     }
     // The checksum of gzip comes last.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
-    tree.below.iter().rev().chain([&tree.top]).try_for_each(OpenDirectory::finish)?;
-    Ok(crate::portable::syncfs(&tree.top.descriptor)?)
+    if top == Top::Wrapper {
+        tree.top.attributes = None;
+    }
+    for directory in tree.below.iter().rev().chain([&tree.top]) {
+        tree.incomplete += u64::from(!directory.finish()?);
+    }
+    crate::portable::syncfs(&tree.top.descriptor)?;
+    Ok(tree.incomplete)
 }
 
 fn invalid(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-fn open_directory(parent: impl AsFd, name: impl rustix::path::Arg) -> rustix::io::Result<OwnedFd> {
-    rustix::fs::openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+fn open_directory(parent: impl AsFd, name: impl rustix::path::Arg) -> rustix::io::Result<File> {
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    rustix::fs::openat(parent, name, flags, Mode::empty()).map(File::from)
 }
 
 /// Returns a path as plain names below the volume.
@@ -49,64 +74,105 @@ fn inside(path: &Path) -> io::Result<PathBuf> {
     names.collect()
 }
 
-/// A directory that may get further entries. They would change its time, and its mode may forbid them.
+fn attributes_of(header: &Header, kind: Kind, extensions: Extensions) -> io::Result<Attributes> {
+    let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(|| invalid("invalid owner"));
+    let whole_seconds = Stamp { secs: header.mtime()?.try_into().unwrap_or(0), nanos: 0 };
+    Ok(Attributes {
+        kind,
+        size: extensions.real_size.unwrap_or(header.size()?),
+        mode: header.mode()? & 0o7777,
+        user: id(header.uid()?)?,
+        group: id(header.gid()?)?,
+        modified: extensions.modified.unwrap_or(whole_seconds),
+        extended: extensions.extended,
+    })
+}
+
+/// A directory that may get further entries. They would change its time and inherit its default ACL, and its mode may
+/// forbid them.
 struct OpenDirectory {
     path: PathBuf,
-    descriptor: OwnedFd,
-    header: Option<Header>,
+    descriptor: File,
+    attributes: Option<Attributes>,
 }
 
 impl OpenDirectory {
-    fn finish(&self) -> io::Result<()> {
-        self.header.iter().try_for_each(|header| set_metadata(&self.descriptor, Path::new("."), header))
+    /// Returns whether it has got all its attributes.
+    fn finish(&self) -> io::Result<bool> {
+        self.attributes.as_ref().map_or(Ok(true), |attributes| attributes.write(&entry_of(&self.descriptor, b".")))
     }
 }
 
 /// The volume, and the directories on the way to the last entry.
-struct Tree {
+struct Tree<'a> {
     top: OpenDirectory,
     below: Vec<OpenDirectory>,
     buffer: Vec<u8>,
+    /// The number of files that lack some of their extended attributes.
+    incomplete: u64,
+    budget: &'a Budget<'a>,
 }
 
-impl Tree {
+impl Tree<'_> {
     fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let path = inside(path)?;
-        let header = entry.header().clone();
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name().map(Path::new)) else {
-            self.top.header = Some(header).filter(|header| header.entry_type().is_dir());
-            return self.top.header.as_ref().map(drop).ok_or_else(|| invalid("the volume must be a directory"));
+        let extensions = Extensions::of(entry)?;
+        let is_sparse = extensions.real_size.is_some();
+        let mut path = inside(path)?;
+        if is_sparse {
+            path = sparse_path(&path).ok_or_else(|| invalid("the path is not that of a sparse file"))?;
+        }
+        let target = entry.link_name()?.unwrap_or_default().into_owned();
+        let kind = match entry.header().entry_type() {
+            EntryType::Directory => Kind::Directory,
+            EntryType::Regular | EntryType::Link => Kind::File,
+            EntryType::Symlink => Kind::Link(target.as_os_str().as_bytes().to_vec()),
+            EntryType::Fifo => Kind::Fifo,
+            other => return Err(invalid(&format!("unsupported type {other:?}"))),
         };
-        while let Some(left) = self.below.pop_if(|directory| directory.path != parent) {
-            left.finish()?;
+        let attributes = attributes_of(entry.header(), kind, extensions)?;
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name().map(Path::new)) else {
+            self.top.attributes = Some(attributes).filter(|attributes| attributes.kind == Kind::Directory);
+            return self.top.attributes.as_ref().map(drop).ok_or_else(|| invalid("the volume must be a directory"));
+        };
+        while let Some(left) = self.below.pop_if(|directory| directory.path.as_os_str() != parent.as_os_str()) {
+            self.incomplete += u64::from(!left.finish()?);
         }
         let directory = self.below.last().unwrap_or(&self.top);
-        if directory.path != parent {
+        if directory.path.as_os_str() != parent.as_os_str() {
             return Err(invalid("it does not follow the entry of its directory"));
         }
         let at = &directory.descriptor;
-        let target = entry.link_name()?.unwrap_or_default().into_owned();
-        match header.entry_type() {
-            EntryType::Directory if self.below.len() == MAX_DEPTH => return Err(invalid("it is nested too deeply")),
-            EntryType::Directory => {
+        match attributes.kind {
+            Kind::Directory if self.below.len() == MAX_DEPTH => return Err(invalid("it is nested too deeply")),
+            Kind::Directory => {
                 rustix::fs::mkdirat(at, name, Mode::RWXU)?;
                 let descriptor = open_directory(at, name)?;
-                self.below.push(OpenDirectory { path, descriptor, header: Some(header) });
+                self.below.push(OpenDirectory { path, descriptor, attributes: Some(attributes) });
                 return Ok(());
             }
-            EntryType::Link => return self.hard_link(&inside(&target)?, at, name),
-            EntryType::Regular => {
-                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                write_sparse(entry, &rustix::fs::openat(at, name, flags, Mode::RUSR)?.into(), &mut self.buffer)?;
+            Kind::File if entry.header().entry_type() == EntryType::Link => {
+                return self.hard_link(&inside(&target)?, at, name);
             }
-            EntryType::Symlink => rustix::fs::symlinkat(&target, at, name)?,
-            EntryType::Fifo => crate::portable::mknodat(at, name, FileType::Fifo, Mode::RUSR, 0)?,
-            other => return Err(invalid(&format!("unsupported type {other:?}"))),
+            Kind::File => {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+                let file = File::from(rustix::fs::openat(at, name, flags, Mode::RUSR)?);
+                if is_sparse {
+                    for part in DataMap::read(entry, attributes.size, self.budget)?.parts() {
+                        write_data(&mut entry.take(part.end - part.start), &file, part.start, &mut self.buffer)?;
+                    }
+                } else {
+                    write_data(entry, &file, 0, &mut self.buffer)?;
+                }
+                file.set_len(attributes.size)?;
+            }
+            Kind::Link(_) => rustix::fs::symlinkat(&target, at, name)?,
+            Kind::Fifo => crate::portable::mknodat(at, name, FileType::Fifo, Mode::RUSR, 0)?,
         }
-        set_metadata(at, name, &header)
+        self.incomplete += u64::from(!attributes.write(&entry_of(at, name.as_os_str().as_bytes()))?);
+        Ok(())
     }
 
-    fn hard_link(&self, target: &Path, at: &OwnedFd, name: &Path) -> io::Result<()> {
+    fn hard_link(&self, target: &Path, at: &File, name: &Path) -> io::Result<()> {
         let (Some(parent), Some(file)) = (target.parent(), target.file_name()) else {
             return Err(invalid("the hard link names no file"));
         };
@@ -115,38 +181,13 @@ impl Tree {
     }
 }
 
-/// Leaves holes for runs of zeros, so that a sparse file takes no more space than it did.
-fn write_sparse(content: &mut impl Read, file: &File, buffer: &mut [u8]) -> io::Result<()> {
-    let mut offset = 0;
-    loop {
-        let length = content.read(buffer)?;
-        if length == 0 {
-            return file.set_len(offset);
-        }
+/// Writes data from an offset on. Runs of zeros stay holes, as they may have been before an earlier release packed them.
+fn write_data(content: &mut impl Read, file: &File, mut offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+    while let length @ 1.. = content.read(buffer)? {
         if buffer[..length].iter().any(|byte| *byte != 0) {
             file.write_all_at(&buffer[..length], offset)?;
         }
         offset += length as u64;
-    }
-}
-
-/// Sets the owner before the mode, since a new owner clears the set-user-ID bit.
-fn set_metadata(at: &OwnedFd, name: &Path, header: &Header) -> io::Result<()> {
-    let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(|| invalid("invalid owner"));
-    let user = Uid::from_raw(id(header.uid()?)?);
-    let group = Gid::from_raw(id(header.gid()?)?);
-    if rustix::process::geteuid().is_root() {
-        match rustix::fs::chownat(at, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW) {
-            // The user namespace lacks the ID, so the file belongs to the root of containers.
-            Ok(()) | Err(Errno::INVAL) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let time = Timespec { tv_sec: header.mtime()?.try_into().unwrap_or(0), tv_nsec: 0 };
-    let times = Timestamps { last_access: time, last_modification: time };
-    rustix::fs::utimensat(at, name, &times, AtFlags::SYMLINK_NOFOLLOW)?;
-    if !header.entry_type().is_symlink() {
-        rustix::fs::chmodat(at, name, Mode::from_raw_mode((header.mode()? & 0o7777) as _), AtFlags::empty())?;
     }
     Ok(())
 }

@@ -26,13 +26,9 @@ pub(crate) enum HelperTask {
     SetUser { path: PathBuf, user: u32 },
     /// Tests whether containers can have their mounts, in a directory that does not exist yet.
     Probe(PathBuf),
-    /// Writes the archive of a volume to the socket that is standard input. The result is `Invalid`
-    /// if files have changed meanwhile.
-    PackVolume(PathBuf),
-    /// Creates a volume from the archive on standard input.
-    UnpackVolume(PathBuf),
-    /// Works on a round or a standby, with the socket of a round as standard input.
-    Round(crate::directories::rounds::Task),
+    /// Works on a volume or a standby, with the task's socket as standard input. The result is `Invalid` if the task's
+    /// exit code is not 0.
+    Round(crate::directories::task::Task),
     /// Only enters the user namespace.
     Enter,
 }

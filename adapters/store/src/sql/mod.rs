@@ -222,6 +222,16 @@ impl SqlStore {
         postgres::replace(url, keys, initial, backup_schema).await
     }
 
+    /// Returns the schemas of a PostgreSQL database whose names begin with a text, such as those of replaced stores.
+    ///
+    /// # Errors
+    /// When the database is unreachable.
+    #[cfg(feature = "postgres")]
+    #[doc(hidden)]
+    pub async fn postgres_schemas(url: &str, prefix: &str) -> Result<Vec<String>, SqlError> {
+        postgres::schemas(url, prefix).await
+    }
+
     /// Checks that no process uses a SQLite file, whatever its content.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 /// The label of every object in the namespace of a project, with the name of that project.
-pub const PROJECT_LABEL: &str = "steersman.io/project";
+pub const PROJECT_LABEL: &str = steersman_domain::compose::PROJECT_LABEL;
 /// The label of the objects that belong to one service, with its [`object_name`].
 pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 

@@ -6,7 +6,15 @@ use steersman_application::claims::usage::{Concern, RECOVERED, WARNING_LIFETIME}
 use steersman_domain::{Kind, PersistentVolumeClaim, Pod, Resource as _};
 
 impl View<'_> {
-    pub(super) fn claim_usage(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    /// Returns a finding about a claim that keeps no pod from running.
+    pub(super) fn claim_warning(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
+        self.failed_restore(claim)
+            .or_else(|| self.claim_usage(claim))
+            .or_else(|| self.standby_behind(claim))
+            .or_else(|| self.misplaced_standby(claim))
+    }
+
+    fn claim_usage(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
         let mut events = self.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
         let newest = events.find(|event| event.reason == RECOVERED || Concern::of_reason(&event.reason).is_some())?;
         let concern = Concern::of_reason(&newest.reason)?;
@@ -26,7 +34,7 @@ impl View<'_> {
             let Some(pod) = self.get::<Pod>(&key.namespace, &key.name) else { continue };
             for (_, name) in pod.claims() {
                 let Some(claim) = self.get::<PersistentVolumeClaim>(&key.namespace, &name) else { continue };
-                if let Some(mut finding) = self.claim_usage(claim).or_else(|| self.standby_behind(claim)) {
+                if let Some(mut finding) = self.claim_warning(claim) {
                     finding.affected.insert(key.into());
                     findings.push(finding);
                 }

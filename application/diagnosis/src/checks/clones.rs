@@ -2,7 +2,7 @@
 
 use crate::finding::Finding;
 use crate::view::{GRACE, View};
-use steersman_application::claims::source::{CLONE_FAILED, awaited_original, find_original};
+use steersman_application::claims::source::{CLONE_FAILED, CLONE_WAITING, awaited_original, find_original};
 use steersman_domain::{DataSource, Kind, PersistentVolume, PersistentVolumeClaim, Resource as _, StorageClass};
 
 impl View<'_> {
@@ -45,6 +45,8 @@ impl View<'_> {
         let age = self.age(volume.metadata.creation_timestamp);
         let cause = format!("it has waited {age} for node {node} to copy volume {original}");
         let remedy = "Large data takes a while. Agents up to 0.1.2 copy nothing: update steer on such a node.";
-        Some(Finding::warning(&key, "Cloning", cause).remedy(remedy))
+        let events = self.events_about("PersistentVolumeClaim", &claim.metadata);
+        let queue = events.iter().find(|event| event.reason == CLONE_WAITING).map_or("", |event| &event.message);
+        Some(Finding::warning(&key, "Cloning", cause).evidence(queue).remedy(remedy))
     }
 }

@@ -6,6 +6,7 @@
 
 mod access;
 mod addresses;
+mod backups;
 mod batch;
 mod blame;
 mod budgets;
@@ -100,6 +101,7 @@ impl View<'_> {
                 findings.extend(self.check(object));
             }
         }
+        findings.extend(self.backups(namespace));
         findings
     }
 
@@ -170,6 +172,7 @@ impl View<'_> {
             Object::PersistentVolume(volume) => Vec::from_iter(self.volume(volume)),
             Object::HorizontalPodAutoscaler(scaler) => self.autoscaler(scaler),
             Object::PodDisruptionBudget(budget) => self.budget(budget),
+            Object::ConfigMap(map) => self.backup_record(map),
             Object::ResourceQuota(quota) => creation::exhausted(quota),
             _ if object.key().is_dynamic() => self.check_dynamic(object),
             _ => Vec::new(),

@@ -91,6 +91,7 @@ impl View<'_> {
         }
         let key = node.key();
         let mut findings = troubles(node);
+        findings.extend(super::backups::kept_aside(node));
         // The remaining states may be intended, so they are only reported to a user who asks for this node.
         if !self.is_subject(&key) {
             return findings;

@@ -1,8 +1,10 @@
 //! Pods without a node: whether a scheduler has looked at them, and whether they only wait for something.
 
 use super::messages::{before, mentions};
+use super::standbys::{BEHIND, MISPLACED};
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
+use steersman_application::backups::health::RESTORE_FAILED;
 use steersman_application::claims::usage::Concern;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Key, Kind, Pod, Resource as _, Time};
@@ -118,7 +120,7 @@ impl View<'_> {
                 findings.extend(of_claim.filter(|finding| Concern::of_reason(&finding.reason).is_none()));
             }
         }
-        findings.retain(|finding| finding.reason != super::standbys::BEHIND);
+        findings.retain(|finding| ![BEHIND, MISPLACED, RESTORE_FAILED].contains(&finding.reason.as_str()));
         findings
     }
 }

@@ -29,6 +29,10 @@ pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
         let finding = Finding::error(&key, "StoreStopped", "it has stopped writing its store").evidence(message);
         return Some(finding.remedy("See its log and `dmesg` on its host. Repair its disk, and restart it."));
     }
+    if mentions(message, &["no leader is elected"]) {
+        let remedy = "Start it. If a majority is lost for good, stop a remaining server and run `steer state recover`.";
+        return Some(Finding::error(&key, "QuorumLost", message).remedy(remedy));
+    }
     if mentions(message, &["disk space"]) {
         let finding = Finding::error(&key, "StoreFull", "the disk of its store is full").evidence(message);
         return Some(finding.remedy("Free disk space on its host."));

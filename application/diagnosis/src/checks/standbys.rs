@@ -4,7 +4,8 @@ use crate::finding::{Finding, argument};
 use crate::view::{LONG_GRACE, View};
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Copies, FailureKind, PROMOTE, STANDBY_CONDITION, Stage};
-use steersman_domain::{Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _};
+use steersman_domain::volume_settings::{ANY_NODE_ANNOTATION, allows_any_node};
+use steersman_domain::{Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, StorageClass};
 use steersman_kubernetes::human_duration;
 
 /// The reason of a finding that offers a promotion.
@@ -14,6 +15,8 @@ const MOVING: &str = "VolumeMoving";
 const NOT_MOVED: &str = "VolumeNotMoved";
 /// The reason of a finding about a standby that is missing or too old. It keeps no pod from running.
 pub(super) const BEHIND: &str = "StandbyBehind";
+/// The reason of a finding about a standby on a node that the selectors of a pod exclude.
+pub(super) const MISPLACED: &str = "StandbyOnExcludedNode";
 
 impl View<'_> {
     /// Explains a volume that is lost and has a standby, or that is on its way to another node.
@@ -152,5 +155,28 @@ impl View<'_> {
             None => return None,
         };
         Some(finding.since(standby.taken_at))
+    }
+
+    /// Warns of a standby that was placed before a selector excluded its node.
+    pub(super) fn misplaced_standby(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
+        condition(&claim.status.conditions, STANDBY_CONDITION)?;
+        let copies = Copies::of(self.get::<PersistentVolume>("", &claim.spec.volume_name)?)?;
+        let node = self.get::<Node>("", copies.standby_node()?)?;
+        let key = claim.key();
+        self.load(Kind::Pod, &key.namespace);
+        let mut pods = self.scene.snapshot.pods_with(&key.namespace, &key.name);
+        let pod = pods.find(|pod| !pod.is_terminal() && !pod.spec.selects(&node.metadata))?;
+        if allows_any_node(claim, self.get::<StorageClass>("", claim.class())) || !self.knows(Kind::StorageClass, "") {
+            return None;
+        }
+        let cause = format!(
+            "its standby is on node {}, which the selectors of pod {} exclude",
+            node.metadata.name, pod.metadata.name
+        );
+        let remedy = format!(
+            "If its data may lie there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its annotation \
+             steersman.io/standby to off, and then on again."
+        );
+        Some(Finding::warning(&key, MISPLACED, cause).remedy(remedy))
     }
 }

@@ -73,8 +73,7 @@ impl View<'_> {
         self.displaced(claim, volume)
             .or_else(|| self.lost_directory(claim, volume))
             .or_else(|| self.stranded(claim, volume))
-            .or_else(|| self.claim_usage(claim))
-            .or_else(|| self.standby_behind(claim))
+            .or_else(|| self.claim_warning(claim))
     }
 
     /// Explains a claim whose data is on a lost node.

@@ -1,9 +1,35 @@
-//! The messages of `steer backup save --volumes` between its client and a node.
+//! The messages between a backup or a restore, and a node.
 
 use super::streams::VolumeCommand;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_domain::Str;
+use steersman_domain::backups::{Inventory, Place};
+
+/// A command about files, in a stream to the node itself. A node of an earlier release refuses to open it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum FilesCommand {
+    /// The output is a [`steersman_domain::backups::PlaceState`] as JSON.
+    Look(Place),
+    /// The output is a list of [`Measured`] as JSON.
+    Measure(Vec<Place>),
+    /// The output is that of [`SaveVolumes`].
+    Save(Vec<Place>),
+    /// The input is an archive, which the node unpacks beside the place. The output has warnings as text.
+    Unpack(Place),
+    /// Puts the unpacked files in their place. The output is a `Swap` as JSON.
+    Swap(Place),
+    /// Removes the unpacked files.
+    Discard(Place),
+}
+
+impl VolumeCommand for FilesCommand {
+    const VERB: &'static str = "files";
+}
+
+/// The inventory of a place, `None` if the node takes none of such a place, or the reason why it cannot be read.
+pub type Measured = Result<Option<Inventory>, String>;
 
 /// Asks a node for archives that show its volumes at one common moment. The output has the archives in order, and
 /// standard error a [`SaveNote`] in each message. The exit code is 0 only if there was such a moment.

@@ -5,7 +5,7 @@
 //! replaces a lost one, and no volume is removed before its directory.
 
 pub(super) mod clone;
-mod events;
+pub(super) mod commands;
 mod save;
 mod stray;
 pub(super) mod transfer;
@@ -13,16 +13,19 @@ pub(super) mod usage;
 
 use super::registry::Registry;
 use crate::api::streams::RESTORING;
+use crate::events::Recorder;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::backups::binds::{STAND_IN, restored_path};
 use steersman_application::claims::source::awaited_original;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::ports::{Change, Clock, RuntimeError, Scope, VolumeDirectories};
 use steersman_domain::selector::{Requirement, Selector};
 use steersman_domain::volume_copies::Copies;
-use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Revision, Stored, Str, VOLUME_NODE};
+use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Pod, Revision, Stored, Str, VOLUME_NODE};
 use tokio::sync::watch;
 
 /// Delay before a retry if the API is unreachable or a directory cannot be removed.
@@ -31,6 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// wait.
 const MAX_ATTEMPTS: usize = 5;
 
+/// Maximum wait for the list of the restores that keep a pod from starting.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for a pod to terminate before the next directory is processed.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -56,6 +61,7 @@ pub(super) struct ClaimDirectories {
     /// The volumes of the node by name, as last seen.
     pub(super) volumes: watch::Sender<BTreeMap<Str, Volume>>,
     pub(super) readings: usage::Readings,
+    pub(super) stray: stray::Stray,
 }
 
 impl ClaimDirectories {
@@ -66,7 +72,56 @@ impl ClaimDirectories {
         directories: Arc<dyn VolumeDirectories>,
     ) -> Self {
         let volumes = watch::Sender::default();
-        ClaimDirectories { node, client, clock, directories, volumes, readings: usage::Readings::default() }
+        ClaimDirectories {
+            node,
+            client,
+            clock,
+            directories,
+            volumes,
+            readings: usage::Readings::default(),
+            stray: stray::Stray::default(),
+        }
+    }
+
+    fn events(&self) -> Recorder<'_> {
+        let host = self.node.clone();
+        Recorder { client: &*self.client, clock: &*self.clock, options: options(), component: "kubelet", host }
+    }
+
+    /// Selects the volumes of this node that meet further requirements.
+    fn own_volumes(&self, mut requirements: Vec<Requirement>) -> Selection {
+        requirements.push(Requirement::In(VOLUME_NODE.into(), vec![self.node.clone()]));
+        Selection { scope: Scope::kind(Kind::PersistentVolume), labels: Selector(requirements), ..Selection::default() }
+    }
+
+    /// Reads the volumes that stand in for bind mounts of this node.
+    async fn stand_ins(&self) -> Result<Vec<Volume>, ApiError> {
+        let page = self.client.list(&self.own_volumes(vec![Requirement::Exists(STAND_IN.into())])).await?;
+        Ok(page.items.iter().filter_map(|stored| stored.typed::<PersistentVolume>().cloned()).collect())
+    }
+
+    /// Fails while a restore brings the files for the `hostPath` of a Compose project's pod, or for a part of it.
+    pub(super) async fn ensure_not_restoring(&self, pod: &Pod, path: &Path) -> Result<(), RuntimeError> {
+        if !pod.metadata.labels.contains_key(PROJECT_LABEL) {
+            return Ok(());
+        }
+        // The watch may be behind. But a pod must also start while no server answers.
+        let listed = tokio::select! {
+            biased;
+            listed = self.stand_ins() => listed.ok(),
+            () = self.clock.sleep(LIST_TIMEOUT) => None,
+        };
+        for volume in listed.unwrap_or_else(|| self.volumes.borrow().values().cloned().collect()) {
+            if let Some(restored) = restored_path(&volume).filter(|it| it.starts_with(path) || path.starts_with(it)) {
+                let progress = volume.metadata.annotations.get(RESTORING).map_or("", Str::as_str);
+                return Err(RuntimeError::Unavailable(format!(
+                    "{} is being restored from a backup ({progress}); deleting volume {} cancels that",
+                    restored.display(),
+                    volume.metadata.name
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the directory that contains all others.
@@ -129,12 +184,7 @@ impl ClaimDirectories {
     }
 
     async fn follow_volumes(&self, registry: &Registry) {
-        let on_this_node = Requirement::In(VOLUME_NODE.into(), vec![self.node.clone()]);
-        let selection = Selection {
-            scope: Scope::kind(Kind::PersistentVolume),
-            labels: Selector(vec![on_this_node]),
-            ..Selection::default()
-        };
+        let selection = self.own_volumes(Vec::new());
         loop {
             if let Err(error) = self.list_and_watch(registry, &selection).await {
                 tracing::debug!(node = %self.node, %error, "relisting the volumes of the node");
@@ -164,7 +214,7 @@ impl ClaimDirectories {
         loop {
             if report_at.is_some_and(|at| at <= self.clock.monotonic()) {
                 let has_stray = stray::report(self, selection).await?;
-                report_at = has_stray.then(|| self.clock.monotonic() + stray::REPORT_INTERVAL);
+                report_at = has_stray.then(|| self.clock.monotonic() + stray::CHECK_INTERVAL);
             }
             let mut failed = false;
             for volume in std::mem::take(&mut terminating).into_values() {
@@ -232,11 +282,15 @@ fn apply(change: &Change, volumes: &mut BTreeMap<Str, Volume>) {
     }
 }
 
-/// Returns whether a change may leave a directory without a volume: a deletion, or the end of a restore.
+/// Returns whether a change may leave a directory without a volume: a deletion, the end of a restore, or the
+/// arrival of a volume that has moved.
 fn leaves_directory(change: &Change) -> bool {
     let is_restoring = |stored: &Stored| stored.object.meta().annotations.contains_key(RESTORING);
+    let generation =
+        |stored: &Stored| stored.typed().and_then(|volume| Copies::of(volume)).map_or(0, |it| it.generation);
     match change {
-        Change::Put { before, after } => before.as_deref().is_some_and(is_restoring) && !is_restoring(after),
+        Change::Put { before: Some(before), after } if is_restoring(before) => !is_restoring(after),
+        Change::Put { before, after } => generation(after) > before.as_deref().map_or(0, generation),
         Change::Delete { .. } => true,
     }
 }

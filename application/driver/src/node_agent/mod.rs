@@ -32,6 +32,7 @@ mod node;
 mod panic_monitor;
 mod parts;
 mod pauses;
+mod pod_files;
 mod pods;
 mod ports;
 mod probes;

@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::authority::NODE_AUTHORITIES;
+use steersman_application::backups::health::KEPT_ASIDE;
 use steersman_application::client::{ApiError, Part, WriteOptions};
 pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_application::disk_health;
@@ -256,6 +257,9 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     let mut conditions = Vec::from(shared.pressure.borrow().conditions());
     conditions.extend(shared.traffic.conditions());
     conditions.extend(shared.disk_state.failure().as_ref().map(disk_health::node_condition));
+    let kept_aside = shared.directories.as_ref().and_then(|directories| directories.stray.condition());
+    let has_kept_aside = kept_aside.is_some();
+    conditions.extend(kept_aside);
     let mut handlers = Vec::new();
     let mut offered = Map::new();
     for (handler, runtime) in &shared.runtimes {
@@ -287,6 +291,7 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     let directories = shared.directories.as_ref().map(|directories| directories.root());
     let mut node = desired_node(&shared.config, &handlers, &conditions, directories, existing.as_deref(), now);
     devices::publish(&mut node, &offered);
+    node.status.conditions.retain(|condition| has_kept_aside || condition.kind != KEPT_ASIDE);
     let stored = match &existing {
         None => shared.client.create(Object::Node(Arc::new(node.clone())), &options()).await?.object.clone(),
         Some(old)

@@ -1,21 +1,21 @@
 //! The volumes whose pods are paused for a round. The probes of these pods wait, and no container starts in them.
 
-use crate::api::streams::mounts;
+use super::pod_files::PodFiles;
 use std::sync::Arc;
-use steersman_domain::{PersistentVolume, Pod};
+use steersman_domain::Pod;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 #[derive(Default)]
 struct State {
     /// The volumes of the current pause.
-    held: Vec<Arc<PersistentVolume>>,
+    held: Vec<PodFiles>,
     /// The pod of each container that a runtime is starting.
     starting: Vec<Arc<Pod>>,
 }
 
 impl State {
     fn holds(&self, pod: &Pod) -> bool {
-        self.held.iter().any(|volume| mounts(pod, volume))
+        self.held.iter().any(|volume| volume.are_used_by(pod))
     }
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Pauses {
 
 impl Pauses {
     /// Waits for the end of other pauses, and then holds the probes and starts of the pods with these volumes.
-    pub(super) async fn hold(self: &Arc<Self>, volumes: Vec<Arc<PersistentVolume>>) -> Hold {
+    pub(super) async fn hold(self: &Arc<Self>, volumes: Vec<PodFiles>) -> Hold {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         self.state.send_modify(|state| state.held = volumes);
         Hold { pauses: Arc::clone(self), _turn: turn }

@@ -3,6 +3,7 @@
 mod trials;
 
 use super::shared::Shared;
+use crate::api::saves::FilesCommand;
 use crate::api::streams::VolumeCommand as _;
 use crate::volume_jobs::command::StandbyCommand;
 use std::sync::Arc;
@@ -20,6 +21,9 @@ pub(super) async fn open(shared: &Arc<Shared>, pod: &Key, request: &StreamReques
         return super::claim_directories::transfer::open(shared, pod, request).await;
     }
     if pod.kind == Kind::Node {
+        if let Some(command) = FilesCommand::of(&request.target) {
+            return Box::pin(super::claim_directories::commands::open(shared, command)).await;
+        }
         let Some(command) = ImageCommand::of(&request.target) else { return trials::open(shared, request).await };
         let store = shared.runtimes.values().find_map(|runtime| runtime.images());
         let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()))?;

@@ -8,6 +8,8 @@ use steersman_domain::volume_copies::Failure;
 pub(super) enum Obstacle {
     #[error("no other node can take it: that node must be ready, uncordoned, and allowed by the StorageClass")]
     NoNode,
+    #[error("the selectors of its pods exclude the other nodes: steersman.io/standby-on-any-node=true allows them")]
+    Excluded,
     #[error("there is no node {0}")]
     UnknownNode(Str),
     #[error("node {0} is not ready")]

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
+use steersman_domain::volume_settings::allows_any_node;
 use steersman_domain::{DIRECTORY, Node, PersistentVolume, Quantity, StorageClass, Str, Time, VOLUMES_DIRECTORY};
 
 /// Time for which a node that is not ready keeps its standbys. A reboot is shorter, and must not cause a whole new copy.
@@ -145,7 +146,7 @@ impl Plan<'_> {
                 Some(other) if !other.is_unfit || !self.is_ready(&present.node) => other,
                 _ => present,
             },
-            None => self.choose().ok_or(Obstacle::NoNode)?,
+            None => self.choose_first()?,
         };
         for member in self.group.members.iter_mut().filter(|member| member.wants_standby()) {
             member.place_standby(&chosen.node, chosen.is_unfit);
@@ -168,12 +169,24 @@ impl Plan<'_> {
         !is_needed || self.check_node(name).is_ok() && self.fit.check(self.snapshot, &self.group.pods, name).is_ok()
     }
 
+    /// Returns the standby for volumes that have none. Between two pods, the selectors of the last one still count.
+    fn choose_first(&mut self) -> Result<StandbyRecord, Obstacle> {
+        let excluded = Some(Obstacle::Excluded.to_string());
+        let was_excluded = self.group.members.iter().any(|member| member.copies.obstacle == excluded);
+        if was_excluded && self.group.pods.is_empty() && !self.allows_any_node() {
+            return Err(Obstacle::Excluded);
+        }
+        let mut others = self.snapshot.all::<Node>().filter(|node| node.metadata.name != self.group.node);
+        let is_any_excluded = others.any(|node| !self.may_hold(node));
+        self.choose().ok_or(if is_any_excluded { Obstacle::Excluded } else { Obstacle::NoNode })
+    }
+
     /// Returns a standby on the node with the most room on which the pods can run. If there is no such
-    /// node, any without a taint still saves the data.
+    /// node, any without a taint that may hold the data still saves it.
     fn choose(&mut self) -> Option<StandbyRecord> {
         let mut nodes: Vec<&Node> = self.snapshot.all::<Node>().map(|node| &**node).collect();
         nodes.retain(|node| node.metadata.name != self.group.node && self.check_node(&node.metadata.name).is_ok());
-        nodes.retain(|node| !has_disk_pressure(node));
+        nodes.retain(|node| !has_disk_pressure(node) && self.may_hold(node));
         if nodes.is_empty() {
             return None;
         }
@@ -192,6 +205,16 @@ impl Plan<'_> {
         }
         let node = nodes.first().filter(|node| !is_tainted(node))?;
         Some(StandbyRecord { node: node.metadata.name.clone(), is_unfit: true, ..StandbyRecord::default() })
+    }
+
+    /// Returns whether the data may lie on a node. A selector that keeps a pod off a node may be meant for its data.
+    fn may_hold(&self, node: &Node) -> bool {
+        self.group.pods.iter().all(|pod| pod.spec.selects(&node.metadata)) || self.allows_any_node()
+    }
+
+    fn allows_any_node(&self) -> bool {
+        let mut claims = self.group.members.iter().filter(|it| it.wants_standby()).filter_map(|member| member.claim);
+        claims.all(|claim| allows_any_node(claim, self.snapshot.get::<StorageClass>("", claim.class()).map(|it| &**it)))
     }
 
     /// Gives up the former standbys whose successors show a moment.

@@ -6,6 +6,7 @@ use crate::volume_jobs::{Job, JobResult, Record, RoundKind, Work, jobs};
 use serde_json::{Value, json};
 use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Cleanup, Failure, FailureKind, MAX_FAILURES, STANDBY_CONDITION};
+use steersman_domain::volume_settings::ANY_NODE_ANNOTATION;
 use steersman_domain::{Condition, DIRECTORY, OwnerReference, PersistentVolumeClaim, Pod, PodPhase, Quantity, Str};
 
 const STANDBY: &str = "steersman.io/standby";
@@ -259,6 +260,30 @@ fn a_move_that_cannot_work_is_refused_before_any_eviction() {
         assert!(world.refusal().contains(expected), "{}", world.refusal());
         assert_eq!(world.state(), "a - Settled");
         assert!(!world.cluster.get::<Pod>("d", "db").metadata.is_deleting());
+    }
+}
+
+#[test]
+fn a_standby_stays_off_the_nodes_that_a_selector_excludes_unless_the_claim_allows_them() {
+    let mut world = World::new(&[("data", json!({}))]);
+    let select_first_node = |world: &mut World| {
+        world.cluster.edit("d", "db", |pod: &mut Pod| {
+            pod.spec.node_selector.insert("kubernetes.io/hostname", "a".into());
+        });
+    };
+    select_first_node(&mut world);
+    for (annotation, value, expected) in [(STANDBY, "5m", "a - Settled"), (ANY_NODE_ANNOTATION, "true", "a b Settled")]
+    {
+        world.cluster.edit("d", "data", |claim: &mut PersistentVolumeClaim| {
+            claim.metadata.annotations.insert(annotation, value.into());
+        });
+        world.settle();
+        assert_eq!(world.state(), expected);
+        world.cluster.remove(&Key::new(Kind::Pod, "d", "db"));
+        world.settle();
+        assert_eq!(world.state(), expected, "without a pod");
+        world.put_pod("a");
+        select_first_node(&mut world);
     }
 }
 

@@ -19,6 +19,8 @@ use tokio::sync::watch;
 
 /// Interval between requests for the list of servers.
 const SERVER_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// The same with a single server, which waits that long for its agents before it leaves the cluster to a new one.
+const SINGLE_SERVER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Delay before the log connection is opened again after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -117,6 +119,6 @@ async fn poll_servers(client: Arc<RemoteClient>, file: PathBuf) {
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "cannot fetch the list of servers"),
         }
-        tokio::time::sleep(SERVER_POLL_INTERVAL).await;
+        tokio::time::sleep(if stored.len() > 1 { SERVER_POLL_INTERVAL } else { SINGLE_SERVER_POLL_INTERVAL }).await;
     }
 }

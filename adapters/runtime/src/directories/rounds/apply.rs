@@ -4,10 +4,10 @@
 //! file. New files are complete in it, and a journal has the blocks for the others. No step needs a former path of a file,
 //! or depends on the content that it replaces. So after a crash, all steps can be repeated from the first one.
 
-use super::attributes::make_writable;
 use super::frames::{self, invalid};
-use super::places::{at, entry_of, if_present, open_directory, open_top, path_of, split};
 use super::table::{BLOCK, BUFFER_BYTES, Id, Record, Tree, ZEROS};
+use crate::directories::attributes::make_writable;
+use crate::directories::places::{at, entry_of, if_present, open_directory, open_top, path_of, split};
 use crate::portable::punch_hole;
 use crate::tree_removal::remove_tree;
 use rustix::io::Errno;

@@ -3,12 +3,19 @@
 //! Both ends of a round hold those of a whole volume in memory. A map with an entry for each block would need about three
 //! times the size of the hashes, so each entry has a group of neighbouring blocks.
 
+use crate::directories::budget::Budget;
 use std::collections::BTreeMap;
+use std::io;
 use std::num::NonZeroU128;
 use std::ops::Range;
 
 /// The number of blocks in a group. A larger one would waste memory on a file whose blocks are scattered.
 const GROUP: u64 = 32;
+/// The number of hashes for which the first allocation of a group has room.
+const SMALL_FILE_BLOCKS: usize = 4;
+
+/// The memory for a group, with its place in the map.
+const GROUP_BYTES: usize = GROUP as usize * size_of::<Option<BlockHash>>() + 96;
 
 pub(super) type BlockHash = NonZeroU128;
 
@@ -25,13 +32,18 @@ fn start_of_group(index: u64) -> u64 {
 
 impl Hashes {
     /// Sets the hash of a block, and returns its former one.
-    pub(super) fn insert(&mut self, index: u64, hash: BlockHash) -> Option<BlockHash> {
+    pub(super) fn insert(&mut self, index: u64, hash: BlockHash, budget: &Budget<'_>) -> io::Result<Option<BlockHash>> {
         let group = self.groups.entry(start_of_group(index)).or_default();
         let place = (index % GROUP) as usize;
+        // Most files are small, and their few hashes count with their node.
+        let is_counted = |length: usize| length > 0 && (index >= GROUP || length > SMALL_FILE_BLOCKS);
+        if !is_counted(group.len()) && is_counted(place + 1) {
+            budget.take(GROUP_BYTES)?;
+        }
         if group.len() <= place {
             group.resize(place + 1, None);
         }
-        group[place].replace(hash)
+        Ok(group[place].replace(hash))
     }
 
     /// Forgets the hashes of some blocks. Returns the indexes of those that had one.
@@ -73,8 +85,8 @@ mod tests {
     fn filled() -> Hashes {
         let mut hashes = Hashes::default();
         for index in INDEXES.into_iter().rev() {
-            assert_eq!(hashes.insert(index, BlockHash::MIN), None);
-            assert_eq!(hashes.insert(index, BlockHash::MAX), Some(BlockHash::MIN));
+            assert_eq!(hashes.insert(index, BlockHash::MIN, &Budget::unlimited()).unwrap(), None);
+            assert_eq!(hashes.insert(index, BlockHash::MAX, &Budget::unlimited()).unwrap(), Some(BlockHash::MIN));
         }
         hashes
     }

@@ -2,13 +2,13 @@
 //! commits and applies it.
 
 use super::apply::{JOURNAL, StagedFile, apply, staged};
-use super::attributes::Kind;
 use super::frames::{self, invalid};
-use super::places::{at, ensure_room, entry_of, open_directory, open_top, split};
 use super::standby::{DATA, NEXT, ROUND, Standby, TABLE, read_head};
 use super::table::{BLOCK, BLOCK_BYTES, BUFFER_BYTES, Id, Record, Table, Tree, VERSION};
+use crate::directories::attributes::Kind;
+use crate::directories::budget::Budget;
+use crate::directories::places::{at, ensure_room, entry_of, open_directory, open_top, split};
 use crate::portable::{mknodat, syncfs};
-use crate::tree_removal::remove_tree;
 use rustix::fs::{CWD, FileType, Mode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -20,9 +20,11 @@ use steersman_files::Durability;
 
 /// The room that a new path may need: a directory, or another block of its directory.
 const PATH_BYTES: u64 = 4096;
+/// The memory for a file whose blocks arrive. Its node follows only at the end of the round.
+const FILE_BYTES: usize = 256;
 
 /// Receives one round, and returns once the standby shows it.
-pub(super) fn receive(mut socket: &File, path: &Path) -> io::Result<()> {
+pub(in crate::directories) fn receive(mut socket: &File, path: &Path, budget: &Budget<'_>) -> io::Result<()> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, socket);
     let hello: Record = frames::read(&mut input, &mut Vec::new())?;
     let Record::Hello { version: VERSION, generation, known } = hello else {
@@ -34,7 +36,7 @@ pub(super) fn receive(mut socket: &File, path: &Path) -> io::Result<()> {
     if generation < own {
         return Err(io::Error::other(format!("the round is of generation {generation}, and the standby of {own}")));
     }
-    let (mut table, digest) = standby.table()?;
+    let (mut table, digest) = standby.table(budget)?;
     let is_known = known == Some(digest);
     frames::write(&mut socket, &Record::Welcome { is_known }, &[])?;
     if !is_known {
@@ -43,11 +45,10 @@ pub(super) fn receive(mut socket: &File, path: &Path) -> io::Result<()> {
     table.head.generation = generation;
     let base = table.tree.clone();
     let round = path.join(ROUND);
-    match Receiver::new(&standby, &base, table).and_then(|receiver| receiver.store(&mut input)) {
+    match Receiver::new(&standby, &base, table, budget).and_then(|receiver| receiver.store(&mut input)) {
         Ok(next) => {
             apply(&path.join(DATA), &round, &base, &next)?;
-            standby.complete()?;
-            remove_tree(&round)
+            standby.complete()
         }
         Err(error) => {
             // The disk may be full.
@@ -67,6 +68,7 @@ struct Current {
 
 struct Receiver<'a> {
     standby: &'a Standby,
+    budget: &'a Budget<'a>,
     data: File,
     round: PathBuf,
     base: &'a Tree,
@@ -85,11 +87,12 @@ struct Receiver<'a> {
 }
 
 impl<'a> Receiver<'a> {
-    fn new(standby: &'a Standby, base: &'a Tree, table: Table) -> io::Result<Self> {
+    fn new(standby: &'a Standby, base: &'a Tree, table: Table, budget: &'a Budget<'a>) -> io::Result<Self> {
         let round = standby.path.join(ROUND);
         fs::create_dir(&round)?;
         Ok(Receiver {
             standby,
+            budget,
             data: open_top(&standby.path.join(DATA))?,
             journal: BufWriter::with_capacity(BUFFER_BYTES, File::create(round.join(JOURNAL))?),
             round,
@@ -112,7 +115,7 @@ impl<'a> Receiver<'a> {
                 Record::Blocks(first) => self.store_blocks(first, &payload)?,
                 Record::Hole(index) => self.store_hole(index)?,
                 Record::Commit { taken_at_micros, digest } => return self.commit(taken_at_micros, digest),
-                record => self.table.tree.change(record, &payload)?,
+                record => self.table.tree.change(record, &payload, self.budget)?,
             }
         }
     }
@@ -120,6 +123,9 @@ impl<'a> Receiver<'a> {
     fn begin_file(&mut self, id: Id, size: u64) -> io::Result<()> {
         if i64::try_from(size).is_err() {
             return Err(invalid("a file of the round has an impossible size"));
+        }
+        if !self.sizes.contains_key(&id) {
+            self.budget.take(FILE_BYTES)?;
         }
         self.stage(id, &Kind::File)?;
         self.sizes.insert(id, size);
@@ -148,7 +154,7 @@ impl<'a> Receiver<'a> {
         let hashes = self.table.hashes.entry(id).or_default();
         for (index, block) in (first..).zip(payload.chunks(BLOCK_BYTES)) {
             let hash = self.table.head.hash(block).ok_or_else(|| invalid("a block of the round is empty"))?;
-            if hashes.insert(index, hash).is_none() && !is_new {
+            if hashes.insert(index, hash, self.budget)?.is_none() && !is_new {
                 self.growth += BLOCK;
             }
         }

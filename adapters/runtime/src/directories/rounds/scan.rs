@@ -3,12 +3,13 @@
 //! Pods may change the files meanwhile. All access is relative to descriptors and follows no link, so a pod cannot lead
 //! a pass to files of the host.
 
-use super::attributes::{Attributes, Kind, Stamp};
 use super::frames;
-use super::places::{at, if_present, path_of};
-use super::table::{BLOCK, BLOCK_BYTES, BUFFER_BYTES, Id, Inode, Node, Origin, Record, Table};
+use super::table::{BLOCK, BLOCK_BYTES, BUFFER_BYTES, Id, Inode, Node, Origin, Record, Table, path_memory};
+use crate::directories::attributes::{Attributes, Kind, Stamp};
+use crate::directories::budget::Budget;
 use crate::directories::change_times::{MIN_AGE, is_old, write_back};
-use crate::directories::pack::MAX_DEPTH;
+use crate::directories::places::{at, if_present, path_of};
+use crate::directories::walk::{MAX_DEPTH, NAME_BYTES};
 use crate::portable::LOCATE;
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
@@ -19,6 +20,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 /// The size from which a reading of a file takes about as long as [`MIN_AGE`].
@@ -34,8 +36,13 @@ pub(super) enum Pass {
 }
 
 /// A volume, with the table of what was last read from it.
-pub(super) struct Scanner {
+pub(super) struct Scanner<'a> {
     top: File,
+    /// The only entry of the top that belongs to the volume.
+    only: Option<PathBuf>,
+    budget: &'a Budget<'a>,
+    /// The memory that is taken for the paths of a pass. The largest pass counts.
+    path_bytes: usize,
     device: u64,
     table: Table,
     by_inode: HashMap<Inode, Id>,
@@ -44,19 +51,30 @@ pub(super) struct Scanner {
     found: Vec<(Vec<u8>, Id)>,
 }
 
-impl Scanner {
-    pub(super) fn new(top: File, table: Table) -> io::Result<Self> {
+impl<'a> Scanner<'a> {
+    pub(super) fn new(top: File, only: Option<PathBuf>, table: Table, budget: &'a Budget<'a>) -> io::Result<Self> {
         let nodes = &table.tree.nodes;
         let by_inode = nodes.iter().filter_map(|(id, node)| Some((node.origin?.inode, *id))).collect();
         let next_id = nodes.keys().next_back().map_or(0, |last| last.saturating_add(1));
-        Ok(Scanner { device: top.metadata()?.dev(), top, table, by_inode, next_id, found: Vec::new() })
+        let device = top.metadata()?.dev();
+        Ok(Scanner { device, top, only, budget, path_bytes: 0, table, by_inode, next_id, found: Vec::new() })
     }
 
     /// Makes a pass. Returns whether anything differs from the pass before.
     pub(super) fn pass(&mut self, pass: Pass, changes: &mut dyn Write) -> io::Result<bool> {
         let top = self.top.try_clone()?;
         let found = Vec::with_capacity(self.found.len());
-        let mut walk = Walk { scanner: self, pass, changes, found, has_changed: false, buffer: vec![0; BUFFER_BYTES] };
+        let mut walk = Walk {
+            scanner: self,
+            pass,
+            changes,
+            found,
+            has_changed: false,
+            buffer: vec![0; BUFFER_BYTES],
+            path_bytes: 0,
+            linked: HashMap::new(),
+            has_waited: false,
+        };
         walk.visit(&top, Vec::new(), 0)?;
         let Walk { found, has_changed, .. } = walk;
         let has_changed = has_changed || found != self.found;
@@ -73,8 +91,7 @@ impl Scanner {
 
     fn origin(&self, metadata: &Metadata, is_settled: bool) -> Origin {
         let device = if metadata.dev() == self.device { 0 } else { metadata.dev() };
-        let changed = Stamp { secs: metadata.ctime(), nanos: metadata.ctime_nsec() };
-        Origin { inode: Inode { device, number: metadata.ino() }, changed, is_settled }
+        Origin { inode: Inode { device, number: metadata.ino() }, changed: Stamp::changed(metadata), is_settled }
     }
 
     /// Returns the node of a file that has not changed since it was read.
@@ -102,13 +119,19 @@ impl Scanner {
 }
 
 /// One pass.
-struct Walk<'a> {
-    scanner: &'a mut Scanner,
+struct Walk<'a, 'b> {
+    scanner: &'a mut Scanner<'b>,
     pass: Pass,
     changes: &'a mut dyn Write,
     found: Vec<(Vec<u8>, Id)>,
     has_changed: bool,
     buffer: Vec<u8>,
+    /// The memory for the paths so far.
+    path_bytes: usize,
+    /// The files with several names that this pass has read. A busy one would otherwise be read for each name.
+    linked: HashMap<Inode, Id>,
+    /// True once the pass has let a large file age. One wait serves all that changed before it.
+    has_waited: bool,
 }
 
 /// A regular file that is being compared.
@@ -119,7 +142,7 @@ struct Comparison {
     is_announced: bool,
 }
 
-impl Walk<'_> {
+impl Walk<'_, '_> {
     /// Visits an open place, and all below it.
     fn visit(&mut self, place: &File, path: Vec<u8>, depth: usize) -> io::Result<()> {
         let Some(id) = self.read_node(place, &path).map_err(|error| at(&path, &error))? else { return Ok(()) };
@@ -135,7 +158,7 @@ impl Walk<'_> {
             return Err(io::Error::other(format!("directories are nested deeper than {MAX_DEPTH} levels")));
         }
         let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
-        for (name, unchanged) in self.list(directory).map_err(|error| at(path, &error))? {
+        for (name, unchanged) in self.list(directory, path).map_err(|error| at(path, &error))? {
             let child = [path, separator, name.as_bytes()].concat();
             if let Some(id) = unchanged {
                 self.found.push((child, id));
@@ -152,29 +175,57 @@ impl Walk<'_> {
     }
 
     /// Returns the names in a directory, each with its node if it need not be opened.
-    fn list(&self, directory: &File) -> io::Result<Vec<(OsString, Option<Id>)>> {
+    fn list(&mut self, directory: &File, path: &[u8]) -> io::Result<Vec<(OsString, Option<Id>)>> {
+        if path.is_empty()
+            && let Some(name) = &self.scanner.only
+        {
+            return Ok(vec![(name.into(), None)]);
+        }
         let mut names = Vec::new();
         for entry in if_present(fs::read_dir(path_of(directory)))?.into_iter().flatten() {
             let Some(entry) = if_present(entry)? else { break };
             let Some(metadata) = if_present(entry.metadata())? else { continue };
             let unchanged = if metadata.is_dir() { None } else { self.scanner.unchanged(&metadata) };
-            names.push((entry.file_name(), unchanged));
+            let name = entry.file_name();
+            self.count_path(path_memory(path.len() + 1 + name.len()) + NAME_BYTES + name.len())?;
+            names.push((name, unchanged));
         }
         Ok(names)
+    }
+
+    /// Takes the memory for a path, unless an earlier pass has taken that much.
+    fn count_path(&mut self, bytes: usize) -> io::Result<()> {
+        self.path_bytes += bytes;
+        let more = self.path_bytes.saturating_sub(self.scanner.path_bytes);
+        self.scanner.path_bytes += more;
+        self.scanner.budget.take(more)
+    }
+
+    /// Waits if a large file has just changed, since the next pass would read it again even without another write. The
+    /// last round of a move meets such a file when a database has written while it stopped.
+    fn let_large_file_age(&mut self, metadata: &Metadata) {
+        if !self.has_waited && metadata.len() >= LARGE_FILE_BYTES && !is_old(metadata, SystemTime::now()) {
+            self.has_waited = true;
+            std::thread::sleep(MIN_AGE);
+        }
     }
 
     /// Brings the node of an open place up to date. Returns `None` for a type that is not copied.
     fn read_node(&mut self, place: &File, path: &[u8]) -> io::Result<Option<Id>> {
         if self.pass == Pass::Copy {
-            let_large_file_age(&place.metadata()?);
+            self.let_large_file_age(&place.metadata()?);
         }
         let now = SystemTime::now();
         let metadata = place.metadata()?;
         if let Some(id) = self.scanner.unchanged(&metadata) {
             return Ok(Some(id));
         }
-        let Some(attributes) = Attributes::read(place, &metadata)? else { return Ok(None) };
         let mut origin = self.scanner.origin(&metadata, self.pass == Pass::Copy && is_old(&metadata, now));
+        let has_other_names = metadata.is_file() && metadata.nlink() > 1;
+        if has_other_names && let Some(id) = self.linked.get(&origin.inode) {
+            return Ok(Some(*id));
+        }
+        let Some(attributes) = Attributes::read(place, &metadata)? else { return Ok(None) };
         let id = self.scanner.identify(origin.inode, path, &attributes.kind);
         if attributes.kind == Kind::File {
             let content = File::open(path_of(place))?;
@@ -183,8 +234,12 @@ impl Walk<'_> {
         }
         let node = Node { attributes, origin: Some(origin) };
         let nodes = &mut self.scanner.table.tree.nodes;
+        self.scanner.budget.take(node.memory().saturating_sub(nodes.get(&id).map_or(0, Node::memory)))?;
         self.has_changed |= nodes.get(&id) != Some(&node);
         nodes.insert(id, node);
+        if has_other_names {
+            self.linked.insert(origin.inode, id);
+        }
         Ok(Some(id))
     }
 
@@ -223,7 +278,8 @@ impl Walk<'_> {
                 self.clear(file, index..index + 1)?;
                 continue;
             };
-            if self.scanner.table.hashes.entry(file.id).or_default().insert(index, hash) == Some(hash) {
+            let hashes = self.scanner.table.hashes.entry(file.id).or_default();
+            if hashes.insert(index, hash, self.scanner.budget)? == Some(hash) {
                 continue;
             }
             match runs.last_mut() {
@@ -258,14 +314,6 @@ impl Walk<'_> {
         self.has_changed = true;
         self.scanner.table.truncate(file.id, file.size);
         frames::write(self.changes, &Record::File { id: file.id, size: file.size }, &[])
-    }
-}
-
-/// Waits if a large file has just changed, since the next pass would read it again even without another write. The last
-/// round of a move meets such a file when a database has written while it stopped.
-fn let_large_file_age(metadata: &Metadata) {
-    if metadata.len() >= LARGE_FILE_BYTES && !is_old(metadata, SystemTime::now()) {
-        std::thread::sleep(MIN_AGE);
     }
 }
 

@@ -1,9 +1,11 @@
 //! The sending end of a round. It performs the steps that arrive on its socket, and reports on the same socket.
 
 use super::frames::{self, invalid};
-use super::places::{ensure_room, open_top};
 use super::scan::{Pass, Scanner};
 use super::table::{BUFFER_BYTES, Record, Table, VERSION};
+use crate::directories::budget::Budget;
+use crate::directories::places::{ensure_room, open_top};
+use crate::directories::walk::Source;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write};
@@ -32,23 +34,24 @@ pub(super) enum Report {
 }
 
 /// Runs a round. Until the first [`Report::Done`], the input of the socket is the output of the standby.
-pub(super) fn send(
+pub(in crate::directories) fn send(
     socket: &File,
-    volume: &Path,
+    source: &Source,
     scratch: &Path,
     generation: u64,
     kept_table: Option<&Path>,
+    budget: &Budget<'_>,
 ) -> io::Result<()> {
-    let top = open_top(volume)?;
+    let top = open_top(&source.top)?;
     let mut input = BufReader::with_capacity(BUFFER_BYTES, socket);
     let mut standby = BufWriter::with_capacity(BUFFER_BYTES, Forwarded(socket));
-    let mut table = greet(&mut input, &mut standby, generation, kept_table)?;
+    let mut table = greet(&mut input, &mut standby, generation, kept_table, budget)?;
     let base = table.tree.clone();
     if table.head.generation != generation {
         // The inodes are those of another directory.
         table.forget_origins();
     }
-    let mut scanner = Scanner::new(top, table)?;
+    let mut scanner = Scanner::new(top, source.only.clone(), table, budget)?;
     let mut spool = Spool { scratch, memory: Vec::new(), file: None };
     let mut has_changed = false;
     let taken_at_micros = loop {
@@ -79,15 +82,24 @@ pub(super) fn send(
 }
 
 /// Opens the round, and returns the table of the standby.
-fn greet(input: &mut impl Read, standby: &mut impl Write, generation: u64, kept: Option<&Path>) -> io::Result<Table> {
-    let kept = kept.and_then(|path| Table::load(path).ok());
+fn greet(
+    input: &mut impl Read,
+    standby: &mut impl Write,
+    generation: u64,
+    kept: Option<&Path>,
+    budget: &Budget<'_>,
+) -> io::Result<Table> {
+    let kept = kept.and_then(|path| Table::load(path, budget).ok());
     let known = kept.as_ref().map(|(_, digest)| *digest);
     frames::write(standby, &Record::Hello { version: VERSION, generation, known }, &[])?;
     standby.flush()?;
     let response: Record = frames::read(input, &mut Vec::new())?;
     match (response, kept) {
         (Record::Welcome { is_known: true }, Some((table, _))) => Ok(table),
-        (Record::Welcome { is_known: false }, _) => Ok(Table::read(input)?.0),
+        (Record::Welcome { is_known: false }, kept) => {
+            drop(kept);
+            Ok(Table::read(input, budget)?.0)
+        }
         _ => Err(invalid("the standby does not respond to the start of the round")),
     }
 }

@@ -5,16 +5,21 @@
 //! table   their table, with the moment that they show
 //! round/  what a round has sent: see `apply`
 //! next    the table after that round. Its arrival commits the round
+//! applied an empty file, whose `ctime` is later than that of every file that a round has written
+//! damaged how the files differed from the table. The table was then read from them, and the next round mends them
 //! ```
 //!
 //! The standby shows the moment of `table` if `data` exists and `next` does not. Whoever changes any of these holds a
 //! lock on the directory.
 
 use super::apply::apply;
-use super::places::{if_present, open_top};
+use super::compare::first_difference;
 use super::scan::{Pass, Scanner};
 use super::table::{Head, Table};
-use crate::directories::transfer::replace;
+use crate::directories::attributes::Stamp;
+use crate::directories::budget::Budget;
+use crate::directories::places::{if_present, open_top};
+use crate::directories::restore::replace;
 use crate::portable::syncfs;
 use crate::tree_removal::remove_tree;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -23,26 +28,28 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::{Time, ports};
-use steersman_files::Durability;
+use steersman_files::{Durability, Replacement};
 
 pub(super) const DATA: &str = "data";
 pub(super) const TABLE: &str = "table";
 pub(super) const ROUND: &str = "round";
 pub(super) const NEXT: &str = "next";
+const APPLIED: &str = "applied";
+const DAMAGED: &str = "damaged";
 
 /// Maximum wait for the lock. The receiver of a dropped round ends soon, but one whose sender has vanished may not.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A standby, with its lock.
-pub(super) struct Standby {
+pub(in crate::directories) struct Standby {
     pub(super) path: PathBuf,
     pub(super) directory: File,
 }
 
 impl Standby {
     /// Locks a standby that exists.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(in crate::directories) fn open(path: &Path) -> io::Result<Self> {
         let deadline = Instant::now() + LOCK_TIMEOUT;
         let directory = File::open(path)?;
         loop {
@@ -66,9 +73,9 @@ impl Standby {
     }
 
     /// Applies a round that is committed, and discards one that is not.
-    pub(super) fn settle(&self) -> io::Result<()> {
-        if let Some((next, _)) = if_present(Table::load(&self.path.join(NEXT)))? {
-            match if_present(Table::load(&self.path.join(TABLE)))? {
+    pub(in crate::directories) fn settle(&self) -> io::Result<()> {
+        if let Some((next, _)) = if_present(Table::load(&self.path.join(NEXT), &Budget::unlimited()))? {
+            match if_present(Table::load(&self.path.join(TABLE), &Budget::unlimited()))? {
                 Some((base, _)) => {
                     apply(&self.path.join(DATA), &self.path.join(ROUND), &base.tree, &next.tree)?;
                     self.complete()?;
@@ -84,16 +91,31 @@ impl Standby {
     pub(super) fn complete(&self) -> io::Result<()> {
         syncfs(&self.directory)?;
         fs::rename(self.path.join(NEXT), self.path.join(TABLE))?;
-        self.directory.sync_all()
+        self.directory.sync_all()?;
+        if_present(fs::remove_file(self.path.join(DAMAGED)))?;
+        // Removing the links of the round changes the `ctime` of its files.
+        remove_tree(&self.path.join(ROUND))?;
+        fs::write(self.path.join(APPLIED), "")
     }
 
-    /// Returns the table with its digest. If it does not describe the files yet, they are read first.
-    pub(super) fn table(&self) -> io::Result<(Table, u128)> {
+    /// Returns the first difference between the files and a table that describes them.
+    fn compare(&self, table: &Table, budget: &Budget<'_>) -> io::Result<Option<String>> {
+        let applied = if_present(self.path.join(APPLIED).metadata())?.map(|metadata| Stamp::changed(&metadata));
+        first_difference(&self.path.join(DATA), table, applied, budget)
+    }
+
+    /// Returns the table with its digest. If it does not describe the files, they are read first.
+    pub(super) fn table(&self, budget: &Budget<'_>) -> io::Result<(Table, u128)> {
         let path = self.path.join(TABLE);
         let data = self.path.join(DATA);
         let has_data = data.try_exists()?;
-        let mut head = match if_present(Table::load(&path))? {
-            Some((table, digest)) if has_data && !table.tree.paths.is_empty() => return Ok((table, digest)),
+        let mut head = match if_present(Table::load(&path, budget))? {
+            Some((table, digest)) if has_data && !table.tree.paths.is_empty() => {
+                let Some(difference) = self.compare(&table, budget)? else { return Ok((table, digest)) };
+                tracing::warn!("the standby {} is damaged, and this round mends it: {difference}", data.display());
+                Replacement::new(&self.path.join(DAMAGED), Durability::Full).write(difference.as_bytes())?;
+                table.head
+            }
             Some((table, _)) => table.head,
             None => Head::new(0, None)?,
         };
@@ -104,7 +126,7 @@ impl Standby {
             }
             fs::create_dir(&data)?;
         }
-        let mut scanner = Scanner::new(open_top(&data)?, Table::new(head))?;
+        let mut scanner = Scanner::new(open_top(&data)?, None, Table::new(head), budget)?;
         scanner.pass(Pass::Capture, &mut io::sink())?;
         let mut table = scanner.finish();
         table.forget_origins();
@@ -114,7 +136,7 @@ impl Standby {
 
     /// Empties the directory. The table goes first, so that the remains show no moment.
     fn clear(&self) -> io::Result<()> {
-        for name in [TABLE, NEXT] {
+        for name in [TABLE, NEXT, DAMAGED] {
             if_present(fs::remove_file(self.path.join(name)))?;
             self.directory.sync_all()?;
         }
@@ -139,6 +161,21 @@ pub(in crate::directories) fn describe(path: &Path) -> io::Result<Option<ports::
     Ok(head.taken_at_micros.map(|micros| ports::Standby::new(data, head.generation, Time::from_micros(micros))))
 }
 
+/// Returns how the files of a standby differ from the moment that it shows, if they do.
+pub(in crate::directories) fn damage(path: &Path, budget: &Budget<'_>) -> io::Result<Option<String>> {
+    let Some(standby) = if_present(Standby::open(path))? else { return Ok(None) };
+    standby.settle()?;
+    if describe(path)?.is_none() {
+        return Ok(None);
+    }
+    if let Some(difference) = if_present(fs::read_to_string(path.join(DAMAGED)))? {
+        return Ok(Some(difference));
+    }
+    let (table, _) = Table::load(&path.join(TABLE), budget)?;
+    // A former volume has no table yet.
+    if table.tree.paths.is_empty() { Ok(None) } else { standby.compare(&table, budget) }
+}
+
 pub(super) fn read_head(path: &Path) -> io::Result<Option<Head>> {
     match if_present(File::open(path.join(TABLE)))? {
         Some(mut table) => Head::read(&mut table).map(Some),
@@ -146,14 +183,14 @@ pub(super) fn read_head(path: &Path) -> io::Result<Option<Head>> {
     }
 }
 
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+pub(in crate::directories) fn remove(path: &Path) -> io::Result<()> {
     let Some(standby) = if_present(Standby::open(path))? else { return Ok(()) };
     standby.clear()?;
     remove_tree(path)
 }
 
 /// Moves the files to the place of a volume. The table stays, as the record that this has happened.
-pub(super) fn promote(path: &Path, volume: &Path) -> io::Result<()> {
+pub(in crate::directories) fn promote(path: &Path, volume: &Path) -> io::Result<()> {
     let no_moment = || io::Error::other("the standby shows no moment: no round to it has been completed");
     let standby = if_present(Standby::open(path))?.ok_or_else(no_moment)?;
     standby.settle()?;
@@ -168,7 +205,12 @@ pub(super) fn promote(path: &Path, volume: &Path) -> io::Result<()> {
 }
 
 /// Makes a volume the files of a standby. The next round reads them for its table.
-pub(super) fn demote(volume: &Path, path: &Path, generation: u64, taken_at_micros: i64) -> io::Result<()> {
+pub(in crate::directories) fn demote(
+    volume: &Path,
+    path: &Path,
+    generation: u64,
+    taken_at_micros: i64,
+) -> io::Result<()> {
     match if_present(volume.symlink_metadata())? {
         Some(metadata) if metadata.is_dir() => {}
         None if describe(path)?.is_some() => return Ok(()),

@@ -2,10 +2,11 @@
 //!
 //! A file has a number that outlasts its names. So a round sends no data for a file that was renamed or linked.
 
-use super::attributes::{Attributes, Kind, Stamp};
 use super::frames::{self, invalid};
 use super::hashes::{BlockHash, Hashes};
-use super::places::{at, split};
+use crate::directories::attributes::{Attributes, Kind, Stamp};
+use crate::directories::budget::Budget;
+use crate::directories::places::{at, split};
 use bytes::{Buf as _, BufMut as _};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,11 @@ pub(super) const BUFFER_BYTES: usize = 256 * 1024;
 const HASH_ENTRY_BYTES: usize = 24;
 /// Maximum size of the payload of [`Record::Hashes`].
 const MAX_HASHES_BYTES: usize = 8192 * HASH_ENTRY_BYTES;
+
+/// The memory for a node in two trees, with its places in the maps of inodes and of hashes.
+const NODE_BYTES: usize = 1280;
+/// The memory for a path in a tree, beside its text.
+const PATH_BYTES: usize = 96;
 
 /// The number of a file, a directory or a link.
 pub(super) type Id = u64;
@@ -91,6 +97,18 @@ pub(super) struct Origin {
 pub(super) struct Node {
     pub(super) attributes: Attributes,
     pub(super) origin: Option<Origin>,
+}
+
+impl Node {
+    /// Returns the memory that one end of a round needs for it. Each end has the tree before and after the round.
+    pub(super) fn memory(&self) -> usize {
+        NODE_BYTES + 2 * self.attributes.heap_bytes()
+    }
+}
+
+/// Like [`Node::memory`], for a path of this length.
+pub(super) fn path_memory(length: usize) -> usize {
+    2 * (PATH_BYTES + length)
 }
 
 /// The header of a frame between the two ends of a round, or in the files of a standby.
@@ -179,10 +197,14 @@ impl Tree {
     }
 
     /// Reverses [`Self::write_changes`] for one record.
-    pub(super) fn change(&mut self, record: Record, payload: &[u8]) -> io::Result<()> {
+    pub(super) fn change(&mut self, record: Record, payload: &[u8], budget: &Budget<'_>) -> io::Result<()> {
         match record {
-            Record::Node(id, node) => drop(self.nodes.insert(id, node)),
+            Record::Node(id, node) => {
+                budget.take(node.memory().saturating_sub(self.nodes.get(&id).map_or(0, Node::memory)))?;
+                self.nodes.insert(id, node);
+            }
             Record::Path(id) => {
+                budget.take(path_memory(payload.len()))?;
                 self.paths.insert(payload.to_vec(), id);
             }
             Record::NoPath => {
@@ -256,7 +278,7 @@ impl Table {
     }
 
     /// Reads a table. Returns it with its digest.
-    pub(super) fn read(from: impl Read) -> io::Result<(Self, u128)> {
+    pub(super) fn read(from: impl Read, budget: &Budget<'_>) -> io::Result<(Self, u128)> {
         let mut from = Digested { inner: from, digest: Xxh3Default::new() };
         let mut table = Table::new(Head::read(&mut from)?);
         let mut payload = Vec::new();
@@ -271,16 +293,17 @@ impl Table {
                     while entries.len() >= HASH_ENTRY_BYTES {
                         let index = entries.get_u64();
                         let hash = BlockHash::new(entries.get_u128());
-                        hashes.insert(index, hash.ok_or_else(|| invalid("the table of the standby is damaged"))?);
+                        let hash = hash.ok_or_else(|| invalid("the table of the standby is damaged"))?;
+                        hashes.insert(index, hash, budget)?;
                     }
                 }
-                record => table.tree.change(record, &payload)?,
+                record => table.tree.change(record, &payload, budget)?,
             }
         }
     }
 
-    pub(super) fn load(path: &Path) -> io::Result<(Self, u128)> {
-        Table::read(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?))
+    pub(super) fn load(path: &Path, budget: &Budget<'_>) -> io::Result<(Self, u128)> {
+        Table::read(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?), budget)
     }
 
     /// Replaces a file with the table. Returns its digest.

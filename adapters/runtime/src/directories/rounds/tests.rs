@@ -4,6 +4,7 @@ use super::scan::{LARGE_FILE_BYTES, Pass, Scanner};
 use super::standby::NEXT;
 use super::table::{Head, Table};
 use crate::Directories;
+use crate::directories::budget::Budget;
 use crate::directories::change_times::{MIN_AGE, write_back};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
@@ -247,11 +248,11 @@ async fn a_round_that_stops_while_it_is_applied_is_completed_later() {
     fixture.round().await;
     rearrange(&fixture);
     fixture.write("z", b"last");
+    let mut round = fixture.begin().await;
+    round.copy().await.unwrap();
     // A directory in the place of the last new file stops the receiver after nearly all of its steps.
     let obstacle = fixture.standby.join("data/z");
     fs::create_dir(&obstacle).unwrap();
-    let mut round = fixture.begin().await;
-    round.copy().await.unwrap();
     assert!(round.commit(Time::from_secs(2)).await.is_err());
     assert!(fixture.standby.join(NEXT).exists());
     assert!(fixture.directories.standby("s").await.is_err(), "it shows no moment");
@@ -318,7 +319,8 @@ fn a_path_that_leaves_the_tree_is_refused() {
     fs::create_dir(dir.path().join("directory")).unwrap();
     symlink("..", dir.path().join("link")).unwrap();
     let table = Table::new(Head::new(0, None).unwrap());
-    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), table).unwrap();
+    let budget = Budget::unlimited();
+    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), None, table, &budget).unwrap();
     scanner.pass(Pass::Capture, &mut std::io::sink()).unwrap();
     let tree = scanner.finish().tree;
     tree.check().unwrap();
@@ -333,7 +335,8 @@ fn a_path_that_leaves_the_tree_is_refused() {
 fn a_large_file_that_has_just_changed_needs_no_second_reading() {
     let dir = tempfile::tempdir().unwrap();
     let table = Table::new(Head::new(0, None).unwrap());
-    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), table).unwrap();
+    let budget = Budget::unlimited();
+    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), None, table, &budget).unwrap();
     let file = File::create(dir.path().join("large")).unwrap();
     file.set_len(LARGE_FILE_BYTES).unwrap();
     scanner.pass(Pass::Copy, &mut std::io::sink()).unwrap();
@@ -368,4 +371,67 @@ async fn a_write_to_a_mapped_page_that_is_dirty_already_is_noticed() {
         round.commit(Time::from_secs(1)).await.unwrap();
         assert_eq!(fs::read(fixture.standby.join("data/mapped")).unwrap()[0], value + 2);
     }
+}
+
+#[tokio::test]
+async fn damage_to_a_standby_is_found_and_mended_by_the_next_round() {
+    type Damage = fn(&Path);
+    let cases: [(&str, Damage); 4] = [
+        (r#""./quiet/file" is missing"#, |data| fs::remove_file(data.join("quiet/file")).unwrap()),
+        (r#""./quiet/other" was added"#, |data| fs::write(data.join("quiet/other"), "").unwrap()),
+        (r#""./quiet/file" was changed"#, |data| fs::write(data.join("quiet/file"), "ro").unwrap()),
+        (r#""./quiet/file" was changed"#, |data| {
+            let file = File::options().write(true).open(data.join("quiet/file")).unwrap();
+            let modified = file.metadata().unwrap().modified().unwrap();
+            // Only the `ctime` shows this change, once the clock has ticked.
+            std::thread::sleep(MIN_AGE);
+            file.write_all_at(b"c", 0).unwrap();
+            file.set_modified(modified).unwrap();
+        }),
+    ];
+    let fixture = Fixture::new().await;
+    fixture.write("quiet/file", b"rows");
+    let damage = async || fixture.directories.standby_damage("s").await.unwrap();
+    for (expected, cause) in cases {
+        fixture.round().await;
+        assert_eq!(damage().await, None);
+        cause(&fixture.standby.join("data"));
+        assert_eq!(damage().await.as_deref(), Some(expected));
+        drop(fixture.begin().await);
+        assert_eq!(damage().await.as_deref(), Some(expected), "only a whole round mends it");
+    }
+    fixture.round().await;
+    std::thread::sleep(MIN_AGE);
+    File::open(fixture.standby.join("data/quiet/file")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(damage().await, None, "the content is the same");
+}
+
+#[test]
+fn a_busy_file_is_read_once_for_all_its_names() {
+    /// Changes a file whenever some of its blocks are sent.
+    struct Writer(File, usize);
+    impl std::io::Write for Writer {
+        fn write(&mut self, data: &[u8]) -> std::io::Result<usize> {
+            self.1 += data.len();
+            self.0.write_all_at(&self.1.to_be_bytes(), 0).map(|()| data.len())
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let file = File::create(dir.path().join("large")).unwrap();
+    file.write_all_at(b"rows", 0).unwrap();
+    file.set_len(LARGE_FILE_BYTES).unwrap();
+    for number in 0..100 {
+        fs::hard_link(dir.path().join("large"), dir.path().join(number.to_string())).unwrap();
+    }
+    let budget = Budget::unlimited();
+    let table = Table::new(Head::new(0, None).unwrap());
+    let mut scanner = Scanner::new(File::open(dir.path()).unwrap(), None, table, &budget).unwrap();
+    let mut writer = Writer(file, 0);
+    scanner.pass(Pass::Copy, &mut writer).unwrap();
+    assert!(writer.1 < 2 * super::table::BLOCK_BYTES, "{} bytes are sent", writer.1);
+    assert_eq!(scanner.finish().tree.paths.len(), 102);
 }

@@ -1,7 +1,7 @@
 //! The work of helper processes.
 
 use super::isolation::probe_mounts;
-use crate::directories;
+use crate::directories::budget::MemoryPool;
 use crate::image::unpack::unpack;
 use crate::process::fs_group;
 use crate::process::helper::{HelperError, HelperTask};
@@ -38,13 +38,13 @@ fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
         HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
         HelperTask::SetUser { path, user } => Ok(std::os::unix::fs::lchown(path, Some(user), None)?),
         HelperTask::Probe(directory) => Ok(probe_mounts(&directory)?),
-        HelperTask::PackVolume(path) => {
+        HelperTask::Round(task) => {
             let socket = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-            let is_unchanged = directories::pack::pack(&path, socket)?;
-            is_unchanged.then_some(()).ok_or_else(|| HelperError::Invalid("files have changed".into()))
+            match task.perform(Some(socket), &MemoryPool::of_process().budget())? {
+                0 => Ok(()),
+                _ => Err(HelperError::Invalid("files have changed".into())),
+            }
         }
-        HelperTask::UnpackVolume(path) => Ok(directories::unpack::unpack(io::stdin().lock(), &path)?),
-        HelperTask::Round(task) => Ok(task.perform(Some(File::from(io::stdin().as_fd().try_clone_to_owned()?)))?),
         HelperTask::Enter => Ok(()),
     };
     done.map(|()| None)

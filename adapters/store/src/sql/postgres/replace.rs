@@ -63,3 +63,14 @@ pub(in crate::sql) async fn replace(
     connection.close().await.map_err(map_error)?;
     Ok(had_tables)
 }
+
+/// Returns the names of the schemas that begin with a text, in order.
+pub(in crate::sql) async fn schemas(url: &str, prefix: &str) -> Result<Vec<String>, SqlError> {
+    let (options, location) = parse_url(url)?;
+    let map_error = |error: sqlx::Error| location.map_error(&error);
+    let mut connection = options.connect().await.map_err(map_error)?;
+    let query = sqlx::query_scalar("SELECT nspname::text FROM pg_namespace WHERE starts_with(nspname, $1) ORDER BY 1");
+    let names = query.bind(prefix).fetch_all(&mut connection).await.map_err(map_error)?;
+    connection.close().await.map_err(map_error)?;
+    Ok(names)
+}

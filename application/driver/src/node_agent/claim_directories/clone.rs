@@ -1,21 +1,27 @@
-//! Fills the volumes of clones, one at a time. `steersman_application::claims::source` describes the steps around this.
+//! Fills the volumes of clones. `steersman_application::claims::source` describes the steps around this.
+//!
+//! Each namespace has one clone at a time, so a large one holds up only its own namespace.
 //!
 //! A round copies the original into a temporary standby, which then becomes the directory of the clone. So that
 //! directory is complete if it exists, and after a crash the copy either begins anew or only lacks its finalizer.
 
-use super::{ClaimDirectories, Volume, events, options, with_finalizers};
+use super::{ClaimDirectories, Volume, options, with_finalizers};
 use crate::api::streams::RESTORING;
+use crate::node_agent::pod_files::PodFiles;
 use crate::node_agent::rounds::{self, RoundError};
 use crate::node_agent::shared::Shared;
+use crate::overlap::Running;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::claims::source::{CLONE_FAILED, awaited_original};
+use steersman_application::claims::source::{CLONE_FAILED, CLONE_WAITING, awaited_original};
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::ports::RuntimeError;
 use steersman_domain::{Backoff, DIRECTORY, Key, Kind, PersistentVolume, Str};
 
 /// Delay before the next attempt. It grows long, since an attempt may read the whole original and pause its pods.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
+/// Maximum number of clones at a time. They share the disk and the memory of the node.
+const MAX_RUNNING: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
 enum CloneError {
@@ -34,11 +40,15 @@ enum CloneError {
 }
 
 /// The attempts at one clone.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Attempts {
+    /// The namespace of its claim.
+    namespace: Str,
     count: u32,
     /// Time of the next one, by the monotonic clock.
     due: Duration,
+    /// True once its claim knows that it waits for other clones.
+    is_told: bool,
 }
 
 /// Returns the name of the volume to copy, if a claim still waits for that.
@@ -53,32 +63,86 @@ fn wanted_original(volume: &PersistentVolume) -> Option<&Str> {
 pub(in crate::node_agent) async fn run(shared: &Shared, claims: &ClaimDirectories) {
     let mut volumes = claims.volumes.subscribe();
     let mut pending = BTreeMap::<Str, Attempts>::new();
+    // The namespace of each clone that runs.
+    let mut busy = BTreeMap::<Str, Str>::new();
+    let mut running = Running::new();
     loop {
-        pending = select(&volumes.borrow_and_update(), &pending);
-        let Some((name, attempts)) = pending.iter_mut().min_by_key(|(_, attempts)| attempts.due) else {
-            let _sender_outlives_this = volumes.changed().await;
-            continue;
-        };
-        let wait = attempts.due.saturating_sub(claims.clock.monotonic());
-        if !wait.is_zero() {
-            tokio::select! {
-                biased;
-                _ = volumes.changed() => {}
-                () = claims.clock.sleep(wait) => {}
+        pending = select(&volumes.borrow_and_update(), &pending, claims.clock.monotonic());
+        let now = claims.clock.monotonic();
+        let mut due: Vec<_> =
+            pending.iter_mut().filter(|(name, it)| it.due <= now && !busy.contains_key(*name)).collect();
+        due.sort_by_key(|(_, attempts)| attempts.due);
+        for (name, attempts) in due {
+            let name = name.clone();
+            let obstacle = if busy.values().any(|namespace| *namespace == attempts.namespace) {
+                "another clone of its namespace"
+            } else if busy.len() == MAX_RUNNING {
+                "the clones of other namespaces"
+            } else {
+                busy.insert(name.clone(), attempts.namespace.clone());
+                running.push(async move {
+                    attempt(shared, claims, &name).await;
+                    Some(name)
+                });
+                continue;
+            };
+            if !std::mem::replace(&mut attempts.is_told, true) {
+                running.push(async move {
+                    tell(
+                        claims,
+                        &name,
+                        "Normal",
+                        CLONE_WAITING,
+                        &format!("node {} first copies {obstacle}", claims.node),
+                    )
+                    .await;
+                    None
+                });
             }
-            continue;
         }
-        // A round is large, and most nodes never need one.
-        Box::pin(attempt(shared, claims, name)).await;
-        attempts.due = claims.clock.monotonic() + RETRY.delay(attempts.count);
+        let next_due = pending.values().map(|attempts| attempts.due).filter(|due| *due > now).min();
+        tokio::select! {
+            biased;
+            ended = running.next() => if let Some(name) = ended {
+                let namespace = busy.remove(&name);
+                record_attempt(&mut pending, &name, namespace.as_ref(), claims.clock.monotonic());
+            },
+            _ = volumes.changed() => {}
+            () = claims.clock.sleep(next_due.unwrap_or(now) - now), if next_due.is_some() => {}
+        }
+    }
+}
+
+/// Delays the next attempt at a clone, and puts the others of its namespace behind those that wait already.
+fn record_attempt(pending: &mut BTreeMap<Str, Attempts>, name: &Str, namespace: Option<&Str>, now: Duration) {
+    for attempts in pending.values_mut().filter(|attempts| Some(&attempts.namespace) == namespace) {
+        attempts.due = attempts.due.max(now);
+    }
+    if let Some(attempts) = pending.get_mut(name) {
+        attempts.due = now + RETRY.delay(attempts.count);
         attempts.count = attempts.count.saturating_add(1);
     }
 }
 
 /// Returns the volumes that wait for their files, with the former attempts at each.
-fn select(volumes: &BTreeMap<Str, Volume>, former: &BTreeMap<Str, Attempts>) -> BTreeMap<Str, Attempts> {
-    let waiting = volumes.iter().filter(|(_, volume)| wanted_original(volume).is_some());
-    waiting.map(|(name, _)| (name.clone(), former.get(name).copied().unwrap_or_default())).collect()
+fn select(volumes: &BTreeMap<Str, Volume>, former: &BTreeMap<Str, Attempts>, now: Duration) -> BTreeMap<Str, Attempts> {
+    let mut selected = BTreeMap::new();
+    for (name, volume) in volumes.iter().filter(|(_, volume)| wanted_original(volume).is_some()) {
+        let namespace = volume.spec.claim_ref.as_ref().map(|claim| claim.namespace.clone()).unwrap_or_default();
+        let new = Attempts { namespace, due: now, ..Attempts::default() };
+        selected.insert(name.clone(), former.get(name).cloned().unwrap_or(new));
+    }
+    selected
+}
+
+/// Records an Event about the claim of a clone.
+async fn tell(claims: &ClaimDirectories, name: &Str, kind: &'static str, reason: &'static str, message: &str) {
+    let claim = claims.volumes.borrow().get(name).and_then(|volume| volume.spec.claim_ref.clone());
+    if let Some(claim) = claim
+        && let Err(error) = claims.events().record(claim, kind, reason, message).await
+    {
+        tracing::debug!(volume = %name, %error, "cannot record an Event about a clone");
+    }
 }
 
 /// Tries to complete a clone, and tells its claim of a failure.
@@ -92,11 +156,7 @@ async fn attempt(shared: &Shared, claims: &ClaimDirectories, name: &Str) {
         Err(error) => format!("node {} cannot copy volume {original}: {error}", claims.node),
     };
     tracing::warn!(volume = %name, "{message}");
-    if let Some(claim) = volume.spec.claim_ref.clone()
-        && let Err(error) = events::record(claims, claim, "Warning", CLONE_FAILED, &message).await
-    {
-        tracing::debug!(volume = %name, %error, "cannot record the failure of a clone");
-    }
+    tell(claims, name, "Warning", CLONE_FAILED, &message).await;
 }
 
 /// Gives a volume its directory, and then the finalizer that says so.
@@ -143,7 +203,7 @@ async fn fill(shared: &Shared, claims: &ClaimDirectories, name: &Str, original: 
         return Ok(directories.make(name).await?);
     }
     let standby = rounds::temporary_name(shared).await;
-    let copies = [(original, standby.clone())];
+    let copies = [(PodFiles::Volume(original), standby.clone())];
     let copied = tokio::select! {
         biased;
         () = given_up(claims, name) => Err(CloneError::GivenUp),

@@ -1,30 +1,31 @@
-//! The stream with the archives of volumes, for `steer backup save --volumes`.
+//! The stream with the archives of volumes and bind mounts, for backups.
 //!
 //! Volumes that are in use go through temporary standbys, which show one moment. All others are read in place, which
 //! needs no room on the disk. So are those whose round fails: their archives are right if no file changes meanwhile.
 
-use super::Volume;
 use crate::api::saves::{SaveNote, SaveVolumes};
+use crate::node_agent::pod_files::PodFiles;
 use crate::node_agent::rounds::{self, RoundError};
 use crate::node_agent::shared::Shared;
+use crate::replies;
 use std::sync::Arc;
-use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
+use steersman_domain::ports::{PodStream, RuntimeError, StreamOutput, StreamReceiver};
 use tokio::sync::mpsc;
 
 type Message = Result<StreamOutput, RuntimeError>;
 
 /// Opens the stream of [`SaveVolumes`]. Without notes, it is that of one volume for a client of an earlier release.
-pub(super) fn open(shared: &Arc<Shared>, volumes: Vec<Volume>, has_notes: bool) -> PodStream {
+pub(super) fn open(shared: &Arc<Shared>, volumes: Vec<PodFiles>, has_notes: bool) -> PodStream {
     let (output, receiver) = mpsc::channel(1);
     let save = Save { shared: Arc::clone(shared), volumes, has_notes, output };
     // The task ends with its reader, but must remove its standbys first.
     shared.spawner.spawn("agent-save", Box::pin(save.run())).detach();
-    PodStream { input: Box::new(NoInput), output: Box::new(Output(receiver)) }
+    replies::from_output(Box::new(Output(receiver)))
 }
 
 struct Save {
     shared: Arc<Shared>,
-    volumes: Vec<Volume>,
+    volumes: Vec<PodFiles>,
     has_notes: bool,
     output: mpsc::Sender<Message>,
 }
@@ -46,7 +47,11 @@ impl Save {
         }
         let mut is_unchanged = true;
         for volume in &self.volumes {
-            let archive = rounds::directories(&self.shared)?.pack(&volume.metadata.name).await?;
+            let directories = rounds::directories(&self.shared)?;
+            let archive = match volume {
+                PodFiles::Volume(volume) => directories.pack(&volume.metadata.name).await?,
+                PodFiles::Host(path) => directories.pack_host(path).await?,
+            };
             is_unchanged &= self.relay(archive).await?;
         }
         // Each archive is checked only while it is written, so several of them fit together only if no pod has run.
@@ -67,7 +72,7 @@ impl Save {
         let directories = rounds::directories(&self.shared)?;
         let mut copies = Vec::new();
         for volume in &self.volumes {
-            copies.push((Arc::clone(volume), rounds::temporary_name(&self.shared).await));
+            copies.push((volume.clone(), rounds::temporary_name(&self.shared).await));
         }
         let result = tokio::select! {
             biased;
@@ -82,7 +87,7 @@ impl Save {
         result
     }
 
-    async fn copy_and_relay(&self, copies: &[(Volume, String)]) -> Result<Option<RoundError>, RuntimeError> {
+    async fn copy_and_relay(&self, copies: &[(PodFiles, String)]) -> Result<Option<RoundError>, RuntimeError> {
         let outcome = match rounds::copy(&self.shared, copies).await {
             Ok(outcome) => outcome,
             Err(error) => return Ok(Some(error)),
@@ -120,13 +125,6 @@ impl Save {
 
 fn no_reader() -> RuntimeError {
     RuntimeError::Unavailable("the client has left".into())
-}
-
-struct NoInput;
-
-#[async_trait::async_trait]
-impl StreamSender for NoInput {
-    async fn send(&mut self, _: StreamInput) {}
 }
 
 struct Output(mpsc::Receiver<Message>);

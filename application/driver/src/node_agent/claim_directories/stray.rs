@@ -1,18 +1,55 @@
 //! Reports directories that belong to no volume: those of retained volumes that were deleted, and
 //! those that a restore or a promotion has left or replaced. They may hold the only copy of data, so they stay.
 
-use super::{ClaimDirectories, events};
+use super::ClaimDirectories;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use steersman_application::backups::health::KEPT_ASIDE;
 use steersman_application::client::{ApiError, Selection};
 use steersman_domain::volume_copies::Copies;
-use steersman_domain::{Key, Kind, ObjectReference, PersistentVolume};
+use steersman_domain::{Condition, Key, Kind, ObjectReference, PersistentVolume};
 
-/// Interval between reports, so that the Event does not expire while directories are left.
-pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
+/// Interval between the looks at stray directories, so that the report ends soon after their removal.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between equal Events, so that one exists for as long as directories are left.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
 /// Maximum number of names in a report.
 const MAX_NAMES: usize = 10;
+const REASON: &str = "StrayVolumeDirectories";
 
-/// Reports the stray directories of a node in the log and by an Event. Returns whether there are any.
+/// The last report, with its time by the monotonic clock.
+#[derive(Default)]
+pub(in crate::node_agent) struct Stray(Mutex<Option<(String, Duration)>>);
+
+impl Stray {
+    fn lock(&self) -> MutexGuard<'_, Option<(String, Duration)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the condition of the node, while it has such directories.
+    pub(in crate::node_agent) fn condition(&self) -> Option<Condition> {
+        let message = self.lock().as_ref()?.0.as_str().into();
+        Some(Condition {
+            kind: KEPT_ASIDE.into(),
+            status: "True".into(),
+            reason: REASON.into(),
+            message,
+            ..Condition::default()
+        })
+    }
+
+    /// Sets the report. Returns whether an Event is due.
+    fn update(&self, message: &str, now: Duration) -> bool {
+        let mut last = self.lock();
+        let is_due = last.as_ref().is_none_or(|(text, at)| text != message || *at + REPORT_INTERVAL <= now);
+        if is_due {
+            *last = Some((message.to_owned(), now));
+        }
+        is_due
+    }
+}
+
+/// Reports the stray directories of a node in its condition, in the log and by an Event. Returns whether there are any.
 /// `volumes` selects the volumes of the node.
 pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Result<bool, ApiError> {
     // Read first, since a directory is made after its volume.
@@ -30,6 +67,7 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         }
     }
     if stray.is_empty() {
+        *claims.stray.lock() = None;
         return Ok(false);
     }
     let more = match stray.len().saturating_sub(MAX_NAMES) {
@@ -42,6 +80,9 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         claims.root().display(),
         stray.join(", ")
     );
+    if !claims.stray.update(&message, claims.clock.monotonic()) {
+        return Ok(true);
+    }
     tracing::warn!(node = %claims.node, "{message}");
     // As with a kubelet, the name of the node stands in for its UID.
     let node = ObjectReference {
@@ -50,7 +91,7 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         uid: claims.node.as_str().into(),
         ..ObjectReference::default()
     };
-    if let Err(error) = events::record(claims, node, "Warning", "StrayVolumeDirectories", &message).await {
+    if let Err(error) = claims.events().record(node, "Warning", REASON, &message).await {
         tracing::debug!(%error, "cannot record the stray directories");
     }
     Ok(true)
@@ -58,6 +99,10 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
 
 /// Returns whether a directory is that of a volume which has moved, so that the node is about to tidy it up or has done so.
 async fn has_moved_away(claims: &ClaimDirectories, name: &str) -> bool {
+    // Files that were kept aside beside a bind mount are listed with their path.
+    if name.starts_with('/') {
+        return false;
+    }
     let stored = claims.client.get(&Key::cluster(Kind::PersistentVolume, name)).await.ok();
     let copies = stored.as_ref().and_then(|stored| Copies::of(stored.typed::<PersistentVolume>()?));
     let leftovers = copies.unwrap_or_default().leftovers;

@@ -1,8 +1,9 @@
-//! Opens the streams that save and restore the node's volumes.
+//! Opens the streams by which servers and clients of earlier releases save and restore the node's volumes.
 
 use super::{Volume, save};
 use crate::api::saves::SaveVolumes;
 use crate::api::streams::{RESTORING, UNKNOWN_STREAM, VolumeCommand as _, VolumeTransfer, mounts};
+use crate::node_agent::pod_files::PodFiles;
 use crate::node_agent::registry::PodView;
 use crate::node_agent::shared::Shared;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub(in crate::node_agent) async fn open(
     if let Some(command) = SaveVolumes::of(&request.target) {
         let mut volumes = Vec::new();
         for name in &command.volumes {
-            volumes.push(volume_to_save(shared, name).await?);
+            volumes.push(PodFiles::Volume(volume_to_save(shared, name).await?));
         }
         return Ok(save::open(shared, volumes, true));
     }
@@ -35,7 +36,9 @@ pub(in crate::node_agent) async fn open(
     let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
         (None, _) => return Err(refused(UNKNOWN_STREAM)),
         (Some(VolumeTransfer::Save), true) => return Err(refused("its restore is not complete")),
-        (Some(VolumeTransfer::Save), false) => Ok(save::open(shared, vec![Arc::clone(volume)], false)),
+        (Some(VolumeTransfer::Save), false) => {
+            Ok(save::open(shared, vec![PodFiles::Volume(Arc::clone(volume))], false))
+        }
         // Only the annotation keeps pods from starting meanwhile.
         (Some(VolumeTransfer::Restore), false) => return Err(refused("it is not marked for a restore")),
         (Some(VolumeTransfer::Restore), true) => {
@@ -52,7 +55,7 @@ pub(in crate::node_agent) async fn open(
     })
 }
 
-async fn volume_to_save(shared: &Shared, name: &Str) -> Result<Volume, ApiError> {
+pub(super) async fn volume_to_save(shared: &Shared, name: &Str) -> Result<Volume, ApiError> {
     let node = &shared.config.node_name;
     let stored = shared.client.get(&Key::cluster(Kind::PersistentVolume, name)).await?;
     let reason = match stored.typed::<PersistentVolume>().filter(|volume| volume.made_by() == Some(node)) {

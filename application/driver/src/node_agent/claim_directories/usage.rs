@@ -1,7 +1,7 @@
 //! Measures the directories of claims, also of those that no pod mounts. The pages of the node show the readings, and
 //! `steersman_application::claims::usage` decides on warnings.
 
-use super::{ClaimDirectories, Volume, events};
+use super::{ClaimDirectories, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -120,7 +120,7 @@ async fn measure(claims: &ClaimDirectories, volume: &str, measurements: &mut Mea
         Some(concern) => ("Warning", concern.reason()),
         None => ("Normal", RECOVERED),
     };
-    match events::record(claims, measurements.claim.clone(), kind, reason, &report.message).await {
+    match claims.events().record(measurements.claim.clone(), kind, reason, &report.message).await {
         Ok(()) => measurements.history.confirm(&report, now),
         Err(error) => tracing::debug!(volume, %error, "cannot record the use of a volume"),
     }

@@ -174,7 +174,11 @@ async fn try_volumes(
                 "node {} does not provide directories for claims",
                 shared.config.node_name
             ))),
-            (None, _) => Ok(()),
+            (None, Some(directories)) => match &volume.host_path {
+                Some(host) => Box::pin(directories.ensure_not_restoring(pod, host.path.as_str().as_ref())).await,
+                None => Ok(()),
+            },
+            (None, None) => Ok(()),
         };
         let prepared = match ensured {
             Ok(()) => guarded(runtime.prepare_volume_with(&pod.metadata.uid, &volume.name, &content, &options)).await,

@@ -6,14 +6,16 @@
 mod pause;
 mod temporary;
 
+use super::pod_files::PodFiles;
 use super::shared::Shared;
 use pause::Pause;
+pub(super) use pause::running_pods;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, Round, RoundRequest, RuntimeError, VolumeDirectories};
-use steersman_domain::volume_settings::VolumeSettings;
+use steersman_domain::volume_settings::{Setting, VolumeSettings};
 use steersman_domain::{Key, Kind, PersistentVolume, PersistentVolumeClaim, StorageClass, Time};
 pub(super) use temporary::{remove_leftovers, temporary_name};
 
@@ -23,7 +25,7 @@ const MAX_ATTEMPTS: u32 = 3;
 
 /// One volume of a round, and the way to its standby.
 pub(super) struct Transfer {
-    pub(super) volume: Arc<PersistentVolume>,
+    pub(super) files: PodFiles,
     pub(super) request: RoundRequest,
     /// The stream of [`VolumeDirectories::receive_round`], on this node or on another one.
     pub(super) standby: PodStream,
@@ -45,7 +47,7 @@ pub(super) struct Outcome {
 pub(super) enum RoundError {
     #[error(
         "reading the changed files takes longer than the allowed pause of {0:?}: raise the annotation \
-         steersman.io/max-pause of the claim, or copy it while it is less busy"
+         steersman.io/max-pause of the claim or the service, or copy it while it is less busy"
     )]
     PauseTooLong(Duration),
     #[error("files keep changing, and their pods cannot be paused ({0}): stop these pods for the copy")]
@@ -69,7 +71,7 @@ pub(super) async fn run(shared: &Shared, transfers: Vec<Transfer>, max_pause: Du
     let mut rounds = Vec::new();
     for transfer in transfers {
         rounds.push(directories.begin_round(&transfer.request, transfer.standby).await?);
-        volumes.push(transfer.volume);
+        volumes.push(transfer.files);
     }
     let started = shared.clock.monotonic();
     copy_all(&mut rounds).await?;
@@ -95,26 +97,38 @@ pub(super) async fn run(shared: &Shared, transfers: Vec<Transfer>, max_pause: Du
 
 /// Like [`run`], to new standbys of this node: each volume comes with the name of its standby. The settings of the claims
 /// limit the pause.
-pub(super) async fn copy(shared: &Shared, copies: &[(Arc<PersistentVolume>, String)]) -> Result<Outcome, RoundError> {
+pub(super) async fn copy(shared: &Shared, copies: &[(PodFiles, String)]) -> Result<Outcome, RoundError> {
     ensure_room(directories(shared)?, copies).await?;
     let mut limits = Vec::new();
     let mut transfers = Vec::new();
-    for (volume, name) in copies {
-        limits.push(max_pause(shared, volume).await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?);
+    for (files, name) in copies {
+        match files {
+            PodFiles::Volume(volume) => {
+                let limit = max_pause(shared, volume).await;
+                limits.push(limit.map_err(|error| RuntimeError::Unavailable(error.to_string()))?);
+            }
+            PodFiles::Host(_) => limits.extend(allowed_by_pods(shared, files)),
+        }
         let standby = directories(shared)?.receive_round(name).await?;
-        let request = RoundRequest::new(volume.metadata.name.clone());
-        transfers.push(Transfer { volume: Arc::clone(volume), request, standby });
+        transfers.push(Transfer { files: files.clone(), request: files.round_request(), standby });
     }
-    run(shared, transfers, limits.into_iter().min().unwrap_or_default()).await
+    run(shared, transfers, limits.into_iter().min().unwrap_or(VolumeSettings::default().max_pause)).await
+}
+
+/// Returns the longest pause that the pods of a bind mount allow. They have the annotation, since there is no claim.
+fn allowed_by_pods(shared: &Shared, files: &PodFiles) -> Option<Duration> {
+    let pods = shared.registry.all();
+    let users = pods.iter().filter(|(_, pod)| files.are_used_by(pod));
+    let values = users.filter_map(|(_, pod)| pod.metadata.annotations.get(Setting::MaxPause.annotation()));
+    values.filter_map(|value| Some(VolumeSettings::default().with(Setting::MaxPause, value).ok()?.max_pause)).min()
 }
 
 /// Fails if the copies cannot fit. The attempt would first take the room that the volumes need.
-async fn ensure_room(
-    directories: &dyn VolumeDirectories,
-    copies: &[(Arc<PersistentVolume>, String)],
-) -> Result<(), RoundError> {
+async fn ensure_room(directories: &dyn VolumeDirectories, copies: &[(PodFiles, String)]) -> Result<(), RoundError> {
     let mut needed: u64 = 0;
-    for (volume, _) in copies {
+    for (files, _) in copies {
+        // The copy of a bind mount ends by itself before it takes the reserve of the disk.
+        let PodFiles::Volume(volume) = files else { continue };
         let Some(usage) = directories.usage(&volume.metadata.name).await? else { continue };
         needed = needed.saturating_add(usage.size.bytes);
         if let Some(disk) = usage.disk
@@ -176,7 +190,7 @@ async fn capture_all(rounds: &mut [Box<dyn Round>]) -> Result<bool, RuntimeError
 /// Captures all volumes in one pause. They show one moment if the pause has lasted, or if nothing has changed anyway.
 async fn capture_moment(
     shared: &Shared,
-    volumes: &[Arc<PersistentVolume>],
+    volumes: &[PodFiles],
     rounds: &mut [Box<dyn Round>],
     max_pause: Duration,
 ) -> Result<Outcome, RoundError> {
@@ -200,6 +214,6 @@ async fn capture_moment(
 }
 
 /// Returns whether a container may be writing to one of the volumes.
-pub(super) async fn is_in_use(shared: &Shared, volumes: &[Arc<PersistentVolume>]) -> Result<bool, RuntimeError> {
-    Ok(!pause::running_pods(shared, volumes).await?.is_empty())
+pub(super) async fn is_in_use(shared: &Shared, volumes: &[PodFiles]) -> Result<bool, RuntimeError> {
+    Ok(!running_pods(shared, &|pod| volumes.iter().any(|volume| volume.are_used_by(pod))).await?.is_empty())
 }

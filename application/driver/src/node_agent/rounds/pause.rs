@@ -1,34 +1,36 @@
 //! The pause of all pods that run with some volumes.
 
 use super::RoundError;
-use crate::api::streams::mounts;
 use crate::node_agent::guarded::guarded;
 use crate::node_agent::pauses::Hold;
+use crate::node_agent::pod_files::PodFiles;
 use crate::node_agent::shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{Runtime, RuntimeError};
-use steersman_domain::{PersistentVolume, Uid};
+use steersman_domain::{Pod, Str, Uid};
 
 /// A pod with a running container.
 #[derive(Clone)]
-pub(super) struct RunningPod {
+pub(in crate::node_agent) struct RunningPod {
+    pub(in crate::node_agent) name: Str,
     runtime: Arc<dyn Runtime>,
     uid: Uid,
 }
 
-/// Returns the pods that run with one of the volumes. A pod that a new agent has not adopted yet may have any volume.
-pub(super) async fn running_pods(
+/// Returns the running pods that `has_volume` selects. A pod that a new agent has not adopted yet may have any volume.
+pub(in crate::node_agent) async fn running_pods(
     shared: &Shared,
-    volumes: &[Arc<PersistentVolume>],
+    has_volume: &(dyn Fn(&Pod) -> bool + Sync),
 ) -> Result<Vec<RunningPod>, RuntimeError> {
     let mut pods = Vec::new();
     for runtime in shared.runtimes.values() {
         for sandbox in guarded(runtime.sandboxes()).await? {
             let view = shared.registry.view(&sandbox.spec.uid);
-            let has_volume = view.is_none_or(|view| volumes.iter().any(|volume| mounts(&view.pod, volume)));
-            if has_volume && sandbox.containers.iter().any(|container| container.exit.is_none()) {
-                pods.push(RunningPod { runtime: Arc::clone(runtime), uid: sandbox.spec.uid });
+            if view.is_none_or(|view| has_volume(&view.pod))
+                && sandbox.containers.iter().any(|container| container.exit.is_none())
+            {
+                pods.push(RunningPod { name: sandbox.spec.name, runtime: Arc::clone(runtime), uid: sandbox.spec.uid });
             }
         }
     }
@@ -50,7 +52,7 @@ pub(super) struct Pause<'a> {
 
 impl<'a> Pause<'a> {
     /// Pauses the pods for at most `limit`. [`Pause::end`] reports whether that has worked.
-    pub(super) async fn begin(shared: &'a Shared, volumes: &[Arc<PersistentVolume>], limit: Duration) -> Self {
+    pub(super) async fn begin(shared: &'a Shared, volumes: &[PodFiles], limit: Duration) -> Self {
         let hold = shared.pauses.hold(volumes.to_vec()).await;
         let has_starts = tokio::select! {
             biased;
@@ -76,8 +78,8 @@ impl<'a> Pause<'a> {
         pause
     }
 
-    async fn pause_pods(&mut self, volumes: &[Arc<PersistentVolume>]) -> Result<(), RuntimeError> {
-        for pod in running_pods(self.shared, volumes).await? {
+    async fn pause_pods(&mut self, volumes: &[PodFiles]) -> Result<(), RuntimeError> {
+        for pod in running_pods(self.shared, &|pod| volumes.iter().any(|volume| volume.are_used_by(pod))).await? {
             // The outcome of a call that is dropped is unknown, so the pod is recorded first.
             self.pods.push(pod.clone());
             match guarded(pod.runtime.pause_pod(&pod.uid, self.limit)).await {

@@ -3,9 +3,9 @@
 mod streams;
 
 use super::guarded::guarded;
+use super::pod_files::PodFiles;
 use super::rounds::{self, RoundError, Transfer};
 use super::shared::Shared;
-use crate::api::streams::mounts;
 use crate::volume_jobs::command::StandbyCommand;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +36,11 @@ enum CommandError {
          --mixed-moments` accepts that"
     )]
     MixedMoments,
+    #[error(
+        "the standby of volume {0} is damaged, since {1}; `steer volume promote --mixed-moments` takes it as it is, and a \
+         backup can then replace it"
+    )]
+    Damaged(Str, String),
     #[error(transparent)]
     Api(#[from] ApiError),
     #[error(transparent)]
@@ -48,7 +53,7 @@ impl From<CommandError> for Failure {
     fn from(error: CommandError) -> Self {
         let kind = match &error {
             CommandError::Missing(_) => FailureKind::Missing,
-            CommandError::MixedMoments => FailureKind::MixedMoments,
+            CommandError::MixedMoments | CommandError::Damaged(..) => FailureKind::MixedMoments,
             CommandError::Round(round) if !matches!(round, RoundError::Files(_)) => FailureKind::Pause,
             _ => FailureKind::Other,
         };
@@ -148,14 +153,14 @@ async fn send(
         let mut request = RoundRequest::new(own.volume.clone());
         request.generation = copies.generation;
         request.keeps_table = true;
-        transfers.push(Transfer { volume, request, standby });
+        transfers.push(Transfer { files: PodFiles::Volume(volume), request, standby });
     }
     match kind {
         RoundKind::Moment => {}
         RoundKind::Rough => return send_roughly(shared, transfers).await.map(|()| None),
         RoundKind::Last => {
             // A pod that comes later than this reads the sealed record before it starts.
-            let volumes: Vec<_> = transfers.iter().map(|transfer| Arc::clone(&transfer.volume)).collect();
+            let volumes: Vec<_> = transfers.iter().map(|transfer| transfer.files.clone()).collect();
             wait_until_released(shared, &volumes).await?;
         }
     }
@@ -176,7 +181,7 @@ async fn send_roughly(shared: &Shared, transfers: Vec<Transfer>) -> Result<(), C
 }
 
 /// Waits until no pod of this node has one of the volumes.
-async fn wait_until_released(shared: &Shared, volumes: &[Arc<PersistentVolume>]) -> Result<(), CommandError> {
+async fn wait_until_released(shared: &Shared, volumes: &[PodFiles]) -> Result<(), CommandError> {
     let deadline = shared.clock.monotonic() + RELEASE_TIMEOUT;
     let mut wait = Backoff::POLL.first;
     while let Some(pod) = possible_user(shared, volumes).await? {
@@ -191,14 +196,14 @@ async fn wait_until_released(shared: &Shared, volumes: &[Arc<PersistentVolume>])
 
 /// Returns a pod that runs with one of the volumes, or may yet start with it. A sandbox that the agent has not adopted
 /// or removed yet may have any volume.
-async fn possible_user(shared: &Shared, volumes: &[Arc<PersistentVolume>]) -> Result<Option<Str>, RuntimeError> {
+async fn possible_user(shared: &Shared, volumes: &[PodFiles]) -> Result<Option<Str>, RuntimeError> {
     let registry = &shared.registry;
     for runtime in shared.runtimes.values() {
         for sandbox in guarded(runtime.sandboxes()).await? {
             let uid = &sandbox.spec.uid;
             let runs = sandbox.containers.iter().any(|container| container.exit.is_none());
             let is_user = match registry.view(uid) {
-                Some(view) => runs && volumes.iter().any(|volume| mounts(&view.pod, volume)),
+                Some(view) => runs && volumes.iter().any(|volume| volume.are_used_by(&view.pod)),
                 None => runs || !registry.has_terminated(uid),
             };
             if is_user {
@@ -208,7 +213,7 @@ async fn possible_user(shared: &Shared, volumes: &[Arc<PersistentVolume>]) -> Re
     }
     for (inbox, pod) in registry.all() {
         let has_ended = registry.view(inbox.uid()).is_none_or(|view| view.status.phase.is_terminal());
-        if !has_ended && volumes.iter().any(|volume| mounts(&pod, volume)) {
+        if !has_ended && volumes.iter().any(|volume| volume.are_used_by(&pod)) {
             return Ok(Some(pod.metadata.name.clone()));
         }
     }
@@ -228,6 +233,13 @@ async fn activate(shared: &Shared, volumes: &[VolumeStep], accepts_mixed_moments
         let standby = directories.standby(&own.volume).await?;
         if standby.as_ref().is_some_and(|standby| standby.generation < copies.generation) {
             return Err(CommandError::OldGeneration(own.volume.clone()));
+        }
+        // A last round has just compared and mended the standby. Without one, nothing else would notice damage.
+        if copies.stage == Stage::Promoting
+            && !accepts_mixed_moments
+            && let Some(damage) = directories.standby_damage(&own.volume).await?
+        {
+            return Err(CommandError::Damaged(own.volume.clone(), damage));
         }
         // A last round has given all standbys one moment. Otherwise one that an earlier attempt has turned may be older.
         if copies.stage == Stage::Promoting {

@@ -1,6 +1,6 @@
 //! The streams that the agent itself serves for the commands about standbys.
 
-use std::pin::Pin;
+use crate::replies;
 use steersman_application::volume_jobs::JobResult;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
 use tokio::sync::mpsc;
@@ -69,24 +69,5 @@ impl StreamReceiver for Receiver {
 
 /// Returns a stream whose output is the result of some work. Dropping the stream aborts the work.
 pub(super) fn report(work: impl Future<Output = JobResult> + Send + 'static) -> PodStream {
-    PodStream { input: Box::new(NoInput), output: Box::new(Report(Some(Box::pin(work)))) }
-}
-
-struct NoInput;
-
-#[async_trait::async_trait]
-impl StreamSender for NoInput {
-    async fn send(&mut self, _: StreamInput) {}
-}
-
-struct Report(Option<Pin<Box<dyn Future<Output = JobResult> + Send>>>);
-
-#[async_trait::async_trait]
-impl StreamReceiver for Report {
-    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
-        let Some(work) = &mut self.0 else { return Ok(StreamOutput::End(0)) };
-        let result = work.await;
-        self.0 = None;
-        Ok(StreamOutput::Data(serde_json::json!(result).to_string().into()))
-    }
+    replies::later(async move { Ok(work.await) })
 }

@@ -2,9 +2,9 @@
 
 use super::fixture::{AgentFixture, yield_to_tasks};
 use crate::node_agent::SimulatedLife;
+use crate::node_agent::pod_files::PodFiles;
 use crate::node_agent::rounds::{self, Outcome, RoundError, Transfer};
 use serde_json::json;
-use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{RoundRequest, VolumeDirectories as _};
 use steersman_domain::{Key, Kind, Object, PersistentVolume};
@@ -29,16 +29,20 @@ async fn with_pod() -> AgentFixture {
     fixture
 }
 
-fn volume(fixture: &AgentFixture) -> Arc<PersistentVolume> {
+fn volume(fixture: &AgentFixture) -> PodFiles {
     let key = Key::cluster(Kind::PersistentVolume, "v");
-    fixture.api.with(&key, |stored| stored.and_then(|s| s.typed::<PersistentVolume>()).cloned().expect("it is there"))
+    PodFiles::Volume(
+        fixture
+            .api
+            .with(&key, |stored| stored.and_then(|s| s.typed::<PersistentVolume>()).cloned().expect("it is there")),
+    )
 }
 
 /// Runs a round to the standby `s`. The volume changes after each of its first `writes` copies.
 async fn round(fixture: &AgentFixture, max_pause: Duration, writes: u32) -> Result<Outcome, RoundError> {
     let shared = &fixture.agent.shared;
     let standby = fixture.directories.receive_round("s").await.expect("a stream");
-    let transfers = vec![Transfer { volume: volume(fixture), request: RoundRequest::new("v"), standby }];
+    let transfers = vec![Transfer { files: volume(fixture), request: RoundRequest::new("v"), standby }];
     // The round waits for this other pause between its copy and its capture.
     let mut other = shared.pauses.hold(Vec::new()).await;
     let write = async move {

@@ -4,7 +4,6 @@ use super::pods::{named_node, tolerations};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_domain::selector::Selector;
 use steersman_domain::{DaemonSet, Node, Pod, Str, untolerated};
 
 /// A node.
@@ -47,12 +46,8 @@ impl<'a> NodePods<'a> {
 /// Returns whether a node should run a pod, and whether an existing one may stay.
 fn should_run_on(set: &DaemonSet, node: &Node) -> (bool, bool) {
     let spec = &set.spec.template.spec;
-    let labels = &node.metadata.labels;
     let elsewhere = !spec.node_name.is_empty() && spec.node_name != node.metadata.name;
-    let required = spec.affinity.as_ref().and_then(|a| a.node_affinity.as_ref()).and_then(|a| a.required.as_ref());
-    let matches = Selector::from_map(&spec.node_selector).matches(labels)
-        && required.is_none_or(|terms| terms.matches(&node.metadata.name, labels));
-    if elsewhere || !matches {
+    if elsewhere || !spec.selects(&node.metadata) {
         return (false, false);
     }
     let tolerated = tolerations(set);

@@ -1,24 +1,30 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
-mod download;
 mod node_names;
+mod plan;
 mod repository;
 pub(crate) mod repository_restore;
-mod volumes;
+mod sources;
 
 use crate::maintenance::state::{StoreOptions, download_state};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use download::Source;
+use plan::RestoreChoices;
+use sources::{RunningCluster, StoppedCluster, Terminal};
 use std::path::{Path, PathBuf};
-use steersman::domain::ports::{Clock as _, SavedSecrets, SavedState};
+use steersman::domain::ports::{Clock as _, SavedSecrets};
 use steersman::{
-    BackupFolder, Backups, Cluster, ClusterBuilder, Restored, StateFile, Storage, SystemClock, VolumeArchives,
+    BackupFolder, Backups, Cluster, ClusterBuilder, RepositoryBackup, Restored, StateFile, Storage, SystemClock,
+    VolumeArchives,
 };
+use steersman_application::backups::contents::{Contents, Extent, KINDS};
+use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
+use steersman_backup::{DiskQueue, FolderStore, objects_of};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
-use volumes::{Volume, print_list, volumes_of};
+use steersman_domain::backups::BackupStore as _;
+use steersman_driver::backups::Source;
 
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
@@ -54,7 +60,7 @@ pub(crate) struct Save {
     /// Prefix of the file name
     #[arg(long, value_name = "NAME", default_value = "on-demand")]
     name: String,
-    /// Also save the files of the volumes that nodes have provisioned for claims
+    /// Also save the files of the volumes that nodes have provisioned for claims, and the bind mounts of Compose projects
     #[arg(long)]
     volumes: bool,
     /// Directory of backups. Default: as in the settings, or `backups` in the data directory
@@ -85,9 +91,11 @@ pub(crate) struct Restore {
     /// Name from `steer backup list`, or path of a saved state
     #[arg(value_name = "NAME|FILE")]
     backup: PathBuf,
-    /// Restore only the objects, and leave the files of volumes as they are
-    #[arg(long)]
-    without_volumes: bool,
+    #[command(flatten)]
+    choices: RestoreChoices,
+    /// Fill only the volumes that nodes have lost. Default in a data directory in which no server has run
+    #[arg(long, conflicts_with_all = ["replace", "without_volumes"])]
+    only_missing: bool,
     /// Directory of backups. Default: as in the settings, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -102,7 +110,7 @@ pub(crate) struct Restore {
 pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
     match backup {
         Backup::Save(save) => Box::pin(save_backup(save)).await,
-        Backup::List(dir) => list(&dir.open()?),
+        Backup::List(dir) => list(&dir.open()?).await,
         Backup::Prune(prune) => prune_series(&prune),
         Backup::Restore(restore) => Box::pin(restore_cluster(restore)).await,
         Backup::Repository(command) => Box::pin(repository::run(command)).await,
@@ -134,42 +142,51 @@ impl BackupDirArgs {
 }
 
 async fn save_backup(Save { name, volumes, backup_dir, client, place: store_options }: Save) -> anyhow::Result<()> {
-    let source = match (volumes, store_options.is_set()) {
-        (false, _) => None,
-        (true, false) => Some(Source::Running(Api::new(&client)?)),
-        (true, true) => Some(Source::Stopped(local::data_dir(store_options.data_dir.clone())?)),
+    let store = FolderStore::new(resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
+    let source: Box<dyn Source>;
+    let text = if store_options.is_set() {
+        source = Box::new(StoppedCluster(
+            store_options.data_dir.clone().or_else(|| local::data_dir(None).ok()).unwrap_or_default(),
+        ));
+        let chunks: Vec<_> = store_options.stopped_cluster()?.save_state(SavedSecrets::Encrypted).await?.collect();
+        String::from_utf8(chunks.concat())?
+    } else {
+        source = Box::new(RunningCluster(Api::new(&client)?));
+        download_state(&client, SavedSecrets::Encrypted).await?
     };
-    let dir = resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?;
-    let state: SavedState = match store_options.is_set() {
-        true => store_options.stopped_cluster()?.save_state(SavedSecrets::Encrypted).await?,
-        false => {
-            let text = download_state(&client, SavedSecrets::Encrypted).await?;
-            Box::new(std::iter::once(bytes::Bytes::from(text)))
-        }
-    };
-    let text: Vec<_> = state.collect();
     // Detects an interrupted download.
-    let state = StateFile::read(&String::from_utf8(text.concat())?)?;
-    let saved = dir.save(&name, SystemClock::new().now(), Box::new(text.into_iter()));
-    let saved = saved.with_context(|| format!("writing to {}", dir.path().display()))?;
-    out::println(format!("{} objects saved to {}", state.objects.len(), saved.path.display()))?;
-    let volumes = volumes_of(&state)?;
-    let Some(source) = source else {
-        print_list(
-            "the files of volumes are not included; --volumes saves those that nodes have provisioned",
-            &volumes,
-        );
-        return Ok(());
+    let state = StateFile::read(&text)?;
+    let extent = if volumes { Extent::VolumesAndBinds } else { Extent::Objects };
+    let contents = Contents::of(&objects_of(&state, |kind| KINDS.contains(&kind))?, extent, &store.location());
+    let clock = SystemClock::new();
+    let save = steersman_driver::backups::Save {
+        source: &*source,
+        store: &store,
+        clock: &clock,
+        report: &Terminal,
+        earlier: &[],
+        trusts_earlier: false,
     };
-    let companions = volumes::companions_of(&state)?;
-    download::save_all(&source, volumes, &companions, &VolumeArchives::of(&saved.path)).await
+    let backup = RepositoryBackup::new(&name, clock.now(), "");
+    let saved =
+        save.run(backup, &contents, Box::new(std::iter::once(text.into()))).await.context("writing the backup")?;
+    let file = store.file_of(&saved.backup);
+    out::println(format!("{} objects saved to {}", state.objects.len(), file.display()))?;
+    if volumes {
+        let archives = VolumeArchives::of(&file);
+        // Scripts copy this directory, even if it is empty.
+        std::fs::create_dir_all(archives.path()).with_context(|| archives.path().display().to_string())?;
+        out::println(format!("{} in {}", saved.count(), archives.path().display()))?;
+    }
+    saved.incomplete().map_or(Ok(()), |error| Err(error.into()))
 }
 
-fn list(dir: &BackupFolder) -> anyhow::Result<()> {
+async fn list(dir: &BackupFolder) -> anyhow::Result<()> {
     let all = dir.list().with_context(|| dir.path().display().to_string())?;
-    if all.is_empty() {
+    let describe = |backup: &steersman::Backup| FolderStore::describe(&backup.path, &backup.series, backup.time);
+    let Some(newest) = all.last().map(describe) else {
         return out::println(format!("no backups in {}", dir.path().display()));
-    }
+    };
     let titles = ["NAME", "SIZE", "CREATED", "LOCATION", "VOLUMES"].map(str::to_owned).to_vec();
     let rows = all.iter().map(|backup| {
         vec![
@@ -177,15 +194,26 @@ fn list(dir: &BackupFolder) -> anyhow::Result<()> {
             backup.size.to_string(),
             backup.time.to_string(),
             backup.path.display().to_string(),
-            count_archives(&VolumeArchives::of(&backup.path)).to_string(),
+            describe(backup).copies.len().to_string(),
         ]
     });
-    out::print_escaped(&out::columns(&std::iter::once(titles).chain(rows).collect::<Vec<_>>(), false))
+    out::print_escaped(&out::columns(&std::iter::once(titles).chain(rows).collect::<Vec<_>>(), false))?;
+    let lacks = match FolderStore::new(dir.clone()).read_objects(&newest).await {
+        Ok(objects) => ClusterPlan::of(&newest, &objects, Files::Missing).warnings,
+        Err(error) => vec![format!("it cannot be read: {error}")],
+    };
+    print_lacks("the newest backup", &lacks);
+    Ok(())
 }
 
-fn count_archives(archives: &VolumeArchives) -> usize {
-    let files = std::fs::read_dir(archives.path()).into_iter().flatten().flatten();
-    files.filter(|file| file.path().extension().is_some_and(|extension| extension == "gz")).count()
+/// Prints what a backup lacks, if anything. It goes to standard error, so that the table stays one.
+fn print_lacks(backup: &str, lacks: &[String]) {
+    if !lacks.is_empty() {
+        out::eprintln(format!("{backup}:"));
+    }
+    for line in lacks {
+        out::eprintln(format!("  {line}"));
+    }
 }
 
 fn prune_series(prune: &Prune) -> anyhow::Result<()> {
@@ -208,7 +236,7 @@ fn prune_series(prune: &Prune) -> anyhow::Result<()> {
 }
 
 /// Returns the cluster that `up` and `server` would start with these flags and settings.
-fn cluster_builder(store_options: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
+pub(super) fn cluster_builder(store_options: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
     let from_settings =
         || anyhow::Ok(steersman_cli::settings::setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
     let storage = store_options.store.clone().map_or_else(from_settings, |store| Ok(Some(store)))?;
@@ -225,7 +253,7 @@ fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
 }
 
 async fn restore_cluster(
-    Restore { backup, without_volumes, backup_dir, place: store_options }: Restore,
+    Restore { backup, choices, only_missing, backup_dir, place: store_options }: Restore,
 ) -> anyhow::Result<()> {
     let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
     anyhow::ensure!(
@@ -235,39 +263,34 @@ async fn restore_cluster(
     );
     let context = || file.display().to_string();
     let state = StateFile::read(&BackupFolder::read(&file).with_context(context)?).with_context(context)?;
-    let archives = VolumeArchives::of(&file);
-    let is_included =
-        |volume: &Volume| !without_volumes && volume.node.is_some() && archives.file(&volume.name).exists();
-    let (included, others): (Vec<_>, Vec<_>) = volumes_of(&state)?.into_iter().partition(is_included);
-    for volume in &included {
-        let archive = archives.file(&volume.name);
-        volumes::verify(volume, &archive).with_context(|| {
-            format!("{} is damaged: move it away to restore the rest, or use --without-volumes", archive.display())
+    let data_dir = local::data_dir(store_options.data_dir.clone())?;
+    // Where the cluster still is, this command takes it back as a whole. Elsewhere, it has lost its server.
+    let is_rollback = data_dir.join("kubeconfig").exists() && !only_missing;
+    let files = choices.files(if is_rollback { Files::Replaced } else { Files::Missing });
+    let plan = plan::show(&context(), &FolderStore::describe(&file, "file", state.time), &state, files)?;
+    for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
+        FolderStore::verify(archive.as_ref()).with_context(|| {
+            format!("{archive} is damaged: move it away to restore the rest, or use --without-volumes")
         })?;
+    }
+    if choices.dry_run {
+        return plan::end_dry_run();
     }
     let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
-    let data_dir = local::data_dir(store_options.data_dir.clone())?;
-    if !included.is_empty() {
-        archives.stage(included.iter().map(|volume| volume.name.as_str()), &data_dir).with_context(|| {
-            format!(
-                "the objects are restored, but not the volumes: make room in {}, and restore again",
-                data_dir.display()
-            )
-        })?;
-    }
+    DiskQueue::new(&data_dir, None).stage(&plan::entries(&plan)).with_context(|| {
+        format!("the objects are restored, but not the volumes: make room in {}, and restore again", data_dir.display())
+    })?;
     repository_restore::finish(&data_dir)?;
     let objects = state.objects.len();
     let time = state.time;
     out::println(format!("restored {objects} objects as of {time}; start the server again"))?;
     print_former(&restored)?;
     node_names::keep(&state, &data_dir)?;
-    print_list("after its start, the server copies these volumes to their nodes; their pods wait for that", &included);
-    print_list("the files of these volumes are not included; they stay as they are, or missing", &others);
-    Ok(())
+    plan::print_rest(&plan)
 }
 
 /// Says where the state before a restore remains.
-fn print_former(restored: &Restored) -> anyhow::Result<()> {
+pub(super) fn print_former(restored: &Restored) -> anyhow::Result<()> {
     if let Some(former) = &restored.former {
         out::println(format!("the old state is kept in {former}"))?;
     }

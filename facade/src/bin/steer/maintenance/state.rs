@@ -2,6 +2,7 @@
 //! compares exports, and moves them to another store.
 
 mod diff;
+mod recover;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -29,6 +30,8 @@ pub(crate) enum State {
     /// another store. Set --store to it for the next `up` or `server`; the old store stays
     /// unchanged
     Move(Move),
+    /// Let a stopped server go on alone with all that it has, after the others of its cluster are lost for good
+    Recover(recover::Recover),
 }
 
 /// The arguments of `state save`.
@@ -118,6 +121,7 @@ pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
         State::Save(arguments) => save(arguments).await?,
         State::Load(arguments) => load(arguments).await?,
         State::Move(arguments) => Box::pin(move_to(arguments)).await?,
+        State::Recover(arguments) => Box::pin(recover::run(arguments)).await?,
         State::Diff(arguments) => return Ok(diff::run(arguments).await),
     }
     Ok(ExitCode::SUCCESS)

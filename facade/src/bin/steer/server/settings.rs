@@ -37,7 +37,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "STORE", hide_env_values = true)]
     store: Option<Storage>,
     /// Join the cluster of this server, given as https://HOST:PORT, and replicate its store; needs
-    /// a new data directory
+    /// a new data directory. At later starts: the new address of another server, if all have changed theirs
     #[arg(long, value_name = "URL")]
     join: Option<String>,
     /// Join token from `steer cluster add`; needed only the first time
@@ -154,6 +154,10 @@ pub(crate) struct Serve {
     /// Backups to keep in the repository: the last ones, and one for each of the last days, weeks and months
     #[arg(long, value_name = "COUNTS", default_value = "last=5,daily=7,weekly=4,monthly=6")]
     backup_keep: BackupRetention,
+    /// Whether backups in the repository have the writable bind mounts of Compose projects. Default: true, but a
+    /// schedule that began with an earlier release only warns of them
+    #[arg(long, value_name = "BOOL")]
+    backup_bind_mounts: Option<bool>,
     /// Start from this backup in the repository, or from `latest`, unless the data directory has a cluster
     #[arg(long, value_name = "BACKUP")]
     restore: Option<String>,
@@ -377,6 +381,8 @@ impl Serve {
     pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
         let backups = self.backups()?;
         let repository = self.repository.repository()?.map(|repository| repository.retention(self.backup_keep));
+        let repository =
+            repository.map(|it| self.backup_bind_mounts.into_iter().fold(it, BackupRepository::bind_mounts));
         if self.restore.is_some() {
             anyhow::ensure!(repository.is_some(), "--restore needs --backup-repository");
             anyhow::ensure!(

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman::domain::Pod;
-use steersman::{Cluster, ClusterBuilder, Query};
+use steersman::{Cluster, ClusterBuilder, GroupError, Query, StartError};
 use steersman_cli::out;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
@@ -128,6 +128,11 @@ pub(crate) async fn wait_for_stop(cluster: &Cluster, stop: &mut StopSignals) -> 
         () = stop.signalled() => Ok(()),
         () = cluster.removed() => Err(cluster.removal_reason().into()),
     }
+}
+
+/// Returns whether an error says that this server was removed from its cluster.
+pub(crate) fn is_removal(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(StartError::Group(GroupError::Dismissed)))
 }
 
 /// Fate of the pods when the command stops.

@@ -267,6 +267,9 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         let listener = dashboard::bind(options.serve.dashboard, options.serve.listen).await?;
         let began = Time::from_secs(out::now());
         let started = stop::start(builder, &mut stop).await;
+        if started.as_ref().is_err_and(stop::is_removal) {
+            end_leftover_pods(&options.serve.data_dir).await;
+        }
         let Some(cluster) = started.map_err(|error| background::suggest_apply(error, &options))? else { return Ok(()) };
         if let Some(start) = &start {
             start.save(&options.serve.data_dir);
@@ -278,7 +281,11 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         }
         let (result, pods) = tokio::select! {
             biased;
-            result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
+            result = stop::wait_for_stop(&cluster, &mut stop) => {
+                // No next start could adopt the pods of a removed server.
+                let is_removed = result.as_ref().is_err_and(stop::is_removal);
+                (result, if is_removed { PodShutdown::Terminate } else { options.pods })
+            }
             // Pods that survived a crash must not end because of an error in a manifest.
             Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
@@ -287,6 +294,16 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         stop::shut_down(cluster, &mut stop, pods).await;
         result
     })
+}
+
+/// Ends the pods of a server that was removed from its cluster while it was stopped.
+async fn end_leftover_pods(data_dir: &std::path::Path) {
+    /// The default grace period of pods.
+    const GRACE: std::time::Duration = std::time::Duration::from_secs(30);
+    let ended = async { Leftovers::find(data_dir, None).await?.end(GRACE).await };
+    if let Err(error) = ended.await {
+        out::eprintln(format!("its pods may still run ({error}): `steer down` ends them"));
+    }
 }
 
 /// Returns whether pods from an earlier start are running. If this cannot be determined, the start

@@ -1,14 +1,19 @@
 //! `steer backup repository`: the backups in a restic repository. Most commands ask the running server, which has the key.
 
+use super::plan::RestoreChoices;
 use super::repository_restore::restore_cluster;
+use super::sources::Terminal;
 use crate::maintenance::state::StoreOptions;
 use crate::server::repository_flags::RepositoryFlags;
 use anyhow::{Context as _, anyhow, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use steersman::{RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, write_whole};
+use steersman_application::backups::binds;
+use steersman_backup::ResticStore;
 use steersman_cli::client::{Api, ApiRequest, ClientFlags, has_status};
 use steersman_cli::{local, out};
 
@@ -24,7 +29,9 @@ pub(crate) enum Command {
     List(List),
     /// Let the server remove the expired backups of each series, and free their space
     Prune(ClientFlags),
-    /// Restore a claim or a whole namespace into the running cluster
+    /// Let the server read all data of the repository, and report what is missing or altered
+    Check(ClientFlags),
+    /// Restore a claim, a bind mount or a whole namespace into the running cluster
     Restore(Restore),
     /// Restore a stopped or a new cluster; the old state is kept aside
     RestoreCluster(RestoreCluster),
@@ -64,15 +71,21 @@ pub(crate) struct Restore {
     /// Restore only this claim. Default: all claims, and the objects that the namespace lacks
     #[arg(long, value_name = "NAME")]
     claim: Option<String>,
-    /// Restore the claim, or the namespace, under this name
+    /// Restore only the bind mount that has this path on its host
+    #[arg(long, value_name = "PATH", conflicts_with = "claim")]
+    path: Option<PathBuf>,
+    /// Restore the claim or the namespace under this name, or the bind mount to this path
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     /// Node for new volumes. Default: their former node, or the only one that is ready
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Replace the files of claims that exist, and restart their pods; the former files are kept aside
+    /// Replace the files of claims that exist, or of --path, and restart their pods; the former files are kept aside
     #[arg(long)]
     replace: bool,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -83,6 +96,8 @@ pub(crate) struct RestoreCluster {
     /// Name of the backup
     #[arg(value_name = "BACKUP", default_value = "latest")]
     backup: String,
+    #[command(flatten)]
+    choices: RestoreChoices,
     #[command(flatten)]
     repository: RepositoryFlags,
     #[command(flatten)]
@@ -99,12 +114,14 @@ pub(super) async fn run(command: Command) -> anyhow::Result<()> {
         Command::Save(save) => ask(&save.client, &RepositoryRequest::Save(save.name)).await.map(drop),
         Command::List(arguments) => list(arguments).await,
         Command::Prune(client) => ask(&client, &RepositoryRequest::Prune).await.map(drop),
+        Command::Check(client) => ask(&client, &RepositoryRequest::Check).await.map(drop),
         Command::Restore(arguments) => restore(arguments).await,
-        Command::RestoreCluster(RestoreCluster { backup, repository, place }) => {
+        Command::RestoreCluster(RestoreCluster { backup, choices, repository, place }) => {
             let repository = repository.or_settings()?;
             let data_dir = local::data_dir(place.data_dir.clone())?;
-            Box::pin(restore_cluster(&repository, &backup, super::cluster_builder(&place)?, &data_dir)).await?;
-            out::println("start the server again")
+            Box::pin(restore_cluster(&repository, &backup, &choices, super::cluster_builder(&place)?, &data_dir))
+                .await?;
+            if choices.dry_run { Ok(()) } else { out::println("start the server again") }
         }
     }
 }
@@ -116,7 +133,7 @@ async fn init(flags: RepositoryFlags) -> anyhow::Result<()> {
     if is_new_key {
         write_key(key_file).with_context(|| format!("cannot write a key to {}", key_file.display()))?;
     }
-    if let Err(error) = repository.init().await {
+    if let Err(error) = ResticStore::new(&repository, Arc::new(Terminal)).init().await {
         // The repository may exist already. A key that does not open it must not pass for the one that does.
         if is_new_key {
             let _useless_anyway = std::fs::remove_file(key_file);
@@ -139,14 +156,34 @@ fn write_key(path: &Path) -> anyhow::Result<()> {
 
 async fn list(List { volumes, repository, client }: List) -> anyhow::Result<()> {
     let backups = match repository.is_set() {
-        true => repository.or_settings()?.list().await?,
+        true => ResticStore::new(&repository.or_settings()?, Arc::new(Terminal)).backups().await?,
         false => ask(&client, &RepositoryRequest::List).await?,
     };
     if backups.is_empty() {
         return out::println("the repository has no backups");
     }
     let rows = if volumes { volume_rows(&backups) } else { backup_rows(&backups) };
-    out::print_escaped(&out::columns(&rows, false))
+    out::print_escaped(&out::columns(&rows, false))?;
+    // Most backups lack the same, so the short list names that only once.
+    for backup in &backups[if volumes { 0 } else { backups.len() - 1 }..] {
+        super::print_lacks(&backup.name, &lacks(backup));
+    }
+    Ok(())
+}
+
+fn lacks(backup: &RepositoryBackup) -> Vec<String> {
+    let mut lines = Vec::new();
+    for copy in backup.copies.iter().filter(|copy| copy.backup != backup.name) {
+        let title = match (&copy.bind, copy.claim.as_str()) {
+            (Some(bind), _) => binds::title(bind),
+            (None, "") => format!("volume {}", copy.volume),
+            (None, claim) => format!("claim {claim}"),
+        };
+        lines.push(format!("not saved: {title}; it has the files of {}", copy.backup));
+    }
+    lines.extend(backup.missing.iter().map(|volume| format!("not saved: volume {volume}")));
+    lines.extend(backup.left_out.iter().map(|text| format!("not included: {text}")));
+    lines
 }
 
 /// Returns the beginning of an ID, as restic shows it.
@@ -175,7 +212,11 @@ fn volume_rows(backups: &[RepositoryBackup]) -> Vec<Vec<String>> {
     let mut rows = vec![["NAME", "CLAIM", "VOLUME", "SNAPSHOT", "COPIED BY"].map(str::to_owned).to_vec()];
     for backup in backups {
         for copy in &backup.copies {
-            let claim = if copy.claim.is_empty() { NONE } else { copy.claim.as_str() };
+            let claim = match &copy.bind {
+                Some(bind) => bind.path.as_str(),
+                None if copy.claim.is_empty() => NONE,
+                None => copy.claim.as_str(),
+            };
             let name = backup.name.clone();
             rows.push(vec![name, claim.to_owned(), copy.volume.clone(), short(&copy.snapshot), copy.backup.clone()]);
         }
@@ -192,6 +233,13 @@ async fn restore(arguments: Restore) -> anyhow::Result<()> {
     request.namespace = arguments.namespace;
     request.claim = arguments.claim;
     request.new_name = arguments.new_name;
+    request.dry_run = arguments.dry_run;
+    if let Some(path) = arguments.path {
+        // A project's paths are relative to its folder, in which its user most likely is.
+        let absolute = |path: &Path| anyhow::Ok(std::path::absolute(path)?.display().to_string());
+        request.path = Some(absolute(&path)?);
+        request.new_name = request.new_name.map(|other| absolute(other.as_ref())).transpose()?;
+    }
     request.node = arguments.node;
     request.replace = arguments.replace;
     ask(&arguments.client, &RepositoryRequest::Restore(request)).await.map(drop)

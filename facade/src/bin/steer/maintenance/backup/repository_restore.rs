@@ -1,17 +1,19 @@
 //! Restores a whole cluster from the repository, into the data directory of a stopped or a new server.
 
 use super::node_names;
-use super::volumes::{print_list, volumes_of};
+use super::plan::{self, RestoreChoices};
+use super::sources::Terminal;
 use crate::config::BACKGROUND_ENV;
 use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, ensure};
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use steersman::domain::ports::Clock as _;
-use steersman::{
-    BackupRepository, Cluster, ClusterArchive, ClusterBuilder, RepositoryBackup, Restored, SystemClock, write_whole,
-};
+use steersman::{BackupRepository, Cluster, ClusterArchive, ClusterBuilder, SystemClock, write_whole};
+use steersman_application::backups::restore::cluster::Files;
+use steersman_backup::{DiskQueue, ResticStore};
 use steersman_cli::out;
 
 /// The file that exists while the directory has only some of the authority, the objects and the list of volumes.
@@ -50,7 +52,7 @@ pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
     if let Some(keys) = &options.encryption_keys {
         builder = builder.encryption_keys(keys);
     }
-    Box::pin(restore_cluster(repository, backup, builder, data_dir)).await
+    Box::pin(restore_cluster(repository, backup, &RestoreChoices::default(), builder, data_dir)).await
 }
 
 /// Allows starts again, once a restore is complete.
@@ -73,10 +75,15 @@ pub(super) fn finish(data_dir: &Path) -> anyhow::Result<()> {
 pub(super) async fn restore_cluster(
     repository: &BackupRepository,
     name: &str,
+    choices: &RestoreChoices,
     builder: ClusterBuilder,
     data_dir: &Path,
 ) -> anyhow::Result<()> {
-    let (backup, archive) = repository.read(name).await?;
+    let (backup, archive) = ResticStore::new(repository, Arc::new(Terminal)).read(name).await?;
+    let plan = plan::show(&backup.name, &backup, &archive.state, choices.files(Files::Missing))?;
+    if choices.dry_run {
+        return plan::end_dry_run();
+    }
     let had_cluster = has_cluster(data_dir);
     let context = || format!("cannot write to {}", data_dir.display());
     DirBuilder::new().recursive(true).mode(0o700).create(data_dir).with_context(context)?;
@@ -92,35 +99,17 @@ pub(super) async fn restore_cluster(
             return Err(error.into());
         }
     };
-    repository.stage(&backup, data_dir)?;
+    DiskQueue::new(data_dir, Some(repository.clone())).stage(&plan::entries(&plan)).with_context(context)?;
     node_names::keep(&archive.state, data_dir)?;
     finish(data_dir)?;
-    print_result(&backup, &archive, &restored)?;
+    out::println(format!("restored {} objects from {}", archive.state.objects.len(), backup.name))?;
+    super::print_former(&restored)?;
+    plan::print_rest(&plan)?;
     if !has_its_authority {
         out::eprintln(
             "the data directory keeps its own certificate authority: nodes and kubeconfigs that have only that of the \
              backup are refused",
         );
     }
-    Ok(())
-}
-
-fn print_result(backup: &RepositoryBackup, archive: &ClusterArchive, restored: &Restored) -> anyhow::Result<()> {
-    out::println(format!("restored {} objects from {}", archive.state.objects.len(), backup.name))?;
-    super::print_former(restored)?;
-    let mut included = Vec::new();
-    let mut others = Vec::new();
-    for mut volume in volumes_of(&archive.state)? {
-        let Some(copy) = backup.copy_of(&volume.name) else {
-            others.push(volume);
-            continue;
-        };
-        if copy.backup != backup.name {
-            volume.title = format!("{}, with the older files of {}", volume.title, copy.backup);
-        }
-        included.push(volume);
-    }
-    print_list("after its start, the server copies these volumes to their nodes; their pods wait for that", &included);
-    print_list("the files of these volumes are not included; they stay as they are, or missing", &others);
     Ok(())
 }

@@ -1,0 +1,142 @@
+//! A restic repository as a store.
+
+use super::BackupRepository;
+use super::catalog::{self, Catalog};
+use super::cluster_archive::{self, ClusterArchive};
+use super::error::BackupRepositoryError;
+use super::process::damage;
+use super::restic::Session;
+use super::upload::Upload;
+use super::volume_stream::{self, SnapshotReader, SnapshotWriter};
+use crate::{blocking, objects_of};
+use async_trait::async_trait;
+use std::path::PathBuf;
+use std::sync::Arc;
+use steersman_application::backups::{Refusal, selection};
+use steersman_domain::backups::{
+    ArchiveReader, ArchiveWriter, BackupStore, DataPart, Report, RepositoryBackup, StoreFailure, VolumeCopy,
+};
+use steersman_domain::ports::SavedState;
+use steersman_domain::{Object, Time};
+
+/// A repository for one operation.
+pub struct ResticStore {
+    session: Session,
+    /// The data directory with the authority that backups get.
+    data_dir: Option<PathBuf>,
+}
+
+impl std::fmt::Debug for ResticStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ResticStore").field("restic", &self.session.restic).finish_non_exhaustive()
+    }
+}
+
+impl ResticStore {
+    /// Opens a repository. `report` gets the messages of restic as they come.
+    pub fn new(repository: &BackupRepository, report: Arc<dyn Report>) -> Self {
+        let session = Session { restic: repository.restic.clone(), report };
+        ResticStore { session, data_dir: repository.data_dir.clone() }
+    }
+
+    pub(super) fn logging(repository: &BackupRepository) -> Self {
+        ResticStore { session: Session::logging(&repository.restic), data_dir: repository.data_dir.clone() }
+    }
+
+    /// Creates the repository, and its bucket if that is missing.
+    ///
+    /// # Errors
+    /// As [`BackupRepository::init`].
+    pub async fn init(&self) -> Result<(), BackupRepositoryError> {
+        self.session.init().await
+    }
+
+    /// Returns all backups, oldest first.
+    ///
+    /// # Errors
+    /// When the repository cannot be read.
+    pub async fn backups(&self) -> Result<Vec<RepositoryBackup>, BackupRepositoryError> {
+        Ok(Catalog::new(self.session.snapshots().await?).backups)
+    }
+
+    /// Reads the objects and the authority of the backup with a name, or of the last one for `latest`.
+    ///
+    /// # Errors
+    /// When there is no such backup, or it cannot be read.
+    pub async fn read(&self, name: &str) -> Result<(RepositoryBackup, ClusterArchive), BackupRepositoryError> {
+        let backups = self.backups().await?;
+        let backup =
+            selection::by_name(&backups.iter().collect::<Vec<_>>(), name).map_err(|refusal| match refusal {
+                Refusal::NotFound(what) => BackupRepositoryError::NotFound(what),
+                Refusal::Impossible(reason) => BackupRepositoryError::Refused(reason),
+            })?;
+        Ok((backup.clone(), ClusterArchive::download(&self.session, &backup.snapshot).await?))
+    }
+}
+
+#[async_trait]
+impl BackupStore for ResticStore {
+    fn location(&self) -> String {
+        self.session.restic.address.clone()
+    }
+
+    fn shares_copies(&self) -> bool {
+        true
+    }
+
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, StoreFailure> {
+        Ok(self.backups().await?)
+    }
+
+    async fn write_archive(
+        &self,
+        backup: &RepositoryBackup,
+        copy: &VolumeCopy,
+    ) -> Result<Box<dyn ArchiveWriter>, StoreFailure> {
+        let upload = Upload::begin(&self.session, volume_stream::FILE, catalog::tags_of_copy(backup, copy))?;
+        Ok(Box::new(SnapshotWriter::new(upload)))
+    }
+
+    async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure> {
+        let data_dir = self.data_dir.clone();
+        let archive = blocking(move || cluster_archive::pack(&state.collect::<Vec<_>>().concat(), data_dir.as_deref()));
+        let archive = archive.await?;
+        let mut upload = Upload::begin(&self.session, cluster_archive::FILE, catalog::tags_of_objects(backup))?;
+        for part in archive.chunks(1 << 20) {
+            upload.write(part).await?;
+        }
+        Ok(upload.finish().await?.total_bytes_processed)
+    }
+
+    async fn read_objects(&self, backup: &RepositoryBackup) -> Result<Vec<Object>, StoreFailure> {
+        let archive = ClusterArchive::download(&self.session, &backup.snapshot).await?;
+        let objects = blocking(move || objects_of(&archive.state, |_| true)).await;
+        objects.map_err(|error| StoreFailure::Archive(error.to_string()))
+    }
+
+    async fn read_archive(&self, snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure> {
+        Ok(Box::new(SnapshotReader::open(&self.session, snapshot)?))
+    }
+
+    async fn remove(
+        &self,
+        cluster: &str,
+        backups: &[RepositoryBackup],
+        now: Time,
+        is_thorough: bool,
+    ) -> Result<(), StoreFailure> {
+        let catalog = Catalog::new(self.session.snapshots().await?);
+        let unneeded = catalog.unneeded(cluster, backups, now);
+        if is_thorough || !unneeded.is_empty() {
+            self.session.remove(&unneeded).await?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, read: Option<DataPart>) -> Result<(), StoreFailure> {
+        self.session.check(read).await.map_err(|error| match damage(&error) {
+            Some(found) => StoreFailure::Damaged(format!("the repository {} is damaged: {found}", self.location())),
+            None => error.into(),
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! Creates the objects of a restore's plan. An object that exists stays as it is.
+
+use super::server::{change, options};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use steersman_application::backups::restore::objects::NewObject;
+use steersman_application::client::{ApiError, Client, Part};
+use steersman_domain::backups::Report;
+use steersman_domain::volume_copies::RESTORING;
+use steersman_domain::{JobStatus, Key, Object, OwnerReference, Uid};
+
+/// Creates the objects that are missing. Returns the number of those that were refused.
+pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &dyn Report) -> usize {
+    let Some(namespace) = planned.first().map(|new| &new.object.meta().namespace) else { return 0 };
+    let mut uids = BTreeMap::new();
+    let mut created = Vec::new();
+    let mut failures = 0;
+    let mut fail = |key: &Key, problem: String| {
+        report.warn(format!("{}/{} {problem}", key.qualified_plural(), key.object_name()));
+        failures += 1;
+    };
+    for new in planned {
+        match create_one(client, new).await {
+            Ok((uid, is_new)) => {
+                uids.insert(new.former_uid.clone(), uid);
+                created.extend(is_new.then_some(new));
+            }
+            // A controller was faster, as with the default service account.
+            Err(ApiError::AlreadyExists(_)) => {}
+            Err(error) => fail(&new.object.key(), format!("is not restored: {error}")),
+        }
+    }
+    for new in &created {
+        let key = new.object.key();
+        let owners = new_owners(&new.owners, &uids);
+        let give_owners = |object: &mut Object| object.meta_mut().owner_references.clone_from(&owners);
+        if !owners.is_empty()
+            && let Err(error) = change(client, &key, Part::Main, &options("restore"), &give_owners).await
+        {
+            fail(&key, format!("lacks its owners: {error}"));
+        }
+    }
+    report.note(format!("{} of {} objects created in namespace {namespace}", created.len(), planned.len()));
+    failures
+}
+
+/// Returns the UID of the object, and whether it is new.
+async fn create_one(client: &dyn Client, new: &NewObject) -> Result<(Uid, bool), ApiError> {
+    let key = new.object.key();
+    let (stored, is_new) = match client.get(&key).await {
+        Err(ApiError::NotFound(_)) => (client.create(new.object.clone(), &options("restore")).await?, true),
+        found => (found?, false),
+    };
+    // An interrupted restore has left the annotation too.
+    if let Some(status) = new.end.as_ref().filter(|_| stored.object.meta().annotations.contains_key(RESTORING)) {
+        finish_job(client, &key, status).await?;
+    }
+    Ok((stored.object.meta().uid.clone(), is_new))
+}
+
+/// Gives a suspended Job the status with which it had finished, and then ends the suspension.
+async fn finish_job(client: &dyn Client, key: &Key, status: &JobStatus) -> Result<(), ApiError> {
+    let set_status = |object: &mut Object| {
+        if let Object::Job(job) = object {
+            Arc::make_mut(job).status = status.clone();
+        }
+    };
+    change(client, key, Part::Status, &options("restore"), &set_status).await?;
+    let resume = |object: &mut Object| {
+        if let Object::Job(job) = object {
+            let job = Arc::make_mut(job);
+            job.spec.suspend = Some(false);
+            job.metadata.annotations.remove(RESTORING);
+        }
+    };
+    change(client, key, Part::Main, &options("restore"), &resume).await.map(drop)
+}
+
+/// Returns the references to those owners that exist again.
+fn new_owners(saved: &[OwnerReference], uids: &BTreeMap<Uid, Uid>) -> Vec<OwnerReference> {
+    let mut owners = Vec::new();
+    for owner in saved {
+        if let Some(uid) = uids.get(&owner.uid) {
+            owners.push(OwnerReference { uid: uid.clone(), ..owner.clone() });
+        }
+    }
+    owners
+}

@@ -1,0 +1,354 @@
+//! Writes one backup, and removes the expired ones.
+
+use super::error::BackupError;
+use super::nodes::{Source, reply};
+use super::receive::{CopyError, Received, Receiver};
+use crate::api::saves::{FilesCommand, Measured};
+use crate::overlap::Running;
+use std::collections::VecDeque;
+use std::time::Duration;
+use steersman_application::backups::contents::{Contents, Item};
+use steersman_application::backups::selection;
+use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
+use steersman_domain::Time;
+use steersman_domain::backups::{
+    BackupRetention, BackupStore, Inventory, Report, RepositoryBackup, StoreFailure, VolumeCopy,
+};
+use steersman_domain::ports::{Clock, SavedState};
+
+/// The time for which a group is copied alone. The next one then begins beside it.
+const HEAD_START: Duration = Duration::from_secs(60);
+/// Maximum number of groups at a time. Each needs room on its node, and a process of restic.
+const MAX_GROUPS: usize = 3;
+/// Limits for copying a group again whose files have changed meanwhile. A mostly idle database soon has a quiet moment,
+/// and a large or busy volume would only take longer.
+const MAX_REPEATS: u32 = 2;
+const REPEAT_PERIOD: Duration = Duration::from_secs(30);
+
+/// The time for the walk over the files of a group, and the least time for their copy.
+const BASE_BUDGET: Duration = Duration::from_secs(30 * 60);
+/// Further time for the copy: far more than any disk or network needs, but none for holes.
+const BYTES_PER_SECOND: u64 = 256 * 1024;
+const ENTRIES_PER_SECOND: u64 = 100;
+/// The time for a group whose node does not tell its size.
+const UNMEASURED_BUDGET: Duration = Duration::from_secs(12 * 3600);
+
+/// The writing of a backup.
+#[allow(missing_debug_implementations, reason = "it has only ports")]
+pub struct Save<'a> {
+    /// The nodes.
+    pub source: &'a dyn Source,
+    /// The destination.
+    pub store: &'a dyn BackupStore,
+    /// Clock.
+    pub clock: &'a dyn Clock,
+    /// Takes the progress, and all that the backup lacks.
+    pub report: &'a dyn Report,
+    /// The earlier backups of the cluster in that store, oldest first.
+    pub earlier: &'a [RepositoryBackup],
+    /// False if the store is known to be damaged, so that even unchanged files are written again.
+    pub trusts_earlier: bool,
+}
+
+/// A backup that was written.
+#[derive(Clone, Debug)]
+pub struct Saved {
+    /// The backup.
+    pub backup: RepositoryBackup,
+    /// The size of its objects in the store.
+    pub state_bytes: u64,
+    /// The volumes and bind mounts whose present files it lacks, each with the cause.
+    pub gaps: Vec<String>,
+}
+
+impl Saved {
+    /// Returns the words for the number of saved volumes, among which bind mounts count.
+    pub fn count(&self) -> String {
+        let total = self.backup.copies.len() + self.backup.missing.len();
+        format!("{} of {total} volumes saved", total - self.gaps.len())
+    }
+
+    /// Returns the error for a backup with gaps.
+    pub fn incomplete(&self) -> Option<BackupError> {
+        let total = self.backup.copies.len() + self.backup.missing.len();
+        let gaps = self.gaps.len();
+        (gaps > 0).then(|| BackupError::Incomplete(format!("the backup lacks {gaps} of {total} volumes")))
+    }
+}
+
+/// The result for one item.
+enum Outcome {
+    Copied(VolumeCopy),
+    /// The files cannot be saved now.
+    Failed(String),
+    /// No backup can save them.
+    LeftOut(&'static str),
+}
+
+/// The results of an attempt at a group, in the order of its items.
+struct Attempt<'a> {
+    group: &'a [Item],
+    outcomes: Vec<Outcome>,
+    is_worth_repeating: bool,
+}
+
+fn time_budget(inventories: &[Option<Inventory>]) -> Duration {
+    let mut seconds = 0;
+    for inventory in inventories {
+        let Some(Inventory { bytes, entries, .. }) = inventory else { return UNMEASURED_BUDGET };
+        seconds += bytes / BYTES_PER_SECOND + entries / ENTRIES_PER_SECOND;
+    }
+    BASE_BUDGET + Duration::from_secs(seconds)
+}
+
+fn mebibytes(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
+
+impl<'a> Save<'a> {
+    /// Writes a backup that has nothing yet. A volume that cannot be read is a gap, and the rest is saved.
+    ///
+    /// # Errors
+    /// When the store fails. There is no new backup then.
+    pub fn run(
+        &'a self,
+        backup: RepositoryBackup,
+        contents: &'a Contents,
+        state: SavedState,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Result<Saved, StoreFailure>> + Send + 'a>> {
+        Box::pin(self.write(backup, contents, state))
+    }
+
+    async fn write(
+        &self,
+        mut backup: RepositoryBackup,
+        contents: &Contents,
+        state: SavedState,
+    ) -> Result<Saved, StoreFailure> {
+        let attempts = self.copy_all(&backup, contents).await?;
+        backup.left_out = contents.left_out.iter().map(|left| left.text.clone()).collect();
+        let mut gaps = Vec::new();
+        for (item, outcome) in attempts.into_iter().flat_map(|attempt| attempt.group.iter().zip(attempt.outcomes)) {
+            match outcome {
+                Outcome::Copied(copy) => backup.copies.push(copy),
+                Outcome::LeftOut(reason) => backup.left_out.push(format!("{}: {reason}", item.title())),
+                Outcome::Failed(cause) => {
+                    let earlier = self.earlier_copy(item);
+                    let instead = earlier.map(|copy| format!("; the backup has its files of {}", copy.backup));
+                    let gap = format!("{} is not saved: {cause}", item.title());
+                    self.report.warn(format!("{gap}{}", instead.unwrap_or_default()));
+                    gaps.push(gap);
+                    match earlier {
+                        Some(copy) => backup.copies.push(copy.clone()),
+                        None => backup.missing.push(item.name.to_string()),
+                    }
+                }
+            }
+        }
+        let state_bytes = self.store.commit(&backup, state).await?;
+        for item in contents.items().filter(|item| item.volume().is_some()) {
+            if let Some(copy) = backup.copy_of(&item.name).filter(|copy| copy.backup == backup.name) {
+                self.note_backup(item, copy, backup.time).await;
+            }
+            if item.volume().is_some_and(|volume| volume.metadata.is_deleting()) {
+                self.report.warn(format!("the volume of {} is deleted as soon as that claim is", item.title()));
+            }
+        }
+        for text in &backup.left_out {
+            self.report.warn(format!("not included: {text}"));
+        }
+        Ok(Saved { backup, state_bytes, gaps })
+    }
+
+    async fn note_backup(&self, item: &Item, copy: &VolumeCopy, time: Time) {
+        // A store without shared copies has a file for each.
+        let place = if self.store.shares_copies() {
+            BackupPlace::Repository(copy.backup.clone())
+        } else {
+            BackupPlace::Archive(copy.snapshot.clone())
+        };
+        if let Err(error) = self.source.note_backup(&item.name, &LastBackup::new(time, place)).await {
+            self.report.warn(format!("{} is saved, but `steer why` will not know: {error}", item.title()));
+        }
+    }
+
+    /// Returns the last copy of an item that a new backup may name.
+    fn earlier_copy(&self, item: &Item) -> Option<&VolumeCopy> {
+        if !self.store.shares_copies() {
+            return None;
+        }
+        self.earlier.iter().rev().find_map(|backup| backup.copy_of(&item.name))
+    }
+
+    /// Copies all groups, so that a slow one does not hold up the others. Those that showed no single moment are repeated
+    /// at the end, each alone: their node may have lacked the room for two copies.
+    async fn copy_all<'c>(
+        &self,
+        backup: &RepositoryBackup,
+        contents: &'c Contents,
+    ) -> Result<Vec<Attempt<'c>>, StoreFailure> {
+        let mut waiting: VecDeque<&[Item]> = contents.groups.iter().map(Vec::as_slice).collect();
+        let mut running = Running::new();
+        let mut attempts = Vec::new();
+        while attempts.len() < contents.groups.len() {
+            if let Some(group) = waiting.pop_front() {
+                running.push(self.attempt(backup, group));
+            }
+            let may_overlap = !waiting.is_empty() && running.len() < MAX_GROUPS;
+            tokio::select! {
+                biased;
+                attempt = running.next() => attempts.push(attempt?),
+                () = self.clock.sleep(HEAD_START), if may_overlap => {}
+            }
+        }
+        for attempt in &mut attempts {
+            let began = self.clock.monotonic();
+            for _ in 0..MAX_REPEATS {
+                if attempt.is_worth_repeating && self.clock.monotonic() < began + REPEAT_PERIOD {
+                    *attempt = self.attempt(backup, attempt.group).await?;
+                }
+            }
+        }
+        Ok(attempts)
+    }
+
+    async fn attempt<'c>(&self, backup: &RepositoryBackup, group: &'c [Item]) -> Result<Attempt<'c>, StoreFailure> {
+        let mut outcomes: Vec<Option<Outcome>> = group.iter().map(|_| None).collect();
+        let result = self.copy_group(backup, group, &mut outcomes).await;
+        if let Err(CopyError::Store(error @ StoreFailure::Unusable(_))) = result {
+            return Err(error);
+        }
+        let is_worth_repeating = matches!(result, Err(CopyError::NoMoment { is_worth_repeating: true, .. }));
+        let cause = result.err().map(|error| error.to_string()).unwrap_or_default();
+        let outcomes = outcomes.into_iter().map(|it| it.unwrap_or_else(|| Outcome::Failed(cause.clone()))).collect();
+        Ok(Attempt { group, outcomes, is_worth_repeating })
+    }
+
+    async fn within<T>(
+        &self,
+        budget: Duration,
+        work: impl Future<Output = Result<T, CopyError>>,
+    ) -> Result<T, CopyError> {
+        tokio::select! {
+            biased;
+            result = work => result,
+            () = self.clock.sleep(budget) => Err(CopyError::TooSlow(budget)),
+        }
+    }
+
+    /// Returns what a node knows about each item; `None` if it is of an earlier release.
+    async fn measure(&self, node: &str, group: &[Item]) -> Result<Option<Vec<Measured>>, CopyError> {
+        let command = FilesCommand::Measure(group.iter().map(Item::place).collect());
+        let Some(stream) = self.source.command(node, &command).await? else { return Ok(None) };
+        let measured: Vec<Measured> = reply(stream).await?;
+        if measured.len() == group.len() { Ok(Some(measured)) } else { Err(CopyError::Unexpected("a wrong reply")) }
+    }
+
+    /// Sets the outcome of each item, unless it fails.
+    async fn copy_group(
+        &self,
+        backup: &RepositoryBackup,
+        group: &[Item],
+        outcomes: &mut [Option<Outcome>],
+    ) -> Result<(), CopyError> {
+        // The volumes may have changed their node since the backup began.
+        let node = match group.iter().find_map(Item::volume) {
+            Some(volume) => self.source.node_of(volume).await?,
+            None => group.first().map(|item| item.node.clone()).unwrap_or_default(),
+        };
+        let measured = self.within(BASE_BUDGET, self.measure(&node, group)).await?;
+        let mut items = Vec::new();
+        let mut inventories = Vec::new();
+        for (index, item) in group.iter().enumerate() {
+            // A bind mount that cannot be read does not keep the claims of its pod from being saved.
+            let inventory = match (measured.as_ref().map(|all| &all[index]), item.bind()) {
+                (Some(Ok(Some(inventory))), _) => Some(inventory.clone()),
+                (Some(Err(cause)), Some(_)) => {
+                    outcomes[index] = Some(Outcome::Failed(cause.clone()));
+                    continue;
+                }
+                (Some(Ok(None)), Some(_)) => {
+                    outcomes[index] = Some(Outcome::LeftOut("it is a socket or a device, or has the data directory"));
+                    continue;
+                }
+                (None, Some(_)) => {
+                    outcomes[index] = Some(Outcome::LeftOut("its node is stopped, or too old to save bind mounts"));
+                    continue;
+                }
+                (_, None) => None,
+            };
+            let mut copy = item.copy(&backup.name);
+            copy.fingerprint = inventory.as_ref().and_then(|inventory| inventory.fingerprint.clone());
+            items.push((item, copy));
+            inventories.push(inventory);
+        }
+        let copies = match self.unchanged_copies(&items) {
+            Some(copies) => copies,
+            None => {
+                let Save { source, store, clock, report, .. } = *self;
+                let receiver = Receiver { source, store, clock, report, backup, items: &items };
+                let received = self.within(time_budget(&inventories), receiver.receive(&node)).await?;
+                self.new_copies(&items, received)
+            }
+        };
+        for (outcome, copy) in outcomes.iter_mut().filter(|outcome| outcome.is_none()).zip(copies) {
+            *outcome = Some(Outcome::Copied(copy));
+        }
+        Ok(())
+    }
+
+    /// Returns the earlier copies of a group, if no file has changed since they were made. They then show the present.
+    fn unchanged_copies(&self, items: &[(&Item, VolumeCopy)]) -> Option<Vec<VolumeCopy>> {
+        let mut copies = Vec::new();
+        for (item, new) in items {
+            let earlier = self.earlier_copy(item)?;
+            let is_same = new.fingerprint.is_some() && earlier.fingerprint == new.fingerprint;
+            if !self.trusts_earlier || !is_same || earlier.claim != new.claim || earlier.bind != new.bind {
+                return None;
+            }
+            let mut copy = new.clone();
+            copy.snapshot.clone_from(&earlier.snapshot);
+            copies.push(copy);
+        }
+        for (item, _) in items {
+            self.report.note(format!("{}: unchanged", item.title()));
+        }
+        Some(copies)
+    }
+
+    fn new_copies(&self, items: &[(&Item, VolumeCopy)], received: Received) -> Vec<VolumeCopy> {
+        let mut copies = Vec::new();
+        for ((item, copy), written) in items.iter().zip(received.archives) {
+            let size = mebibytes(written.bytes);
+            let amounts = match written.new_bytes {
+                Some(new) => format!("{size:.1} MiB read, {:.1} MiB new", mebibytes(new)),
+                None => format!("{size:.1} MiB saved"),
+            };
+            self.report.note(format!("{}: {amounts}, paused for {} ms", item.title(), received.pause.as_millis()));
+            let mut copy = copy.clone();
+            copy.snapshot = written.snapshot;
+            copies.push(copy);
+        }
+        copies
+    }
+}
+
+/// Removes those of some backups of a cluster that have expired, and returns them. `is_thorough` is as in
+/// [`BackupStore::remove`].
+///
+/// # Errors
+/// When the store fails.
+pub async fn prune(
+    store: &dyn BackupStore,
+    cluster: &str,
+    backups: &[RepositoryBackup],
+    retention: &BackupRetention,
+    now: Time,
+    is_thorough: bool,
+) -> Result<Vec<RepositoryBackup>, StoreFailure> {
+    let expired = selection::expired(backups, retention, now);
+    if is_thorough || !expired.is_empty() {
+        store.remove(cluster, &expired, now, is_thorough).await?;
+    }
+    Ok(expired)
+}

@@ -1,0 +1,335 @@
+//! The operations on a server's repository: on schedule, and for `steer backup repository`.
+//!
+//! A backup counts as good only after a check of the repository. restic takes data for stored if its index lists it, so
+//! it would go on writing backups around a file that the bucket has lost.
+
+use super::error::BackupError;
+use super::fills::Fills;
+use super::restore::Restore;
+use super::save::{Save, Saved, prune};
+use super::schedule::{self, Scheduled};
+use super::server::{Log, SavedStates, Server};
+use async_trait::async_trait;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use steersman_application::backups::contents::{Contents, Extent};
+use steersman_application::backups::health::{DAMAGED, Damage, FAILED, Health, PARTIAL, first_of};
+use steersman_application::backups::protocol::RepositoryRequest;
+use steersman_application::backups::timetable::Timetable;
+use steersman_domain::Time;
+use steersman_domain::backups::{BackupRetention, BackupStore, DataPart, Report, RepositoryBackup, StoreFailure};
+use steersman_domain::cron::Cron;
+use steersman_domain::ports::{Consensus, Family, Meter, Page, Task, Value};
+use tokio::sync::{Mutex, MutexGuard};
+
+/// The series of the backups that are written on schedule.
+const SCHEDULED: &str = "scheduled";
+
+/// Returns the repository for one operation, whose report then gets the messages of the repository too.
+pub type Stores = Box<dyn Fn(Arc<dyn Report>) -> Arc<dyn BackupStore> + Send + Sync>;
+
+/// The settings of a server's repository.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RepositorySettings {
+    /// The schedule, if there is one.
+    pub schedule: Option<Cron>,
+    /// The backups to keep.
+    pub retention: BackupRetention,
+    /// Whether backups have the bind mounts of Compose projects. Without a choice they do, except for a schedule that
+    /// has so far left them out: they may be far larger than all volumes.
+    pub binds: Option<bool>,
+}
+
+/// The repository of a running server, and its metrics.
+pub struct RepositoryService {
+    server: Server,
+    consensus: Arc<dyn Consensus>,
+    states: Arc<dyn SavedStates>,
+    stores: Stores,
+    fills: Arc<Fills>,
+    settings: RepositorySettings,
+    /// Held while this server writes, since restic refuses to remove data beside a backup.
+    writing: Mutex<()>,
+    /// Unix time of the last scheduled backup with all volumes; 0 if there is none.
+    last: AtomicI64,
+    failures: AtomicU64,
+}
+
+impl std::fmt::Debug for RepositoryService {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RepositoryService").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// One operation.
+struct Operation<'a> {
+    service: &'a RepositoryService,
+    store: Arc<dyn BackupStore>,
+    report: Arc<dyn Report>,
+}
+
+impl RepositoryService {
+    /// Returns the service.
+    pub fn new(
+        server: Server,
+        consensus: Arc<dyn Consensus>,
+        states: Arc<dyn SavedStates>,
+        stores: Stores,
+        fills: Arc<Fills>,
+        settings: RepositorySettings,
+    ) -> Self {
+        let writing = Mutex::new(());
+        RepositoryService {
+            server,
+            consensus,
+            states,
+            stores,
+            fills,
+            settings,
+            writing,
+            last: 0.into(),
+            failures: 0.into(),
+        }
+    }
+
+    /// Returns the task that writes a backup whenever one is due and this server is the leader.
+    pub fn run(self: Arc<Self>) -> Task {
+        Box::pin(async move {
+            match self.settings.schedule {
+                Some(cron) => schedule::run(&*self, cron, &*self.server.clock).await,
+                None => self.server.record(&|health| health.repository.end_schedule()).await,
+            }
+            std::future::pending().await
+        })
+    }
+
+    fn operation(&self, report: Arc<dyn Report>) -> Operation<'_> {
+        Operation { service: self, store: (self.stores)(report.clone()), report }
+    }
+
+    /// Carries out a request. Returns the backups if it asks for their list.
+    pub fn perform(
+        &self,
+        request: RepositoryRequest,
+        report: Arc<dyn Report>,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Result<Vec<RepositoryBackup>, BackupError>> + Send + '_>> {
+        Box::pin(async move { self.operation(report).perform(request).await })
+    }
+
+    fn overdue_at(&self, backup: Time) -> Option<Time> {
+        Timetable::new(self.settings.schedule?, backup).overdue_at(backup)
+    }
+
+    async fn record_failure(&self, subject: &str, error: &BackupError) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        // The damage has a record of its own.
+        if !matches!(error, BackupError::Store(StoreFailure::Damaged(_))) {
+            let message = format!("{subject} failed: {error}");
+            self.server.alarm(FAILED, &message).await;
+            self.server.record(&|health| health.repository.failure = Some(message.clone())).await;
+        }
+    }
+}
+
+impl Operation<'_> {
+    async fn perform(&self, request: RepositoryRequest) -> Result<Vec<RepositoryBackup>, BackupError> {
+        let service = self.service;
+        match request {
+            RepositoryRequest::List => return Ok(self.store.list().await?),
+            RepositoryRequest::Save(series) => {
+                let _only_writer = self.lock().await;
+                let saved = self.save(&series, None).await?;
+                saved.incomplete().map_or(Ok(()), Err)?;
+            }
+            RepositoryRequest::Prune => {
+                let _only_writer = self.lock().await;
+                self.prune(&self.own_backups().await?, true).await?;
+            }
+            RepositoryRequest::Check => {
+                let _only_writer = self.lock().await;
+                self.check(Some(DataPart::ALL)).await?;
+                self.report.note("all data of the repository is read, and none is missing or altered".into());
+            }
+            RepositoryRequest::Restore(request) => {
+                let RepositoryService { server, fills, .. } = service;
+                Box::pin(Restore { server, store: &*self.store, fills, report: &*self.report }.run(&request)).await?;
+            }
+            other => return Err(BackupError::Incomplete(format!("the server does not know the request {other:?}"))),
+        }
+        Ok(Vec::new())
+    }
+
+    async fn lock(&self) -> MutexGuard<'_, ()> {
+        if let Ok(guard) = self.service.writing.try_lock() {
+            return guard;
+        }
+        self.report.note("waiting for the backup that is running".into());
+        self.service.writing.lock().await
+    }
+
+    /// Returns the backups of this cluster, oldest first.
+    async fn own_backups(&self) -> Result<Vec<RepositoryBackup>, BackupError> {
+        let (cluster, _) = self.service.server.cluster().await?;
+        let mut backups = self.store.list().await?;
+        backups.retain(|backup| backup.cluster == cluster);
+        Ok(backups)
+    }
+
+    /// Writes a backup, checks the repository, and records the result. A scheduled backup comes with its timetable.
+    async fn save(&self, series: &str, timetable: Option<&Timetable>) -> Result<Saved, BackupError> {
+        let RepositoryService { server, settings, .. } = self.service;
+        // An unreachable repository fails here, before any pod is paused.
+        let earlier = self.own_backups().await?;
+        let known = server.health().await?.repository;
+        let mut backup = RepositoryBackup::new(series, server.clock.now(), &server.cluster().await?.0);
+        let last_scheduled = earlier.iter().rfind(|backup| backup.series == SCHEDULED);
+        let is_customary = timetable.is_none() || last_scheduled.is_none_or(|last| last.has_binds);
+        backup.has_binds = settings.binds.unwrap_or(is_customary);
+        let extent = if backup.has_binds { Extent::VolumesAndBinds } else { Extent::Volumes };
+        let state = self.service.states.save().await?;
+        let mut contents = Contents::of(&state.objects, extent, &self.store.location());
+        if let Some(last) = earlier.iter().rfind(|last| last.has_binds && backup.has_binds) {
+            contents = contents.with_stopped_binds(last);
+        }
+        drop(state.objects);
+
+        let save = Save {
+            source: server,
+            store: &*self.store,
+            clock: &*server.clock,
+            report: &*self.report,
+            earlier: &earlier,
+            trusts_earlier: known.damage.is_none(),
+        };
+        let saved = save.run(backup, &contents, state.text).await?;
+        let time = saved.backup.time;
+        let gaps = first_of(saved.gaps.clone());
+        let unsaved = if settings.binds.is_none() { first_of(contents.unrequested_binds.clone()) } else { Vec::new() };
+        let record = |health: &mut Health| {
+            health.repository.gaps.clone_from(&gaps);
+            if timetable.is_some() || settings.binds.is_some() {
+                health.repository.unsaved_binds.clone_from(&unsaved);
+            }
+        };
+        server.record(&record).await;
+
+        // Damage ends only with a check of the data in which it was found.
+        let scheduled_part = timetable.map(|timetable| timetable.part_to_read(known.checks, time));
+        self.check(known.damage.and_then(|damage| damage.part).or(scheduled_part)).await?;
+        let overdue_at = self.service.overdue_at(time);
+        server.record(&|health| health.repository.add_backup(time, overdue_at, timetable.is_some())).await;
+        self.report.note(format!("the objects and {} as {}", saved.count(), saved.backup.name));
+        Ok(saved)
+    }
+
+    /// Checks the repository, and records the result.
+    async fn check(&self, part: Option<DataPart>) -> Result<(), StoreFailure> {
+        let server = &self.service.server;
+        let result = self.store.check(part).await;
+        let damage = match &result {
+            Ok(()) => None,
+            Err(StoreFailure::Damaged(message)) => {
+                server.alarm(DAMAGED, message).await;
+                Some(Damage { message: message.clone(), part })
+            }
+            Err(_) => return result,
+        };
+        server.record(&|health| health.repository.damage.clone_from(&damage)).await;
+        result
+    }
+
+    async fn prune(&self, backups: &[RepositoryBackup], is_thorough: bool) -> Result<(), BackupError> {
+        let RepositoryService { server, settings, fills, .. } = self.service;
+        // A backup stays while a restore has yet to read it, however long a node is away.
+        let needed = fills.snapshots().await;
+        let mut backups = backups.to_vec();
+        backups.retain(|backup| !backup.copies.iter().any(|copy| needed.contains(&copy.snapshot)));
+        let (cluster, _) = server.cluster().await?;
+        let removed =
+            prune(&*self.store, &cluster, &backups, &settings.retention, server.clock.now(), is_thorough).await?;
+        for backup in &removed {
+            self.report.note(format!("{} removed", backup.name));
+        }
+        if removed.is_empty() {
+            self.report.note("no backup has expired".into());
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Scheduled for RepositoryService {
+    fn is_responsible(&self) -> bool {
+        self.consensus.leadership().is_self
+    }
+
+    async fn last_backup(&self) -> Option<Time> {
+        let listed = async { Ok((self.operation(Arc::new(Log)).own_backups().await?, self.server.cluster().await?.1)) };
+        let (backups, created) = match listed.await {
+            Ok(listed) => listed,
+            Err(error) if self.is_responsible() => {
+                self.record_failure("reading the repository", &error).await;
+                return None;
+            }
+            Err(error) => {
+                tracing::error!("the repository for backups cannot be read: {error}");
+                return None;
+            }
+        };
+        let scheduled = || backups.iter().rev().filter(|backup| backup.series == SCHEDULED);
+        if let Some(whole) = scheduled().find(|backup| backup.gaps() == 0) {
+            self.last.store(whole.time.secs(), Ordering::Relaxed);
+        }
+        if self.is_responsible() {
+            let last_whole = backups.iter().rfind(|backup| backup.gaps() == 0).map(|backup| backup.time);
+            let overdue_at = self.overdue_at(last_whole.unwrap_or_else(|| self.server.clock.now()));
+            self.server.record(&|health| health.repository.resume(last_whole, overdue_at)).await;
+        }
+        Some(scheduled().next().map_or(created, |last| last.time))
+    }
+
+    async fn back_up(&self, timetable: &Timetable) -> bool {
+        let operation = self.operation(Arc::new(Log));
+        let _only_writer = self.writing.lock().await;
+        let saved = match Box::pin(operation.save(SCHEDULED, Some(timetable))).await {
+            Ok(saved) => saved,
+            Err(error) => {
+                self.record_failure("the last scheduled backup", &error).await;
+                // Nothing is removed from a damaged repository, since an older backup may be the only sound one.
+                return matches!(error, BackupError::Store(StoreFailure::Damaged(_)));
+            }
+        };
+        if let Some(error) = saved.incomplete() {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+            self.server.alarm(PARTIAL, &format!("{error}: {}", first_of(saved.gaps).join("; "))).await;
+        } else {
+            self.last.store(saved.backup.time.secs(), Ordering::Relaxed);
+        }
+        // A backup that lacks a volume exists all the same, so an unreachable node does not let the repository grow.
+        let pruned = async {
+            let mut backups = operation.own_backups().await?;
+            backups.retain(|backup| backup.series == SCHEDULED);
+            operation.prune(&backups, false).await
+        };
+        if let Err(error) = pruned.await {
+            self.record_failure("the removal of old backups", &error).await;
+        }
+        true
+    }
+}
+
+impl Meter for RepositoryService {
+    fn read(&self, page: &mut dyn Page) {
+        const LAST: Family<'_> = Family::gauge(
+            "steersman_backup_repository_last_success_timestamp_seconds",
+            "Unix time of the last scheduled backup in the repository that has all volumes; 0 if there is none.",
+        );
+        const FAILURES: Family<'_> = Family::counter(
+            "steersman_backup_repository_failures",
+            "Scheduled backups in the repository that failed or lack a volume, and failed removals of old ones.",
+        );
+        let last = self.last.load(Ordering::Relaxed) as f64;
+        page.family(&LAST, &mut |series| series.put(&[], Value::Amount(last)));
+        page.family(&FAILURES, &mut |series| series.put(&[], Value::Count(self.failures.load(Ordering::Relaxed))));
+    }
+}

@@ -1,0 +1,332 @@
+//! The files that a backup of some objects has, and the data that it leaves out.
+
+use super::binds::{self, Outside, STAND_IN};
+use crate::claims::companions::Companions;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use steersman_domain::backups::{Bind, Place, RepositoryBackup, VolumeCopy};
+use steersman_domain::compose::{IMAGE_ID, PROJECT_LABEL, items};
+use steersman_domain::ports::is_directory_name;
+use steersman_domain::{
+    DIRECTORY, Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Str,
+};
+
+/// The annotation for files that are not worth a backup, such as a cache. On a claim, its value is `true`. On a pod, it
+/// is `true` for all its bind mounts, or their paths in the container, separated by commas.
+pub const SKIP: &str = "steersman.io/skip-backup";
+
+/// Directories that hold a whole system. A project that mounts one of them administers its host.
+const SYSTEM_DIRECTORIES: [&str; 9] = ["/", "/boot", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib"];
+
+const WITHOUT_POD: &str = "no pod has it on a node";
+
+/// The kinds whose objects decide the contents.
+pub const KINDS: [Kind; 6] =
+    [Kind::PersistentVolume, Kind::PersistentVolumeClaim, Kind::Pod, Kind::Deployment, Kind::StatefulSet, Kind::Job];
+
+/// Returns whether the files of a claim are left out of backups.
+pub fn is_skipped(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.annotations.get(SKIP).is_some_and(|value| value == "true")
+}
+
+/// The files that a backup is asked to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// None.
+    Objects,
+    /// Those of the volumes that nodes have provisioned.
+    Volumes,
+    /// Those, and the writable bind mounts of Compose projects.
+    VolumesAndBinds,
+}
+
+/// A volume or a bind mount to save.
+#[derive(Clone, Debug)]
+pub struct Item {
+    /// The name of its copy.
+    pub name: Str,
+    /// Its node.
+    pub node: Str,
+    /// What it is.
+    pub origin: Origin,
+}
+
+/// The object behind an [`Item`].
+#[derive(Clone, Debug)]
+pub enum Origin {
+    /// A volume, with `NAMESPACE/NAME` of the claim that is bound to it.
+    Volume(Arc<PersistentVolume>, Option<String>),
+    /// A bind mount.
+    Bind(Bind),
+}
+
+impl Item {
+    /// Returns its name in messages.
+    pub fn title(&self) -> String {
+        match &self.origin {
+            Origin::Volume(_, claim) => volume_title(&self.name, claim.as_deref()),
+            Origin::Bind(bind) => binds::title(bind),
+        }
+    }
+
+    /// Returns the place of its files on its node.
+    pub fn place(&self) -> Place {
+        match &self.origin {
+            Origin::Volume(..) => Place::Volume(self.name.clone()),
+            Origin::Bind(bind) => Place::Host(bind.path.as_str().into()),
+        }
+    }
+
+    /// Returns its volume.
+    pub fn volume(&self) -> Option<&Arc<PersistentVolume>> {
+        match &self.origin {
+            Origin::Volume(volume, _) => Some(volume),
+            Origin::Bind(_) => None,
+        }
+    }
+
+    /// Returns its bind mount.
+    pub fn bind(&self) -> Option<&Bind> {
+        match &self.origin {
+            Origin::Volume(..) => None,
+            Origin::Bind(bind) => Some(bind),
+        }
+    }
+
+    /// Returns the description of its copy in a backup, without a snapshot.
+    pub fn copy(&self, backup: &str) -> VolumeCopy {
+        let mut copy = VolumeCopy::new(&self.name, backup);
+        match &self.origin {
+            Origin::Volume(_, claim) => copy.claim = claim.clone().unwrap_or_default(),
+            Origin::Bind(bind) => copy.bind = Some(bind.clone()),
+        }
+        copy
+    }
+}
+
+fn volume_title(name: &str, claim: Option<&str>) -> String {
+    claim.map_or_else(|| format!("volume {name}"), |claim| format!("claim {claim}"))
+}
+
+/// Data that a backup does not have.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeftOut {
+    /// The namespace that uses it, if any.
+    pub namespace: Str,
+    /// Its description, and the reason.
+    pub text: String,
+}
+
+/// The files of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    /// The files to save. Those of one pod are in one group, since they only fit together at one moment. The namespaces
+    /// take turns, so that none has to wait for all groups of another.
+    pub groups: Vec<Vec<Item>>,
+    /// The data that is not saved.
+    pub left_out: BTreeSet<LeftOut>,
+    /// The titles of the bind mounts that a larger [`Extent`] would save.
+    pub unrequested_binds: Vec<String>,
+    /// The namespaces and paths of the workloads without a pod on a node.
+    stopped: BTreeSet<(Str, String)>,
+}
+
+impl Contents {
+    /// Returns the contents of a backup that is written to `location`.
+    pub fn of(objects: &[Object], extent: Extent, location: &str) -> Self {
+        let mut contents = Contents::default();
+        let mut all = contents.volumes(objects, extent);
+        let pods: Vec<&Pod> = objects.iter().filter_map(Pod::from_object).map(|pod| &**pod).collect();
+        let volumes = all.iter().filter_map(Item::volume).map(|volume| &**volume);
+        let mut companions = Companions::of(volumes, pods.iter().copied());
+        let by_claim: BTreeMap<&str, &Item> = all.iter().filter_map(|item| Some((claim_of(item)?, item))).collect();
+        let mut binds = BTreeMap::new();
+        for pod in &pods {
+            let own = contents.binds_of(pod, extent, location);
+            if !own.is_empty() && !pod.is_terminal() {
+                let claims = pod.claims().map(|(_, claim)| format!("{}/{claim}", pod.metadata.namespace));
+                let volumes = claims.filter_map(|claim| by_claim.get(claim.as_str()).copied());
+                let together = volumes.filter(|item| item.node == pod.spec.node_name).chain(&own);
+                companions.join(&together.map(|item| item.name.clone()).collect::<Vec<_>>());
+            }
+            binds.extend(own.into_iter().map(|item| (item.name.clone(), item)));
+            contents.add_local_images(pod);
+        }
+        contents.add_stopped_workloads(objects, &pods);
+        contents.unrequested_binds.sort();
+        contents.unrequested_binds.dedup();
+        all.extend(binds.into_values());
+        contents.groups = in_turns(companions.divide(all, |item| &item.name));
+        contents
+    }
+
+    /// Adds the bind mounts of stopped workloads that a backup has a copy of. That copy names their node, and shows that a
+    /// pod was allowed to mount them.
+    #[must_use]
+    pub fn with_stopped_binds(mut self, backup: &RepositoryBackup) -> Self {
+        for bind in backup.copies.iter().filter_map(|copy| copy.bind.clone()) {
+            if self.stopped.contains(&(bind.namespace.clone(), bind.path.clone())) {
+                let title = stopped_title(&bind.namespace, &bind.path);
+                self.left_out.retain(|left| left.text != format!("{title}: {WITHOUT_POD}"));
+                let name = binds::name_of(&bind.node, &bind.path);
+                self.groups.push(vec![Item { name, node: bind.node.clone(), origin: Origin::Bind(bind) }]);
+            }
+        }
+        self
+    }
+
+    /// Returns all items.
+    pub fn items(&self) -> impl Iterator<Item = &Item> {
+        self.groups.iter().flatten()
+    }
+
+    fn leave_out(&mut self, namespace: &str, what: &str, reason: &str) {
+        self.left_out.insert(LeftOut { namespace: namespace.into(), text: format!("{what}: {reason}") });
+    }
+
+    /// Returns the volumes to save. A volume is saved for as long as a claim is bound to it, even during its deletion.
+    fn volumes(&mut self, objects: &[Object], extent: Extent) -> Vec<Item> {
+        let claims = objects.iter().filter_map(PersistentVolumeClaim::from_object);
+        let claims: BTreeMap<Key, &Arc<PersistentVolumeClaim>> = claims.map(|claim| (claim.key(), claim)).collect();
+        let mut items = Vec::new();
+        for volume in objects.iter().filter_map(PersistentVolume::from_object) {
+            let meta = &volume.metadata;
+            let reference = volume.spec.claim_ref.as_ref();
+            let key = reference.map(|to| Key::new(Kind::PersistentVolumeClaim, &to.namespace, &to.name));
+            let claim = key.and_then(|key| claims.get(&key).copied()).filter(|claim| volume.belongs_to(claim));
+            let node = volume.made_by().filter(|node| is_directory_name(node) && is_directory_name(&meta.name));
+            let has_no_files = node.is_some() && !meta.has_finalizer(DIRECTORY) || meta.labels.contains_key(STAND_IN);
+            if has_no_files || meta.is_deleting() && claim.is_none() {
+                continue;
+            }
+            let namespace = claim.map_or("", |claim| &claim.metadata.namespace);
+            let claim_name = claim.map(|claim| format!("{namespace}/{}", claim.metadata.name));
+            let title = volume_title(&meta.name, claim_name.as_deref());
+            match node {
+                None => self.leave_out(namespace, &title, "no node has provisioned it"),
+                Some(_) if claim.is_some_and(|claim| is_skipped(claim)) => {
+                    self.leave_out(namespace, &title, &format!("it has the annotation {SKIP}"));
+                }
+                Some(_) if extent == Extent::Objects => self.leave_out(namespace, &title, "--volumes saves it"),
+                Some(node) => {
+                    let origin = Origin::Volume(Arc::clone(volume), claim_name);
+                    items.push(Item { name: meta.name.clone(), node: node.clone(), origin });
+                }
+            }
+        }
+        items
+    }
+
+    /// Returns the bind mounts to save. Only pods count, since Pod Security does not refuse a workload with a `hostPath`.
+    fn binds_of(&mut self, pod: &Pod, extent: Extent, location: &str) -> Vec<Item> {
+        let namespace = &pod.metadata.namespace;
+        let node = &pod.spec.node_name;
+        let mut items = Vec::new();
+        for outside in binds::written_by(&pod.spec).into_iter().filter(|_| !node.is_empty()) {
+            if outside.is_nfs || !pod.metadata.labels.contains_key(PROJECT_LABEL) {
+                let kind = if outside.is_nfs { "NFS export" } else { "hostPath" };
+                self.leave_out(
+                    namespace,
+                    &format!("{kind} {} of {namespace}", outside.path),
+                    "save it with other tools",
+                );
+                continue;
+            }
+            let bind = Bind { node: node.clone(), path: outside.path.clone(), namespace: namespace.clone() };
+            let title = binds::title(&bind);
+            match (objection(pod, &outside, location), extent) {
+                (Some(reason), Extent::VolumesAndBinds) if is_within_saved(pod, &outside, location) => {
+                    self.leave_out(namespace, &title, &format!("{reason}, but it is saved with the mount around it"));
+                }
+                (Some(reason), _) => self.leave_out(namespace, &title, &reason),
+                (None, Extent::Objects) => self.leave_out(namespace, &title, "--volumes saves it"),
+                (None, Extent::Volumes) => {
+                    self.leave_out(namespace, &title, "the setting `backup-bind-mounts = true` saves it");
+                    self.unrequested_binds.push(title);
+                }
+                (None, Extent::VolumesAndBinds) => {
+                    let name = binds::name_of(node, &bind.path);
+                    items.push(Item { name, node: node.clone(), origin: Origin::Bind(bind) });
+                }
+            }
+        }
+        items
+    }
+
+    /// Names the images of a pod that no registry has.
+    fn add_local_images(&mut self, pod: &Pod) {
+        let is_built = pod.metadata.annotations.contains_key(IMAGE_ID);
+        for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+            if is_built || container.never_pulls() {
+                let what = format!("image {}", container.image);
+                self.leave_out(&pod.metadata.namespace, &what, "build it again, or keep it with `steer image save`");
+            }
+        }
+    }
+
+    /// Names the paths of workloads that have no pod on a node, as when they are scaled to zero.
+    fn add_stopped_workloads(&mut self, objects: &[Object], pods: &[&Pod]) {
+        let mut used = BTreeSet::new();
+        for pod in pods.iter().filter(|pod| !pod.spec.node_name.is_empty()) {
+            used.extend(binds::written_by(&pod.spec).into_iter().map(|outside| outside.path));
+        }
+        let workloads = objects.iter().filter(|object| KINDS.contains(&object.key().kind));
+        for (workload, (_, spec)) in workloads.filter_map(|object| Some((object, object.pod_spec()?))) {
+            let namespace = &workload.meta().namespace;
+            for outside in binds::written_by(spec).iter().filter(|outside| !used.contains(&outside.path)) {
+                self.leave_out(namespace, &stopped_title(namespace, &outside.path), WITHOUT_POD);
+                self.stopped.insert((namespace.clone(), outside.path.clone()));
+            }
+        }
+    }
+}
+
+fn stopped_title(namespace: &str, path: &str) -> String {
+    format!("path {path} of {namespace}")
+}
+
+fn claim_of(item: &Item) -> Option<&str> {
+    match &item.origin {
+        Origin::Volume(_, claim) => claim.as_deref(),
+        Origin::Bind(_) => None,
+    }
+}
+
+/// Returns why a bind mount of a project is not saved.
+fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
+    let skipped = items(&pod.metadata, SKIP);
+    let is_named = |target: &Str| skipped.iter().any(|path| Path::new(path) == Path::new(target.as_str()));
+    if skipped == ["true"] || outside.targets.iter().any(is_named) {
+        Some(format!("its service has the annotation {SKIP}"))
+    } else if SYSTEM_DIRECTORIES.contains(&outside.path.as_str()) {
+        Some("it is a directory of the system".into())
+    } else if Path::new(location).starts_with(&outside.path) {
+        Some("it contains the backups".into())
+    } else {
+        None
+    }
+}
+
+fn is_within_saved(pod: &Pod, inner: &Outside, location: &str) -> bool {
+    let mut others = binds::written_by(&pod.spec).into_iter().filter(|outer| !outer.is_nfs);
+    others.any(|outer| Path::new(&inner.path).starts_with(&outer.path) && objection(pod, &outer, location).is_none())
+}
+
+/// Orders groups so that each namespace has its first one before any has its second.
+fn in_turns(groups: Vec<Vec<Item>>) -> Vec<Vec<Item>> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    let mut ranked = Vec::new();
+    for group in groups {
+        let namespace = match group.first().map(|item| &item.origin) {
+            Some(Origin::Volume(_, Some(claim))) => claim.split('/').next().unwrap_or_default(),
+            Some(Origin::Bind(bind)) => &bind.namespace,
+            _ => "",
+        };
+        let count = counts.entry(namespace.to_owned()).or_default();
+        *count += 1;
+        ranked.push((*count, group));
+    }
+    ranked.sort_by_key(|(turn, _)| *turn);
+    ranked.into_iter().map(|(_, group)| group).collect()
+}

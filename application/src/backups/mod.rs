@@ -1,0 +1,29 @@
+//! The decisions about backups. `steersman_driver::backups` carries them out, for a repository and for a folder alike.
+//!
+//! - [`contents`], [`binds`]: the files that a backup has, and those that it names as left out.
+//! - [`selection`]: the backup that a name means, and those that have expired.
+//! - [`restore`]: the plan of a restore.
+//! - [`timetable`]: when a scheduled backup is due.
+//! - [`health`]: the record from which `steer why` knows that protection has stopped.
+//! - [`protocol`]: the requests of `steer backup repository`.
+
+pub mod binds;
+pub mod contents;
+pub mod health;
+pub mod protocol;
+pub mod restore;
+pub mod selection;
+#[cfg(test)]
+mod tests;
+pub mod timetable;
+
+/// The reason why a request is not carried out. Nothing has changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// There is no such backup, or the backup lacks what was asked for.
+    #[error("{0}: see `steer backup repository list`")]
+    NotFound(String),
+    /// The request does not fit the cluster. The text says what would.
+    #[error("{0}")]
+    Impossible(String),
+}

@@ -1,0 +1,60 @@
+//! The files that follow the objects of a whole cluster.
+
+use super::{PlannedFill, fill, older_files};
+use crate::backups::contents::{Contents, Extent};
+use steersman_domain::Object;
+use steersman_domain::backups::{FillStage, RepositoryBackup};
+
+/// The files that the restore of a cluster writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Files {
+    /// None.
+    Untouched,
+    /// Those that their nodes have lost.
+    Missing,
+    /// Those of all volumes, and the bind mounts that are lost. A bind mount may be a user's working directory.
+    Replaced,
+}
+
+/// The plan for the files of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterPlan {
+    /// The work for the next start of the server.
+    pub fills: Vec<PlannedFill>,
+    /// What it does, a line for each volume and bind mount.
+    pub steps: Vec<String>,
+    /// What it does not bring back.
+    pub warnings: Vec<String>,
+}
+
+impl ClusterPlan {
+    /// Plans the restore of a backup with these objects.
+    pub fn of(backup: &RepositoryBackup, objects: &[Object], files: Files) -> Self {
+        let contents = Contents::of(objects, Extent::VolumesAndBinds, "").with_stopped_binds(backup);
+        let mut plan = ClusterPlan::default();
+        for item in contents.items() {
+            let title = item.title();
+            let Some(copy) = backup.copy_of(&item.name) else {
+                plan.warnings.push(format!("not included: {title}: its files stay as they are, or missing"));
+                continue;
+            };
+            let (stage, step) = match files {
+                Files::Untouched => {
+                    plan.steps.push(format!("{title}: leave its files as they are"));
+                    continue;
+                }
+                Files::Replaced if item.bind().is_none() => {
+                    (FillStage::Staged, format!("replace its files on node {}, and keep these aside", item.node))
+                }
+                Files::Replaced | Files::Missing => {
+                    (FillStage::IfMissing, format!("restore its files only if node {} has lost them", item.node))
+                }
+            };
+            plan.steps.push(format!("{title}: {step}"));
+            plan.warnings.extend(older_files(&title, copy, backup));
+            plan.fills.push(PlannedFill { title, fill: fill(&item.name, copy, item.bind().cloned()), stage });
+        }
+        plan.warnings.extend(contents.left_out.iter().map(|left| format!("not included: {}", left.text)));
+        plan
+    }
+}

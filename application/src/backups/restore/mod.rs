@@ -1,0 +1,63 @@
+//! The plans of restores. A plan is made and shown before anything changes.
+//!
+//! No plan replaces files that a node has, unless the request says so: they may be newer than the backup.
+//!
+//! - [`request`], [`plan`]: a claim, a bind mount or a namespace, into the running cluster.
+//! - [`cluster`]: the files of a whole cluster, whose server is stopped.
+//! - [`whereabouts`]: whether one of its volumes needs those files, once the nodes can be asked.
+
+mod claims;
+pub mod cluster;
+pub mod objects;
+pub mod plan;
+pub mod request;
+pub mod whereabouts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use steersman_domain::backups::{Bind, Fill, FillStage, RepositoryBackup, VolumeCopy};
+use steersman_domain::{Key, Node, PersistentVolume, PersistentVolumeClaim, Str};
+
+/// The running cluster, as far as a plan depends on it.
+#[derive(Clone, Debug, Default)]
+pub struct Present {
+    /// The claims of the namespace that is written to, by name.
+    pub claims: BTreeMap<Str, Arc<PersistentVolumeClaim>>,
+    /// All volumes by name.
+    pub volumes: BTreeMap<Str, Arc<PersistentVolume>>,
+    /// All nodes by name.
+    pub nodes: BTreeMap<Str, Arc<Node>>,
+    /// The objects of the plan that exist.
+    pub objects: BTreeSet<Key>,
+    /// Whether a node has the files of a volume or a bind mount, by its name. Nodes that do not answer are missing.
+    pub has_files: BTreeMap<Str, bool>,
+    /// The names of the volumes whose standby its node does not have, whatever their record says.
+    pub lost_standbys: BTreeSet<Str>,
+}
+
+/// Files that a plan brings to a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedFill {
+    /// The claim or the bind mount, for messages.
+    pub title: String,
+    /// The entry of the queue.
+    pub fill: Fill,
+    /// Its first stage.
+    pub stage: FillStage,
+}
+
+fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>) -> Fill {
+    Fill {
+        volume: volume.into(),
+        snapshot: copy.snapshot.clone(),
+        backup: copy.backup.clone(),
+        time: copy.time(),
+        bind,
+    }
+}
+
+/// Returns the warning for a copy that an earlier backup has made.
+fn older_files(title: &str, copy: &VolumeCopy, backup: &RepositoryBackup) -> Option<String> {
+    (copy.backup != backup.name)
+        .then(|| format!("the files of {title} are older than the objects: they are from {}", copy.backup))
+}

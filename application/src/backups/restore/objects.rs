@@ -1,0 +1,219 @@
+//! The objects of a namespace, other than its claims, as a restore creates them.
+
+use crate::backups::binds::written_by;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use steersman_domain::compose::{DEPENDS_ON, Dependency, items};
+use steersman_domain::dynamic::builtin;
+use steersman_domain::volume_copies::RESTORING;
+use steersman_domain::{
+    JOB_CONTROLLER_UID, JobStatus, Key, Kind, Object, ObjectMeta, OwnerReference, Revision, Service, Uid,
+};
+
+/// An object to create unless it exists.
+#[derive(Clone, Debug)]
+pub struct NewObject {
+    /// The object, without owners.
+    pub object: Object,
+    /// Its UID in the backup.
+    pub former_uid: Uid,
+    /// Its owners, with their UIDs in the backup.
+    pub owners: Vec<OwnerReference>,
+    /// The status of a Job that had finished. Until it has that status, it is suspended and has the annotation [`RESTORING`].
+    pub end: Option<JobStatus>,
+}
+
+/// The objects of a namespace in the order of their creation, and warnings about those that are not as they were.
+pub(in crate::backups) struct Objects {
+    pub(in crate::backups) objects: Vec<NewObject>,
+    pub(in crate::backups) warnings: Vec<String>,
+}
+
+/// The order in which objects are created. A workload finds its configuration, and an operator all that it once made,
+/// such as the Secret with the password of the restored database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    Configuration,
+    Workloads,
+    CustomResources,
+}
+
+fn turn(key: &Key) -> Turn {
+    if key.is_dynamic() {
+        return match builtin::of(key) {
+            Some(kind) if *kind == builtin::REPLICATION_CONTROLLER => Turn::Workloads,
+            Some(_) => Turn::Configuration,
+            None => Turn::CustomResources,
+        };
+    }
+    match key.kind {
+        Kind::Deployment
+        | Kind::ReplicaSet
+        | Kind::DaemonSet
+        | Kind::StatefulSet
+        | Kind::CronJob
+        | Kind::Job
+        | Kind::Pod => Turn::Workloads,
+        _ => Turn::Configuration,
+    }
+}
+
+/// Returns whether an object is to be restored. The others have ended, or controllers make them again.
+fn is_wanted(object: &Object, all: &[Object], awaited_jobs: &BTreeSet<&str>) -> bool {
+    let meta = object.meta();
+    let is_derived = meta.controller().is_some();
+    if meta.is_deleting() {
+        return false;
+    }
+    match object {
+        Object::Pod(pod) => !is_derived && !pod.is_terminal(),
+        Object::Job(job) => !is_derived && (job.finished().is_none() || awaited_jobs.contains(meta.name.as_str())),
+        Object::ReplicaSet(_) | Object::ControllerRevision(_) | Object::EndpointSlice(_) => !is_derived,
+        Object::Endpoints(_) => !all.iter().any(|other| selects_pods(other, &meta.name)),
+        // Its token names the UID of the former account.
+        Object::Secret(secret) => secret.kind != "kubernetes.io/service-account-token",
+        Object::Event(_) | Object::Lease(_) | Object::PersistentVolumeClaim(_) => false,
+        _ => builtin::of(&object.key()).is_none_or(|kind| *kind != builtin::POD_CERTIFICATE_REQUEST),
+    }
+}
+
+/// Returns whether an object is the Service with a name, and gets its endpoints from a selector.
+fn selects_pods(object: &Object, name: &str) -> bool {
+    matches!(object, Object::Service(service) if service.metadata.name == name && !service.spec.selector.is_empty())
+}
+
+/// Returns the metadata for creating an object again. Its owners have no UIDs yet, and it would be collected as garbage.
+pub(super) fn new_metadata(saved: &ObjectMeta, namespace: &str) -> ObjectMeta {
+    ObjectMeta {
+        namespace: namespace.into(),
+        uid: Uid::default(),
+        resource_version: Revision::default(),
+        owner_references: Vec::new(),
+        ..saved.clone()
+    }
+}
+
+/// Returns a saved object without what the cluster had allocated to it.
+fn new_object(saved: &Object, namespace: &str) -> Object {
+    let mut object = saved.clone();
+    *object.meta_mut() = new_metadata(saved.meta(), namespace);
+    match &mut object {
+        Object::Service(service) => release_addresses(Arc::make_mut(service), saved.meta().namespace != namespace),
+        Object::Pod(pod) => {
+            let pod = Arc::make_mut(pod);
+            pod.spec.node_name = "".into();
+            pod.spec.clear_ephemeral_containers();
+        }
+        Object::Job(job) if job.spec.manual_selector != Some(true) => {
+            let job = Arc::make_mut(job);
+            job.spec.selector = None;
+            for label in [JOB_CONTROLLER_UID, "controller-uid"] {
+                job.metadata.labels.remove(label);
+            }
+        }
+        _ => {}
+    }
+    object
+}
+
+/// Removes the cluster IP of a Service. Its node ports stay, since clients know them, unless it is a copy beside the
+/// original.
+fn release_addresses(service: &mut Service, is_copy: bool) {
+    if service.spec.cluster_ip != "None" {
+        service.spec.cluster_ip = "".into();
+        service.spec.cluster_ips.clear();
+    }
+    if is_copy {
+        service.spec.extra.remove("healthCheckNodePort");
+        for port in &mut service.spec.ports {
+            port.node_port = 0;
+        }
+    }
+}
+
+/// Returns the names of the Jobs for which the pods of some objects wait.
+fn awaited_jobs(all: &[Object]) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    for object in all {
+        let pod = match object {
+            Object::Pod(pod) => &pod.metadata,
+            Object::Deployment(deployment) => &deployment.spec.template.metadata,
+            Object::StatefulSet(set) => &set.spec.template.metadata,
+            Object::Job(job) => &job.spec.template.metadata,
+            _ => continue,
+        };
+        let dependencies = items(pod, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
+        names.extend(dependencies.filter(|it| it.kind == Kind::Job).map(|it| it.name));
+    }
+    names
+}
+
+/// Keeps a Job that had finished from running again, and returns the status that it is to get.
+fn hold_finished_job(object: &mut Object) -> Option<JobStatus> {
+    let Object::Job(job) = object else { return None };
+    job.finished()?;
+    let job = Arc::make_mut(job);
+    job.spec.suspend = Some(true);
+    job.metadata.annotations.insert(RESTORING, "waiting for its status".into());
+    Some(std::mem::take(&mut job.status))
+}
+
+/// Returns the paths outside of claims that the pods of an object write to.
+fn shared_paths(object: &Object) -> Vec<String> {
+    if builtin::of(&object.key()).is_some_and(|kind| *kind == builtin::REPLICATION_CONTROLLER) {
+        let mut content: serde_json::Value = serde_json::from_slice(&object.encode()).unwrap_or_default();
+        let spec = content.pointer_mut("/spec/template/spec").map(serde_json::Value::take).unwrap_or_default();
+        return written_by(&serde_json::from_value(spec).unwrap_or_default()).into_iter().map(|it| it.path).collect();
+    }
+    let has_pods = turn(&object.key()) == Turn::Workloads;
+    let written = object.pod_spec().filter(|_| has_pods).map(|(_, spec)| written_by(spec)).unwrap_or_default();
+    written.into_iter().map(|outside| outside.path).collect()
+}
+
+/// Keeps the copy of a workload from starting pods. Returns what was done, or `None` if its kind has no means for that.
+fn stop(workload: &mut Object) -> Option<&'static str> {
+    match workload {
+        Object::Deployment(deployment) => Arc::make_mut(deployment).spec.replicas = Some(0),
+        Object::StatefulSet(set) => Arc::make_mut(set).spec.replicas = Some(0),
+        Object::ReplicaSet(set) => Arc::make_mut(set).spec.replicas = Some(0),
+        Object::Job(job) => Arc::make_mut(job).spec.suspend = Some(true),
+        Object::CronJob(job) => Arc::make_mut(job).spec.suspend = Some(true),
+        _ => return None,
+    }
+    Some(if matches!(workload, Object::Job(_) | Object::CronJob(_)) { "is suspended" } else { "gets no replicas" })
+}
+
+/// Plans the objects of a namespace. In a copy beside the original, no pod may become a second writer of a directory.
+pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
+    let awaited = awaited_jobs(saved);
+    let mut wanted: Vec<&Object> = saved.iter().filter(|object| is_wanted(object, saved, &awaited)).collect();
+    wanted.sort_by_key(|object| turn(&object.key()));
+    let mut planned = Objects { objects: Vec::new(), warnings: Vec::new() };
+    for former in wanted {
+        let mut object = new_object(former, namespace);
+        let end = hold_finished_job(&mut object);
+        let meta = former.meta();
+        let paths = if meta.namespace != namespace && end.is_none() { shared_paths(former) } else { Vec::new() };
+        if !paths.is_empty() {
+            let key = object.key();
+            let measure = stop(&mut object);
+            planned.warnings.push(format!(
+                "{}/{} {}, since it would write to {} beside the original: give it other paths first",
+                key.qualified_plural(),
+                key.object_name(),
+                measure.unwrap_or("is left out"),
+                paths.join(", ")
+            ));
+            if measure.is_none() {
+                continue;
+            }
+        }
+        planned.objects.push(NewObject {
+            object,
+            former_uid: meta.uid.clone(),
+            owners: meta.owner_references.clone(),
+            end,
+        });
+    }
+    planned
+}

@@ -1,0 +1,192 @@
+//! The part of a backup that a request is about.
+
+use super::Present;
+use super::claims::choose_node;
+use crate::backups::Refusal;
+use crate::backups::binds::name_of;
+use crate::backups::contents::{Contents, Extent};
+use crate::backups::protocol::RestoreRequest;
+use crate::backups::selection::{LATEST, by_name};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use steersman_domain::backups::{Bind, Place, RepositoryBackup, VolumeCopy};
+use steersman_domain::{Kind, Object, PersistentVolume, PersistentVolumeClaim, Str, names};
+
+/// Checks a request, and returns the namespace that it writes to.
+///
+/// # Errors
+/// When its new name is invalid.
+pub fn target_namespace(request: &RestoreRequest) -> Result<&str, Refusal> {
+    let Some(name) = &request.new_name else { return Ok(&request.namespace) };
+    match (&request.claim, &request.path) {
+        (_, Some(_)) if Path::new(name).is_absolute() => Ok(&request.namespace),
+        (_, Some(_)) => Err(Refusal::Impossible(format!("{name:?} is no absolute path"))),
+        (Some(_), None) if names::subdomain(name).is_ok() => Ok(&request.namespace),
+        (None, None) if names::label(name).is_ok() => Ok(name),
+        _ => Err(Refusal::Impossible(format!("{name:?} is no valid name: use lower-case letters, digits and -"))),
+    }
+}
+
+/// Chooses the backup. `latest` is the last one that has files for the request, since later ones may show the loss.
+///
+/// # Errors
+/// As [`by_name`].
+pub fn choose<'a>(
+    all: &'a [RepositoryBackup],
+    cluster: &str,
+    request: &RestoreRequest,
+) -> Result<&'a RepositoryBackup, Refusal> {
+    let mut backups: Vec<&RepositoryBackup> = all.iter().collect();
+    if request.backup == LATEST {
+        let has_files = |backup: &&RepositoryBackup| backup.copies.iter().any(|copy| is_requested(copy, request));
+        if backups.iter().any(has_files) {
+            backups.retain(has_files);
+        }
+        if backups.iter().any(|backup| backup.cluster == cluster) {
+            backups.retain(|backup| backup.cluster == cluster);
+        }
+    }
+    by_name(&backups, &request.backup)
+}
+
+fn is_requested(copy: &VolumeCopy, request: &RestoreRequest) -> bool {
+    match (&copy.bind, copy.claim.split_once('/')) {
+        (Some(bind), _) => {
+            let is_named = request.path.as_ref().is_none_or(|path| Path::new(path) == Path::new(&bind.path));
+            bind.namespace == request.namespace && request.claim.is_none() && is_named
+        }
+        (None, Some((namespace, name))) => {
+            let is_named = request.claim.as_ref().is_none_or(|claim| claim == name);
+            namespace == request.namespace && request.path.is_none() && is_named
+        }
+        (None, None) => false,
+    }
+}
+
+/// What a request restores, as the backup has it.
+#[derive(Clone, Debug)]
+pub struct Selected {
+    pub(super) request: RestoreRequest,
+    pub(super) backup: RepositoryBackup,
+    /// The name of the namespace that is written to.
+    pub(super) target: Str,
+    /// The object of the saved namespace itself.
+    pub(super) namespace: Object,
+    pub(super) claims: Vec<Arc<PersistentVolumeClaim>>,
+    /// The other objects in the namespace; none if the request is for one claim or path.
+    pub(super) objects: Vec<Object>,
+    pub(super) volumes: BTreeMap<Str, Arc<PersistentVolume>>,
+    /// The bind mounts, each with its copy if there is one.
+    pub(super) binds: Vec<(Bind, Option<VolumeCopy>)>,
+    /// The data of the namespace that no backup has.
+    pub(super) left_out: Vec<String>,
+}
+
+impl Selected {
+    /// Selects among the objects of a backup.
+    ///
+    /// # Errors
+    /// When the request is invalid, or the backup lacks what it names.
+    pub fn of(backup: &RepositoryBackup, mut all: Vec<Object>, request: &RestoreRequest) -> Result<Self, Refusal> {
+        let wanted = request.namespace.as_str();
+        let lacks = |what: String| Refusal::NotFound(format!("{} has no {what}", backup.name));
+        let namespace = all.iter().find(|it| it.key().kind == Kind::Namespace && it.meta().name == wanted).cloned();
+        let mut selected = Selected {
+            request: request.clone(),
+            backup: backup.clone(),
+            target: target_namespace(request)?.into(),
+            namespace: namespace.ok_or_else(|| lacks(format!("namespace {wanted}")))?,
+            claims: Vec::new(),
+            objects: Vec::new(),
+            volumes: BTreeMap::new(),
+            binds: Vec::new(),
+            left_out: Vec::new(),
+        };
+        all.retain(|object| {
+            let key = object.key();
+            key.kind == Kind::PersistentVolume || key.is_served() && key.object_namespace() == wanted
+        });
+        let contents = Contents::of(&all, Extent::VolumesAndBinds, "").with_stopped_binds(backup);
+        for item in contents.items() {
+            selected.binds.extend(item.bind().map(|bind| (bind.clone(), backup.copy_of(&item.name).cloned())));
+        }
+        for object in all {
+            match object {
+                Object::PersistentVolume(volume) => drop(selected.volumes.insert(volume.metadata.name.clone(), volume)),
+                Object::PersistentVolumeClaim(claim) => selected.claims.push(claim),
+                object => selected.objects.push(object),
+            }
+        }
+        if let Some(path) = &request.path {
+            selected.keep_only(None, Some(path));
+            return if selected.binds.is_empty() {
+                Err(lacks(format!("bind mount {path} in {wanted}: --path takes the path of a whole mount")))
+            } else {
+                Ok(selected)
+            };
+        }
+        if let Some(name) = &request.claim {
+            selected.keep_only(Some(name), None);
+            return if selected.claims.is_empty() {
+                Err(lacks(format!("files of claim {wanted}/{name}")))
+            } else {
+                Ok(selected)
+            };
+        }
+        // The claim of an ephemeral volume belongs to a pod that no longer exists.
+        selected.claims.retain(|claim| claim.metadata.controller().is_none_or(|owner| owner.kind != "Pod"));
+        selected.left_out =
+            contents.left_out.into_iter().filter(|left| left.namespace == wanted).map(|left| left.text).collect();
+        Ok(selected)
+    }
+
+    /// Keeps only a claim or a bind mount, and only if the backup has its files.
+    fn keep_only(&mut self, claim: Option<&str>, path: Option<&str>) {
+        self.objects.clear();
+        let backup = &self.backup;
+        self.claims.retain(|it| claim == Some(&it.metadata.name) && backup.copy_of(&it.spec.volume_name).is_some());
+        self.binds.retain(|(bind, copy)| path.map(Path::new) == Some(Path::new(&bind.path)) && copy.is_some());
+    }
+
+    /// Returns the name of the namespace that is written to.
+    pub fn target(&self) -> &Str {
+        &self.target
+    }
+
+    /// Returns whether the namespace is restored beside its original.
+    pub(super) fn is_copy(&self) -> bool {
+        self.target != self.request.namespace
+    }
+
+    /// Returns the name under which a claim is restored.
+    pub(super) fn claim_name<'a>(&'a self, saved: &'a PersistentVolumeClaim) -> &'a str {
+        let new_name = if self.request.claim.is_some() { self.request.new_name.as_deref() } else { None };
+        new_name.unwrap_or(&saved.metadata.name)
+    }
+
+    /// Returns the place to which a bind mount is restored. A node that is only down keeps its bind mounts.
+    pub(super) fn bind_target(&self, saved: &Bind, present: &Present) -> Result<Bind, Refusal> {
+        let new_path = if self.request.path.is_some() { self.request.new_name.as_ref() } else { None };
+        let node = match &self.request.node {
+            None if present.nodes.contains_key(&saved.node) => saved.node.clone(),
+            wanted => choose_node(present, wanted.as_deref(), Some(&saved.node))?.metadata.name.clone(),
+        };
+        Ok(Bind { node, path: new_path.unwrap_or(&saved.path).clone(), namespace: self.target.clone() })
+    }
+
+    /// Returns the places whose nodes are to say whether they have files, each with its name and its node.
+    pub fn places(&self, present: &Present) -> Vec<(Str, Str, Place)> {
+        let mut places = Vec::new();
+        for claim in self.claims.iter().filter_map(|saved| present.claims.get(self.claim_name(saved))) {
+            let name = &claim.spec.volume_name;
+            if let Some(node) = present.volumes.get(name).and_then(|volume| volume.made_by()) {
+                places.push((name.clone(), node.clone(), Place::Volume(name.clone())));
+            }
+        }
+        for bind in self.binds.iter().filter_map(|(saved, _)| self.bind_target(saved, present).ok()) {
+            places.push((name_of(&bind.node, &bind.path), bind.node, Place::Host(bind.path.into())));
+        }
+        places
+    }
+}

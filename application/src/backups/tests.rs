@@ -1,0 +1,228 @@
+//! The decisions about backups. The simulator plays them in sequences.
+
+use super::contents::{Contents, Extent, Item, SKIP};
+use super::restore::cluster::{ClusterPlan, Files};
+use super::restore::objects;
+use super::restore::whereabouts::{self, Answer, Whereabouts};
+use super::selection::expired;
+use super::timetable::Timetable;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::backups::{BackupRetention, FillStage, PlaceState, RepositoryBackup, StandbyMoment};
+use steersman_domain::compose::{DEPENDS_ON, PROJECT_LABEL};
+use steersman_domain::cron::Cron;
+use steersman_domain::volume_copies::Copies;
+use steersman_domain::{DIRECTORY, JOB_CONTROLLER_UID, Kind, Node, Object, PersistentVolume, Time, VOLUMES_DIRECTORY};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn hours(count: i64) -> Time {
+    Time::from_secs(1_700_006_400 + count * 3600)
+}
+
+/// Returns an object of the namespace `shop`, whose UID is its name.
+fn saved(kind: Kind, name: &str, mut content: Value) -> Object {
+    for (field, value) in [("name", name), ("uid", name), ("namespace", "shop")] {
+        content["metadata"][field] = value.into();
+    }
+    Object::from_value(kind, content).expect("an object")
+}
+
+/// Returns the volume of the claim `shop/data` on the node `a`.
+fn volume() -> PersistentVolume {
+    let metadata = json!({"name": "v", "labels": {"steersman.io/node": "a"}, "finalizers": [DIRECTORY],
+        "annotations": {"pv.kubernetes.io/provisioned-by": "steersman.io/local"}});
+    let spec = json!({"claimRef": {"name": "data", "namespace": "shop", "uid": "data"}});
+    serde_json::from_value(json!({"metadata": metadata, "spec": spec})).expect("a volume")
+}
+
+fn claim() -> Object {
+    saved(Kind::PersistentVolumeClaim, "data", json!({"spec": {"volumeName": "v"}}))
+}
+
+/// Returns the specification of a pod that has the claim, writes to `/srv/uploads` and reads `/srv/config`.
+fn writer() -> Value {
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}},
+        {"name": "uploads", "hostPath": {"path": "/srv/uploads"}}, {"name": "config", "hostPath": {"path": "/srv/config"}}]);
+    let mounts = json!([{"name": "uploads", "mountPath": "/uploads"},
+        {"name": "config", "mountPath": "/config", "readOnly": true}]);
+    json!({"nodeName": "a", "volumes": volumes, "containers": [{"name": "main", "image": "web", "volumeMounts": mounts}]})
+}
+
+fn project(pod: Value) -> Vec<Object> {
+    let pod = saved(Kind::Pod, "web", json!({"metadata": pod, "spec": writer()}));
+    vec![Object::PersistentVolume(Arc::new(volume())), claim(), pod]
+}
+
+fn titles(contents: &Contents) -> Vec<Vec<String>> {
+    contents.groups.iter().map(|group| group.iter().map(Item::title).collect()).collect()
+}
+
+#[test]
+fn a_volume_is_saved_during_its_deletion_for_as_long_as_it_has_its_claim() {
+    let mut terminating = volume();
+    terminating.metadata.deletion_timestamp = Some(hours(0));
+    let objects = [Object::PersistentVolume(Arc::new(terminating)), claim()];
+    assert_eq!(titles(&Contents::of(&objects, Extent::Volumes, "")), [["claim shop/data"]]);
+    assert!(Contents::of(&objects[..1], Extent::Volumes, "").groups.is_empty());
+}
+
+#[test]
+fn a_writable_path_is_saved_with_the_claims_of_its_pod_or_named_with_the_reason() {
+    let of_project = json!({"labels": {PROJECT_LABEL: "shop"}});
+    let all = Contents::of(&project(of_project.clone()), Extent::VolumesAndBinds, "");
+    assert_eq!(titles(&all), [["claim shop/data", "bind mount /srv/uploads of shop on node a"]]);
+    assert!(all.left_out.is_empty(), "{:?}", all.left_out);
+
+    let skipped = json!({"labels": {PROJECT_LABEL: "shop"}, "annotations": {SKIP: "/uploads/"}});
+    for (pod, extent, location, reason) in [
+        (of_project.clone(), Extent::Volumes, "", "backup-bind-mounts"),
+        (of_project, Extent::VolumesAndBinds, "/srv/uploads/backups", "it contains the backups"),
+        (skipped, Extent::VolumesAndBinds, "", SKIP),
+        (json!({}), Extent::VolumesAndBinds, "", "save it with other tools"),
+    ] {
+        let contents = Contents::of(&project(pod), extent, location);
+        assert_eq!(titles(&contents), [["claim shop/data"]]);
+        let texts: Vec<&String> = contents.left_out.iter().map(|left| &left.text).collect();
+        assert!(matches!(texts[..], [text] if text.contains("/srv/uploads") && text.contains(reason)), "{texts:?}");
+    }
+}
+
+#[test]
+fn the_bind_mount_of_a_stopped_service_stays_in_the_backups_that_have_had_it() {
+    let mut backup = RepositoryBackup::new("manual", hours(0), "");
+    let stopped = [saved(Kind::StatefulSet, "web", json!({"spec": {"replicas": 0, "template": {"spec": writer()}}}))];
+    let contents = |backup: &_| Contents::of(&stopped, Extent::VolumesAndBinds, "").with_stopped_binds(backup);
+    assert_eq!((contents(&backup).groups.len(), contents(&backup).left_out.len()), (0, 1));
+    let running = Contents::of(&project(json!({"labels": {PROJECT_LABEL: "shop"}})), Extent::VolumesAndBinds, "");
+    backup.copies = running.items().map(|item| item.copy(&backup.name)).collect();
+    assert_eq!(titles(&contents(&backup)), [["bind mount /srv/uploads of shop on node a"]]);
+    assert!(contents(&backup).left_out.is_empty());
+}
+
+#[test]
+fn the_restore_of_a_cluster_replaces_only_volumes_and_only_on_request() {
+    let objects = project(json!({"labels": {PROJECT_LABEL: "shop"}}));
+    let mut backup = RepositoryBackup::new("manual", hours(0), "");
+    assert_eq!(ClusterPlan::of(&backup, &objects, Files::Missing).warnings.len(), 2, "it names what it lacks");
+    backup.copies =
+        Contents::of(&objects, Extent::VolumesAndBinds, "").items().map(|it| it.copy(&backup.name)).collect();
+    let stages = |files| ClusterPlan::of(&backup, &objects, files).fills.iter().map(|it| it.stage).collect::<Vec<_>>();
+    assert_eq!(stages(Files::Untouched), []);
+    assert_eq!(stages(Files::Missing), [FillStage::IfMissing, FillStage::IfMissing]);
+    assert_eq!(stages(Files::Replaced), [FillStage::Staged, FillStage::IfMissing]);
+}
+
+#[test]
+fn a_copy_of_a_namespace_starts_no_second_writer() {
+    let workloads = [
+        saved(Kind::Deployment, "web", json!({"spec": {"replicas": 2, "template": {"spec": writer()}}})),
+        saved(Kind::DaemonSet, "each", json!({"spec": {"template": {"spec": writer()}}})),
+    ];
+    let replicas = |planned: &objects::Objects| -> Vec<Value> {
+        let as_json = |new: &objects::NewObject| serde_json::from_slice::<Value>(&new.object.encode()).expect("JSON");
+        planned.objects.iter().map(|new| as_json(new)["spec"]["replicas"].clone()).collect()
+    };
+    assert_eq!(replicas(&objects::plan(&workloads, "shop")), [json!(2), Value::Null]);
+    let copy = objects::plan(&workloads, "shop-copy");
+    assert_eq!(replicas(&copy), [json!(0)]);
+    assert!(copy.warnings[0].starts_with("deployments.apps/web gets no replicas"), "{:?}", copy.warnings);
+    assert!(copy.warnings[1].contains("is left out, since it would write to /srv/uploads"), "{:?}", copy.warnings);
+}
+
+#[test]
+fn objects_return_without_what_has_ended_unless_a_service_waits_for_it() {
+    let owner = json!({"ownerReferences": [{"kind": "Service", "name": "db", "uid": "db", "controller": true}]});
+    let job = json!({"selector": {"matchLabels": {JOB_CONTROLLER_UID: "old"}}});
+    let finished = json!({"spec": job, "status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    let waiting = json!({"metadata": {"annotations": {DEPENDS_ON: "job/migrate=completed"}}});
+    let all = [
+        saved(Kind::Deployment, "web", json!({"spec": {"template": waiting}})),
+        saved(Kind::Secret, "password", json!({"metadata": owner})),
+        saved(Kind::Service, "db", json!({"spec": {"clusterIP": "192.0.2.1"}})),
+        saved(Kind::Pod, "db-0", json!({"metadata": owner})),
+        saved(Kind::Job, "running", json!({"spec": job})),
+        saved(Kind::Job, "finished", finished.clone()),
+        saved(Kind::Job, "migrate", finished),
+    ];
+    let planned = objects::plan(&all, "shop").objects;
+    let summary: Vec<_> =
+        planned.iter().map(|new| (new.object.meta().name.as_str(), new.owners.len(), new.end.is_some())).collect();
+    let expected =
+        [("password", 1, false), ("db", 0, false), ("web", 0, false), ("running", 0, false), ("migrate", 0, true)];
+    assert_eq!(summary, expected);
+    let text: Vec<u8> = planned.iter().flat_map(|new| new.object.encode()).collect();
+    let text = String::from_utf8(text).expect("JSON");
+    assert!(!["192.0.2.1", JOB_CONTROLLER_UID, "ownerReferences"].iter().any(|old| text.contains(old)), "{text}");
+}
+
+/// Returns the result for the answers of the nodes `a`, `b` and `c`, of which a silent one is not ready.
+fn search(states: [Option<PlaceState>; 3]) -> String {
+    let answer = |(name, state)| {
+        let node = json!({"metadata": {"name": name, "annotations": {VOLUMES_DIRECTORY: "/volumes"}}});
+        Answer { node: Arc::new(serde_json::from_value::<Node>(node).expect("a node")), state }
+    };
+    let answers: Vec<Answer> = ["a", "b", "c"].into_iter().zip(states).map(answer).collect();
+    let describe = |volume: &PersistentVolume| {
+        let copies = Copies::of(volume).expect("a record");
+        let standby = copies.standby_node().map_or("-", |node| node);
+        format!("on {}, generation {}, standby {standby}", volume.made_by().expect("a node"), copies.generation)
+    };
+    match whereabouts::find(&volume(), &answers, hours(0)) {
+        Whereabouts::Moved(volume) => format!("moved {}", describe(&volume)),
+        Whereabouts::Standby(volume) => format!("lost {}", describe(&volume)),
+        other => format!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_backup_fills_a_volume_only_if_no_node_has_anything_newer() {
+    let nothing = Some(PlaceState::default());
+    let files = |generation| Some(PlaceState { has_files: true, generation, standby: None });
+    let standby = |generation, hour| {
+        Some(PlaceState { standby: Some(StandbyMoment { generation, taken_at: hours(hour) }), ..PlaceState::default() })
+    };
+    for (states, expected) in [
+        ([files(0), nothing, None], "Recorded"),
+        ([nothing, standby(0, -1), None], "Backup"),
+        ([None, nothing, nothing], r#"Unknown("a")"#),
+        ([nothing, standby(0, 1), nothing], "lost on a, generation 0, standby b"),
+        ([None, files(0), nothing], "moved on b, generation 1, standby -"),
+        ([files(1), standby(2, 1), nothing], "moved on a, generation 2, standby b"),
+        ([standby(1, 1), nothing, nothing], "lost on c, generation 1, standby a"),
+        // After a promotion, the former node still has its directory.
+        ([files(0), files(0), standby(1, 1)], "moved on b, generation 1, standby c"),
+        ([files(0), files(0), nothing], "Recorded"),
+    ] {
+        assert_eq!(search(states), expected, "{states:?}");
+    }
+}
+
+#[test]
+fn a_missed_or_failed_backup_is_made_up_for_soon() {
+    let twice_a_day = Cron::parse("0 */12 * * *").expect("a line");
+    let mut timetable = Timetable::new(twice_a_day, hours(1));
+    timetable.resume(hours(0), hours(1));
+    assert_eq!(timetable.wait(hours(1)), Some(HOUR * 11));
+    timetable.resume(hours(-12), hours(1));
+    assert_eq!(timetable.wait(hours(1)), Some(Duration::from_secs(60)));
+    timetable.record(hours(2), false);
+    assert_eq!(timetable.wait(hours(2)), Some(Duration::from_secs(300)));
+    timetable.record(hours(3), true);
+    assert_eq!(timetable.wait(hours(3)), Some(HOUR * 9));
+    assert_eq!(timetable.overdue_at(hours(0)), Some(hours(24)));
+    let parts = [0, 1, 60].map(|checks| timetable.part_to_read(checks, hours(0))).map(|it| (it.number, it.count));
+    assert_eq!(parts, [(1, 60), (2, 60), (1, 60)]);
+}
+
+#[test]
+fn setting_the_clock_back_neither_delays_backups_nor_removes_the_new_one() {
+    let year_before = hours(-365 * 24);
+    for line in ["@hourly", "@every 1h"] {
+        let mut timetable = Timetable::new(Cron::parse(line).expect("a line"), hours(0));
+        assert!(timetable.wait(year_before).expect("it comes") <= HOUR, "{line}");
+    }
+    let backups = [year_before, hours(0), hours(1)].map(|time| RepositoryBackup::new("scheduled", time, ""));
+    assert!(!expired(&backups, &BackupRetention::last(2), year_before).contains(&backups[0]));
+}

@@ -1,0 +1,124 @@
+//! The port of a place that keeps backups.
+
+use super::{RepositoryBackup, VolumeCopy};
+use crate::ports::SavedState;
+use crate::{Object, Time};
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+/// Takes the messages of an operation as they come, for a client or for the log.
+pub trait Report: Send + Sync {
+    /// Reports a step that is done or under way.
+    fn note(&self, text: String);
+
+    /// Reports a step that has failed, or has left something to do.
+    fn warn(&self, text: String);
+}
+
+/// The reason why an operation of a [`BackupStore`] has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreFailure {
+    /// The store cannot be used. Other archives would fail too.
+    #[error("{0}")]
+    Unusable(String),
+    /// One archive cannot be written or read.
+    #[error("{0}")]
+    Archive(String),
+    /// A check has found that data is missing or altered.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+/// One of equal parts of a store's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataPart {
+    /// Its number, from 1.
+    pub number: u16,
+    /// The number of all parts.
+    pub count: u16,
+}
+
+impl DataPart {
+    /// All data.
+    pub const ALL: DataPart = DataPart { number: 1, count: 1 };
+    /// The largest number of parts that restic takes.
+    pub const MAX_COUNT: u16 = 256;
+}
+
+/// An archive that a store has taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Written {
+    /// The value for [`VolumeCopy::snapshot`].
+    pub snapshot: String,
+    /// Its size.
+    pub bytes: u64,
+    /// The bytes that the store did not have yet, if it stores equal data once.
+    pub new_bytes: Option<u64>,
+}
+
+/// Keeps backups. Archives are those of [`crate::ports::VolumeDirectories::pack`].
+///
+/// A backup exists from its commit on. It names the archives that it consists of, so an interrupted backup changes no
+/// other. Dropping a future or a writer abandons its work.
+#[async_trait]
+pub trait BackupStore: Send + Sync {
+    /// Returns the address or the path, for messages.
+    fn location(&self) -> String;
+
+    /// Returns whether a backup may name a copy that an earlier backup has written.
+    fn shares_copies(&self) -> bool;
+
+    /// Returns all backups, oldest first.
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, StoreFailure>;
+
+    /// Begins the archive of a copy for a backup that is not committed yet.
+    async fn write_archive(
+        &self,
+        backup: &RepositoryBackup,
+        copy: &VolumeCopy,
+    ) -> Result<Box<dyn ArchiveWriter>, StoreFailure>;
+
+    /// Writes the objects of a backup, and the names of its copies. Returns the size of the objects as they are stored.
+    async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure>;
+
+    /// Returns the objects of a listed backup. Secrets that are encrypted with the keys of the cluster are left out.
+    async fn read_objects(&self, backup: &RepositoryBackup) -> Result<Vec<Object>, StoreFailure>;
+
+    /// Begins to read the archive of a copy.
+    async fn read_archive(&self, snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure>;
+
+    /// Removes listed backups of a cluster, and the archives that no other backup names or may still name. With
+    /// `is_thorough`, it also frees what interrupted backups have left, even if that takes long.
+    async fn remove(
+        &self,
+        cluster: &str,
+        backups: &[RepositoryBackup],
+        now: Time,
+        is_thorough: bool,
+    ) -> Result<(), StoreFailure>;
+
+    /// Checks that the store has all data that its backups need, and reads a part of that data. Fails with
+    /// [`StoreFailure::Damaged`] if any is missing or altered.
+    async fn check(&self, read: Option<DataPart>) -> Result<(), StoreFailure>;
+}
+
+/// An archive while it is written.
+#[async_trait]
+pub trait ArchiveWriter: Send {
+    /// Appends to the archive.
+    async fn write(&mut self, data: &[u8]) -> Result<(), StoreFailure>;
+
+    /// Ends the archive, and returns once the store has it.
+    async fn finish(self: Box<Self>) -> Result<Written, StoreFailure>;
+
+    /// Ends an archive that shows no single moment. No backup names it, but a store may keep it for a user, and then
+    /// returns its place.
+    async fn finish_torn(self: Box<Self>) -> Option<String>;
+}
+
+/// An archive while it is read.
+#[async_trait]
+pub trait ArchiveReader: Send {
+    /// Returns the next part, or `None` after the last one. An archive that fails on the way is not one that a node takes.
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, StoreFailure>;
+}

@@ -1,0 +1,69 @@
+//! The choices and the plan that the restores of a whole cluster share.
+
+use clap::Args;
+use steersman::{RepositoryBackup, StateFile};
+use steersman_application::backups::contents::KINDS;
+use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
+use steersman_backup::objects_of;
+use steersman_cli::out;
+use steersman_domain::backups::{Fill, FillStage};
+
+/// The flags of such a restore.
+#[derive(Debug, Default, Args)]
+pub(super) struct RestoreChoices {
+    /// Only show the plan
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Also put back the volumes that nodes still have; their present files are kept aside. Bind mounts stay
+    #[arg(long, conflicts_with = "without_volumes")]
+    replace: bool,
+    /// Restore only the objects, and leave the files of volumes as they are
+    #[arg(long)]
+    without_volumes: bool,
+}
+
+impl RestoreChoices {
+    /// Returns the files to write.
+    pub(super) fn files(&self, default: Files) -> Files {
+        match self {
+            RestoreChoices { replace: true, .. } => Files::Replaced,
+            RestoreChoices { without_volumes: true, .. } => Files::Untouched,
+            _ => default,
+        }
+    }
+}
+
+/// Makes the plan for a backup, and prints it. `name` is the backup as the user knows it.
+pub(super) fn show(
+    name: &str,
+    backup: &RepositoryBackup,
+    state: &StateFile,
+    files: Files,
+) -> anyhow::Result<ClusterPlan> {
+    let plan = ClusterPlan::of(backup, &objects_of(state, |kind| KINDS.contains(&kind))?, files);
+    out::println(format!("restoring from {name}"))?;
+    out::println(format!("  put all objects back to {}, and keep any present ones aside", backup.time))?;
+    for step in &plan.steps {
+        out::println(format!("  {step}"))?;
+    }
+    plan.warnings.iter().for_each(out::eprintln);
+    Ok(plan)
+}
+
+/// Returns the entries for the queue of the server.
+pub(super) fn entries(plan: &ClusterPlan) -> Vec<(Fill, FillStage)> {
+    plan.fills.iter().map(|planned| (planned.fill.clone(), planned.stage)).collect()
+}
+
+/// Ends a dry run.
+pub(super) fn end_dry_run() -> anyhow::Result<()> {
+    out::println("nothing has changed, since this was a dry run")
+}
+
+/// Says what is left to the server.
+pub(super) fn print_rest(plan: &ClusterPlan) -> anyhow::Result<()> {
+    if plan.fills.is_empty() {
+        return Ok(());
+    }
+    out::println("the files follow after the start of the server; `steer why` shows the pods that wait for them")
+}

@@ -1,0 +1,179 @@
+//! The ways from `steer backup save --volumes` to the files of a cluster, and its messages.
+
+use anyhow::{Context as _, bail};
+use async_trait::async_trait;
+use serde_json::json;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use steersman_application::claims::last_backup::{LAST_BACKUP, LastBackup};
+use steersman_application::client::ApiError;
+use steersman_cli::client::{Api, ApiRequest, ChannelReceiver, ChannelSender, has_status};
+use steersman_cli::commands::exec::{RESULT, STDERR, STDOUT, exit_code};
+use steersman_cli::out;
+use steersman_domain::backups::Report;
+use steersman_domain::ports::{
+    PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender, VolumeDirectories as _,
+};
+use steersman_domain::{PersistentVolume, Str};
+use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
+use steersman_driver::backups::{Source, VolumeRequest};
+use steersman_runtime::Directories;
+
+/// The words with which nodes of earlier releases refuse a stream.
+const UNKNOWN: &str = "does not know";
+
+/// Prints the messages of an operation to standard error.
+pub(super) struct Terminal;
+
+impl Report for Terminal {
+    fn note(&self, text: String) {
+        out::eprintln(text);
+    }
+
+    fn warn(&self, text: String) {
+        out::eprintln(text);
+    }
+}
+
+fn unavailable(error: &anyhow::Error) -> ApiError {
+    ApiError::Unavailable(format!("{error:#}"))
+}
+
+/// The nodes of a running cluster, through its API.
+pub(super) struct RunningCluster(pub(super) Api);
+
+impl RunningCluster {
+    /// Opens a stream of the endpoint for states. Returns `None` if the server or the node does not know it.
+    async fn open(&self, query: &[(&'static str, &str)]) -> Result<Option<PodStream>, ApiError> {
+        let mut call = ApiRequest::get("/apis/steersman.io/v1/state");
+        for (name, value) in query {
+            call = call.query(name, *value);
+        }
+        let (sender, receiver) = match self.0.channels(&call, "v5.channel.k8s.io").await {
+            // A server of an earlier release ignores the parameters, and sends the objects.
+            Err(error) if has_status(&error, 200) => return Ok(None),
+            opened => opened.map_err(|error| unavailable(&error))?,
+        };
+        let mut output = Channels { receiver, first: None };
+        output.first = match output.read().await {
+            Err(error) if error.to_string().contains(UNKNOWN) => return Ok(None),
+            first => Some(first.map_err(|error| unavailable(&error))?),
+        };
+        Ok(Some(PodStream { input: Box::new(KeptOpen { _sender: sender }), output: Box::new(output) }))
+    }
+}
+
+#[async_trait]
+impl Source for RunningCluster {
+    async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError> {
+        let present = self.0.json(ApiRequest::get(format!("/api/v1/persistentvolumes/{}", volume.metadata.name))).await;
+        let present = present.and_then(|json| Ok(serde_json::from_value::<PersistentVolume>(json)?));
+        Ok(present.map_err(|error| unavailable(&error))?.made_by().cloned().unwrap_or_default())
+    }
+
+    async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
+        self.open(&[("node", node), ("files", &json!(command).to_string())]).await
+    }
+
+    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
+        match request {
+            VolumeRequest::Together(request) => self.open(&[("volumes", &request.volumes.join(","))]).await,
+            VolumeRequest::Single => self.open(&[("volume", &volume.metadata.name)]).await,
+        }
+    }
+
+    async fn note_backup(&self, volume: &str, backup: &LastBackup) -> Result<(), ApiError> {
+        let patch = json!({"metadata": {"annotations": {LAST_BACKUP: backup.to_annotation()}}});
+        let call =
+            ApiRequest::patch(format!("/api/v1/persistentvolumes/{volume}"), "application/merge-patch+json", &patch);
+        self.0.json(call).await.map(drop).map_err(|error| unavailable(&error))
+    }
+}
+
+/// The input of a stream that takes none. The server would take its end for the end of the client.
+struct KeptOpen {
+    _sender: ChannelSender,
+}
+
+#[async_trait]
+impl StreamSender for KeptOpen {
+    async fn send(&mut self, _: StreamInput) {}
+}
+
+/// The output of a stream, from the channels of a WebSocket.
+struct Channels {
+    receiver: ChannelReceiver,
+    /// The message that has shown that the stream is known.
+    first: Option<StreamOutput>,
+}
+
+impl Channels {
+    async fn read(&mut self) -> anyhow::Result<StreamOutput> {
+        loop {
+            match self.receiver.next().await?.context("the server closed the connection")? {
+                (STDOUT, data) if !data.is_empty() => return Ok(StreamOutput::Data(data)),
+                (STDERR, data) if !data.is_empty() => return Ok(StreamOutput::Stderr(data)),
+                (RESULT, data) => {
+                    return Ok(StreamOutput::End(match exit_code(&serde_json::from_slice(&data)?)? {
+                        code if code == ExitCode::SUCCESS => 0,
+                        code if code == ExitCode::from(SaveVolumes::TOO_BUSY as u8) => SaveVolumes::TOO_BUSY,
+                        _ => SaveVolumes::CHANGED,
+                    }));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl StreamReceiver for Channels {
+    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
+        match self.first.take() {
+            Some(first) => Ok(first),
+            None => self.read().await.map_err(|error| RuntimeError::Refused(format!("{error:#}"))),
+        }
+    }
+}
+
+/// The data directory of a stopped cluster. It gives one volume at a time, and cannot pause pods.
+pub(super) struct StoppedCluster(pub(super) PathBuf);
+
+impl StoppedCluster {
+    fn directories(&self, node: &str) -> anyhow::Result<Directories> {
+        // Nodes that run as processes have data directories of their own.
+        let homes = [self.0.clone(), self.0.join("agents").join(node)];
+        let mut roots = homes.iter().map(|home| home.join("nodes").join(node).join("volumes"));
+        let Some(root) = roots.find(|root| root.is_dir()) else {
+            bail!(
+                "its node is not in {}: start the cluster, and save without --data-dir and --store",
+                self.0.display()
+            );
+        };
+        let program = std::env::current_exe().context("cannot find the path of this program")?;
+        Ok(Directories::open(&root)?.with_shim(vec![program.into(), "__shim".into()]))
+    }
+}
+
+#[async_trait]
+impl Source for StoppedCluster {
+    async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError> {
+        Ok(volume.made_by().cloned().unwrap_or_default())
+    }
+
+    async fn command(&self, _: &str, _: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
+        Ok(None)
+    }
+
+    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
+        let VolumeRequest::Single = request else { return Ok(None) };
+        let node = self.node_of(volume).await?;
+        let opened = async { anyhow::Ok(self.directories(&node)?.pack(&volume.metadata.name).await?) };
+        opened.await.map(Some).map_err(|error| ApiError::BadRequest(format!("{error:#}")))
+    }
+
+    /// The objects of a stopped cluster stay as they are.
+    async fn note_backup(&self, _: &str, _: &LastBackup) -> Result<(), ApiError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! The start of a server that has to wait for the others: it looks for them, and says whom it waits for.
+
+use crate::error::GroupError;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::Str;
+use steersman_domain::ports::{Clock, Consensus as _, Store as _};
+use steersman_raft::{Member, MemberError, MemberId, Peer};
+
+/// Interval between checks whether the server has caught up.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between the searches for the others. An election after a common start takes less.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between equal log lines.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Takes the reason why the API is not served yet, and `None` when the wait is over.
+pub(crate) type ShowWait = Arc<dyn Fn(Option<&str>) + Send + Sync>;
+
+/// The surroundings of a wait.
+pub(super) struct Wait<'a> {
+    pub(super) member: &'a Member,
+    pub(super) clock: &'a dyn Clock,
+    /// Addresses at which other servers may be.
+    pub(super) hints: &'a [Str],
+    pub(super) show: Option<ShowWait>,
+}
+
+/// Returns the words for voters that do not answer.
+fn absence(silent: &BTreeMap<MemberId, Peer>) -> String {
+    let servers: Vec<String> = silent.values().map(|peer| format!("{} at {}", peer.name, peer.address)).collect();
+    format!(
+        "no leader elected: this server waits for {}. Start them. If all addresses have changed, start each further \
+         server with --join set to the new address of one. If the others are lost for good, stop this server and run \
+         `steer state recover`",
+        servers.join(" and ")
+    )
+}
+
+impl Wait<'_> {
+    /// Waits until the server has caught up, or was removed from the cluster.
+    pub(super) async fn until_ready(&self, local: &Peer) -> Result<(), GroupError> {
+        let member = self.member;
+        let ready = async {
+            tokio::select! {
+                biased;
+                ready = self.catch_up(local) => ready,
+                // A removed server receives no entries.
+                () = member.removed() => Err(MemberError::Impossible("this server was removed from the cluster".into())),
+                reason = member.halted() => Err(MemberError::Raft(reason)),
+            }
+        };
+        self.during(ready).await.map_err(|error| match error {
+            MemberError::Impossible(_) => GroupError::Dismissed,
+            MemberError::Raft(reason) if member.has_halted() => GroupError::replaced(reason),
+            other => other.into(),
+        })
+    }
+
+    /// Updates the address of this server in the cluster, and waits until it has caught up, however long the others take
+    /// to start.
+    async fn catch_up(&self, local: &Peer) -> Result<(), MemberError> {
+        let member = self.member;
+        let peers = member.peers();
+        if peers.len() > 1 && peers.get(&member.id()).is_some_and(|known| known != local) {
+            // The others cannot replicate to its old address. If they elect this server, it changes the address itself.
+            tokio::select! {
+                biased;
+                result = self.announce_address() => result?,
+                () = self.elected() => {}
+            }
+        }
+        while let Err(error) = member.fresh().await {
+            tracing::debug!(%error, "this server has not caught up yet");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        if member.peers().get(&member.id()) != Some(local) { member.update_address().await } else { Ok(()) }
+    }
+
+    async fn announce_address(&self) -> Result<(), MemberError> {
+        loop {
+            match self.member.update_address().await {
+                Err(MemberError::Raft(_)) => tokio::time::sleep(POLL_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+
+    async fn elected(&self) {
+        while !self.member.leadership().is_self {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Runs `work`, and meanwhile looks for the others, and says what the server waits for.
+    pub(super) async fn during<T>(&self, work: impl Future<Output = T>) -> T {
+        let done = tokio::select! {
+            biased;
+            done = work => done,
+            never = self.search() => never,
+        };
+        if let Some(show) = &self.show {
+            show(None);
+        }
+        done
+    }
+
+    async fn search<T>(&self) -> T {
+        let mut logged = (String::new(), Duration::ZERO);
+        loop {
+            self.clock.sleep(SEARCH_INTERVAL).await;
+            let silent = self.member.find_others(self.hints).await;
+            let reason = if !silent.is_empty() {
+                absence(&silent)
+            } else {
+                let blocker = self.member.leadership_blockers().await.remove(&self.member.id());
+                format!(
+                    "this server is not ready: {}",
+                    blocker.as_deref().unwrap_or("it waits for a majority of the servers")
+                )
+            };
+            if let Some(show) = &self.show {
+                show(Some(&reason));
+            }
+            let now = self.clock.monotonic();
+            if reason != logged.0 || now >= logged.1 + LOG_INTERVAL {
+                tracing::warn!("{reason}");
+                logged = (reason, now);
+            }
+        }
+    }
+}
