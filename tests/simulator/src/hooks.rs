@@ -88,7 +88,7 @@ impl Hooks for SimulatorHooks {
     fn agent_links(&self, server: usize, network: &Arc<Network>) -> BTreeMap<String, Arc<dyn LogSource>> {
         match self.workload {
             Workload::General => BTreeMap::new(),
-            Workload::Volumes => self.agents.links(server, network),
+            Workload::Volumes | Workload::Backups => self.agents.links(server, network),
         }
     }
 }

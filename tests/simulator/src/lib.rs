@@ -8,9 +8,11 @@
 
 #![warn(missing_docs)]
 
+mod backups;
 mod clients;
 mod connection;
 mod deletions;
+mod disk;
 mod faults;
 mod hooks;
 mod invariants;

@@ -2,6 +2,7 @@
 //! servers.
 
 use crate::connection::Connection;
+use crate::disk::Disk;
 use crate::sim::Sim;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,8 +12,7 @@ use steersman_domain::Str;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Runtime as _, SpawnHandle, Spawner as _};
 use steersman_driver::node_agent::{
-    Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedLife, SimulatedRuntime,
-    Stop,
+    Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedLife, SimulatedRuntime, Stop,
 };
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
 use steersman_raft::testing::TaskGroup;
@@ -34,7 +34,7 @@ pub(crate) fn name(address: usize) -> String {
 }
 
 /// The directories of volumes and standbys, by node. They survive power failures.
-pub(crate) type Disks = BTreeMap<String, Arc<SimulatedDirectories>>;
+pub(crate) type Disks = BTreeMap<String, Arc<Disk>>;
 
 /// A sandbox of a pod in which a container runs.
 pub(crate) struct Instance {
@@ -73,9 +73,7 @@ impl Machines {
     pub(crate) fn new(sim: Arc<Sim>, spawner: TaskSpawner, seed: u64) -> Arc<Self> {
         let running = Mutex::default();
         let agents = Mutex::default();
-        let disks = Machines::addresses()
-            .map(|address| (name(address), Arc::new(SimulatedDirectories::new("/simulated"))))
-            .collect();
+        let disks = Machines::addresses().map(|address| (name(address), Arc::new(Disk::new()))).collect();
         Arc::new(Machines { sim, spawner, seed, disks, running, agents })
     }
 

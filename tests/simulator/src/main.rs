@@ -8,15 +8,17 @@ use std::process::ExitCode;
 use steersman_simulator::{Bug, Plan, REPORT_FLAG, Report, Workload, run_parallel, simulate};
 
 const USAGE: &str = "\
-usage: cargo xtask simulate [--seeds N] [--seed FIRST] [--volumes] [--trace] [--bug NAME]
+usage: cargo xtask simulate [--seeds N] [--seed FIRST] [--volumes | --backups] [--trace] [--bug NAME]
 
   --seeds N     number of seeds; default: 20, or 1 with --seed
   --seed FIRST  first seed; default: 0
   --volumes     run databases whose volumes are moved and promoted
+  --backups     run databases that are saved, lost and restored
   --trace       show every event
   --bug NAME    inject a bug to check that it is detected: early-answers, early-syncs, lost-votes,
                 unasked-restarts, stale-reads, unchecked-binds, missed-fence, unchecked-budgets;
-                and, which implies --volumes: unfenced-promotions, skipped-last-rounds, unlocked-standbys";
+                which imply --volumes: unfenced-promotions, skipped-last-rounds, unlocked-standbys;
+                which imply --backups: restored-over-files, unchecked-standbys, skipped-terminating-volumes";
 
 /// Default number of seeds.
 const DEFAULT_SEEDS: u64 = 20;
@@ -41,6 +43,7 @@ fn parse_args() -> Option<Options> {
             "--seeds" => count = Some(args.next()?.parse().ok()?),
             "--seed" => first = Some(args.next()?.parse().ok()?),
             "--volumes" => options.workload = Workload::Volumes,
+            "--backups" => options.workload = Workload::Backups,
             "--trace" => options.trace = true,
             REPORT_FLAG => options.report = true,
             "--bug" => {
@@ -50,8 +53,8 @@ fn parse_args() -> Option<Options> {
             _ => return None,
         }
     }
-    if options.bug.is_some_and(|bug| bug.workload() == Workload::Volumes) {
-        options.workload = Workload::Volumes;
+    if let Some(workload) = options.bug.map(Bug::workload).filter(|workload| *workload != Workload::General) {
+        options.workload = workload;
     }
     let count = count.unwrap_or(if first.is_some() { 1 } else { DEFAULT_SEEDS });
     let first: u64 = first.unwrap_or(0);
@@ -66,7 +69,7 @@ fn print_report(seed: u64, workload: Workload, report: &Report) -> bool {
     if !report.violations.is_empty() {
         // The first violations explain the others.
         report.violations.iter().take(3).for_each(|violation| println!("  VIOLATION: {violation}"));
-        let flag = if workload == Workload::Volumes { " --volumes" } else { "" };
+        let flag = workload.flag().map(|flag| format!(" {flag}")).unwrap_or_default();
         println!("  reproduce with: cargo xtask simulate{flag} --seed {seed} --trace");
     }
     report.violations.is_empty()

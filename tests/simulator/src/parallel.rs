@@ -60,9 +60,7 @@ fn run_in_subprocess(program: &Path, seed: u64, workload: Workload, bug: Option<
     let failed = |reason: String| Report { violations: vec![reason], ..Report::default() };
     let mut command = Command::new(program);
     command.args([REPORT_FLAG, "--seed", &seed.to_string()]);
-    if workload == Workload::Volumes {
-        command.arg("--volumes");
-    }
+    command.args(workload.flag());
     if let Some((name, _)) = Bug::ALL.iter().find(|(_, known)| Some(*known) == bug) {
         command.args(["--bug", name]);
     }

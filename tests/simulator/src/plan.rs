@@ -29,11 +29,17 @@ pub enum Bug {
     SkippedLastRounds,
     /// Standbys have no lock, so a slow round can end after a later one.
     UnlockedStandbys,
+    /// The restore of a lost server replaces the volumes that its nodes still have.
+    RestoredOverFiles,
+    /// Nothing compares a standby, so only a change of the volume mends it.
+    UncheckedStandbys,
+    /// Backups leave out volumes that are being deleted.
+    SkippedTerminatingVolumes,
 }
 
 impl Bug {
     /// All bugs with their command-line names.
-    pub const ALL: [(&'static str, Bug); 11] = [
+    pub const ALL: [(&'static str, Bug); 14] = [
         ("early-answers", Bug::EarlyAcks),
         ("early-syncs", Bug::EarlySyncs),
         ("lost-votes", Bug::LostVotes),
@@ -45,12 +51,16 @@ impl Bug {
         ("unfenced-promotions", Bug::UnfencedPromotions),
         ("skipped-last-rounds", Bug::SkippedLastRounds),
         ("unlocked-standbys", Bug::UnlockedStandbys),
+        ("restored-over-files", Bug::RestoredOverFiles),
+        ("unchecked-standbys", Bug::UncheckedStandbys),
+        ("skipped-terminating-volumes", Bug::SkippedTerminatingVolumes),
     ];
 
     /// Returns the workload that shows the bug.
     pub fn workload(self) -> Workload {
         match self {
             Bug::UnfencedPromotions | Bug::SkippedLastRounds | Bug::UnlockedStandbys => Workload::Volumes,
+            Bug::RestoredOverFiles | Bug::UncheckedStandbys | Bug::SkippedTerminatingVolumes => Workload::Backups,
             _ => Workload::General,
         }
     }
@@ -63,6 +73,19 @@ pub enum Workload {
     General,
     /// Databases whose volumes are moved and promoted.
     Volumes,
+    /// Databases that are saved, lost and restored, with one server.
+    Backups,
+}
+
+impl Workload {
+    /// Returns the option that selects it.
+    pub fn flag(self) -> Option<&'static str> {
+        match self {
+            Workload::General => None,
+            Workload::Volumes => Some("--volumes"),
+            Workload::Backups => Some("--backups"),
+        }
+    }
 }
 
 /// Input of a simulation.
@@ -90,6 +113,7 @@ impl Plan {
             Workload::General => Duration::from_secs(60),
             // Each promotion waits for a fence of almost half a minute.
             Workload::Volumes => Duration::from_secs(180),
+            Workload::Backups => Duration::from_secs(480),
         };
         Plan { seed, workload, servers, fault_period, bug: None, trace: false }
     }
@@ -122,6 +146,10 @@ pub struct Report {
     pub moves: usize,
     /// Number of times that the standbys of a database were promoted during the failures.
     pub promotions: usize,
+    /// Number of steps in a sequence with backups.
+    pub steps: usize,
+    /// Number of times that no finding was open after a step, so that the last backup had to be sound.
+    pub checked_backups: usize,
     /// Violations.
     #[serde(rename = "wrong")]
     pub violations: Vec<String>,
@@ -130,6 +158,10 @@ pub struct Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { hash, writes, reads, ordered, watched, revisions, terms, crashes, .. } = self;
+        if self.steps > 0 {
+            let Report { commits, steps, checked_backups, .. } = self;
+            return write!(f, "{commits} commits, {steps} steps, {checked_backups} backups checked, trace {hash:016x}");
+        }
         if self.commits > 0 {
             write!(f, "{} commits, {} moves, {} promotions, ", self.commits, self.moves, self.promotions)?;
         } else {

@@ -1,6 +1,7 @@
 //! A simulation run: a group starts, failures occur for a while, then everything is repaired and
 //! must work again.
 
+use crate::backups;
 use crate::clients::{client, put};
 use crate::connection::Connection;
 use crate::faults::inject_faults;
@@ -68,9 +69,10 @@ async fn heal(servers: &mut Servers) {
             sim.violation(format!("the members are {:?}, and server {id} knows {known:?}", servers.ids));
         }
     }
-    match servers.plan.workload {
-        Workload::General => user(servers, 51).check_recovery().await,
-        Workload::Volumes => administrator(servers, 51).check_recovery().await,
+    if servers.plan.workload == Workload::Volumes {
+        administrator(servers, 51).check_recovery().await;
+    } else {
+        user(servers, 51).check_recovery().await;
     }
     compare(servers, &running).await;
     sim.check().await;
@@ -124,8 +126,17 @@ pub fn simulate(plan: Plan) -> Report {
     let options = Cluster::builder().nodes(0).default_runtime("simulated").healing(healing);
     let mut simulation = hooks::simulation(options, plan.seed, executor, hooks.clone());
     let sim = Sim::new(clock, &hooks, simulation.servers().clone());
-    let mut servers = Servers::new(plan, sim.clone(), spawner);
-    let result = catch_unwind(AssertUnwindSafe(|| simulation.run(async |_| run_phases(&mut servers).await)));
+    let mut report = Report::default();
+    let phases = async |_: &_| {
+        if plan.workload == Workload::Backups {
+            let result = Box::pin(backups::run(plan, &sim, &spawner, &mut report)).await;
+            return result.unwrap_or_else(|violation| sim.violation(violation));
+        }
+        let mut servers = Servers::new(plan, sim.clone(), spawner.clone());
+        run_phases(&mut servers).await;
+        count(&servers, &mut report);
+    };
+    let result = catch_unwind(AssertUnwindSafe(|| simulation.run(phases)));
     // Breaks the reference cycles.
     sim.observe(None);
     Machines::addresses().for_each(|address| sim.agents.disconnect(address));
@@ -141,28 +152,22 @@ pub fn simulate(plan: Plan) -> Report {
     }
     let (hash, events) = trace.finish();
     drop(simulation);
-    let oracle = sim.oracle();
-    let writes = oracle.writes;
-    let reads = oracle.reads;
-    let terms = oracle.terms();
-    let watched = oracle.watched;
-    let ordered = oracle.record.responses();
-    let revisions = oracle.checked().0;
-    Report {
-        hash,
-        events,
-        writes,
-        reads,
-        ordered,
-        watched,
-        revisions,
-        terms,
-        crashes: servers.crashes,
-        commits: oracle.databases.commits(),
-        moves: oracle.databases.moves,
-        promotions: oracle.databases.promotions,
-        violations,
-    }
+    Report { hash, events, violations, ..report }
+}
+
+/// Puts the numbers of a run with several servers into its report.
+fn count(servers: &Servers, report: &mut Report) {
+    let oracle = servers.sim.oracle();
+    report.writes = oracle.writes;
+    report.reads = oracle.reads;
+    report.ordered = oracle.record.responses();
+    report.watched = oracle.watched;
+    report.revisions = oracle.checked().0;
+    report.terms = oracle.terms();
+    report.crashes = servers.crashes;
+    report.commits = oracle.databases.commits();
+    report.moves = oracle.databases.moves;
+    report.promotions = oracle.databases.promotions;
 }
 
 /// Creates a user of the cluster.

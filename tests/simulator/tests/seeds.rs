@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 use steersman_simulator::{Bug, Plan, Report, Workload, run_parallel, simulate};
 
 /// Every test run tries as many seeds as fit into this time, ...
-const TIME_BUDGET: Duration = Duration::from_secs(45);
+const TIME_BUDGET: Duration = Duration::from_secs(35);
 /// ... but at least this many.
 const MIN_SEEDS: u64 = 24;
 /// Number of seeds with volumes that move.
 const VOLUME_SEEDS: u64 = 4;
+/// Number of seeds with backups.
+const BACKUP_SEEDS: u64 = 6;
 
 #[test]
 fn clusters_survive_random_faults() {
@@ -49,8 +51,24 @@ fn volumes_move_and_are_promoted_under_random_faults() {
 }
 
 #[test]
+fn no_sequence_of_backups_losses_and_restores_loses_a_write() {
+    let mut failed = Vec::new();
+    let mut checked = 0;
+    let program = env!("CARGO_BIN_EXE_steersman-simulator").as_ref();
+    run_parallel(program, 0..BACKUP_SEEDS, Workload::Backups, None, |seed, report| {
+        eprintln!("seed {seed}: {report}");
+        checked += report.checked_backups;
+        if let Some(violation) = report.violations.first() {
+            failed.push(format!("cargo xtask simulate --backups --seed {seed} --trace shows {violation:?}"));
+        }
+    });
+    assert_eq!(failed, Vec::<String>::new());
+    assert!(checked >= 20, "only {checked} times no finding was open");
+}
+
+#[test]
 fn the_seed_determines_the_run() {
-    for workload in [Workload::General, Workload::Volumes] {
+    for workload in [Workload::General, Workload::Volumes, Workload::Backups] {
         let traced =
             |seed| simulate(Plan { trace: true, fault_period: Duration::from_secs(10), ..Plan::new(seed, workload) });
         let one = traced(7);
@@ -68,6 +86,7 @@ fn the_seed_determines_the_run() {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::LostVotes | Bug::MissedFence | Bug::UnfencedPromotions | Bug::UnlockedStandbys => 1,
+        Bug::RestoredOverFiles | Bug::SkippedTerminatingVolumes => 1,
         Bug::UncheckedBinds => 5,
         _ => 0,
     }
@@ -159,4 +178,19 @@ fn a_move_without_a_last_round_is_detected() {
 #[test]
 fn a_round_that_ends_after_a_later_one_is_detected() {
     detect_as(Bug::UnlockedStandbys, "an older copy has replaced the standby");
+}
+
+#[test]
+fn a_restore_over_the_files_of_a_node_is_detected() {
+    detect_as(Bug::RestoredOverFiles, "the acknowledged write");
+}
+
+#[test]
+fn a_standby_that_nothing_compares_is_detected() {
+    detect_as(Bug::UncheckedStandbys, "a damaged copy has replaced the volume");
+}
+
+#[test]
+fn a_backup_without_a_terminating_volume_is_detected() {
+    detect_as(Bug::SkippedTerminatingVolumes, "cannot restore");
 }

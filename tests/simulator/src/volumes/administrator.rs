@@ -16,10 +16,10 @@ use steersman_domain::{Key, Kind, LOCAL_PROVISIONER, Node, Object, PersistentVol
 use steersman_driver::virtual_time::SeededRng;
 
 /// A database, with the parameters of its StorageClass.
-struct Settings {
-    name: &'static str,
-    standby: &'static str,
-    on_node_loss: &'static str,
+pub(crate) struct Settings {
+    pub(crate) name: &'static str,
+    pub(crate) standby: &'static str,
+    pub(crate) on_node_loss: &'static str,
 }
 
 const DATABASES: [Settings; 3] = [
@@ -29,7 +29,7 @@ const DATABASES: [Settings; 3] = [
 ];
 
 impl Settings {
-    fn storage_class(&self) -> Object {
+    pub(crate) fn storage_class(&self) -> Object {
         let class = json!({
             "metadata": {"name": self.name},
             "provisioner": LOCAL_PROVISIONER,
@@ -39,11 +39,12 @@ impl Settings {
         Object::from_value(Kind::StorageClass, class).expect("the manifest is valid")
     }
 
-    fn stateful_set(&self) -> Object {
+    pub(crate) fn stateful_set(&self, namespace: &str, claims: &[&str]) -> Object {
         let size = json!({"requests": {"storage": "1Gi"}});
         let spec = json!({"storageClassName": self.name, "accessModes": ["ReadWriteOnce"], "resources": size});
-        let claims = CLAIMS.map(|claim| json!({"metadata": {"name": claim}, "spec": spec}));
-        let mounts = CLAIMS.map(|claim| json!({"name": claim, "mountPath": format!("/{claim}")}));
+        let mounts: Vec<_> =
+            claims.iter().map(|claim| json!({"name": claim, "mountPath": format!("/{claim}")})).collect();
+        let claims: Vec<_> = claims.iter().map(|claim| json!({"metadata": {"name": claim}, "spec": spec})).collect();
         let toleration = json!({
             "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 8,
         });
@@ -53,7 +54,7 @@ impl Settings {
             "terminationGracePeriodSeconds": 2,
         });
         let set = json!({
-            "metadata": {"name": self.name, "namespace": "default"},
+            "metadata": {"name": self.name, "namespace": namespace},
             "spec": {
                 "replicas": 1,
                 "serviceName": self.name,
@@ -81,7 +82,9 @@ impl Administrator {
     /// Creates the databases, and waits for them and their standbys.
     pub(crate) async fn create_databases(&self) {
         retry(&self.sim, async || self.client.bootstrap().await).await;
-        for object in DATABASES.iter().flat_map(|database| [database.storage_class(), database.stateful_set()]) {
+        for object in
+            DATABASES.iter().flat_map(|database| [database.storage_class(), database.stateful_set("default", &CLAIMS)])
+        {
             retry(&self.sim, async || match self.client.create(object.clone(), &WriteOptions::default()).await {
                 Ok(_) | Err(ApiError::AlreadyExists(_)) => Ok(()),
                 Err(error) => Err(error),
