@@ -81,7 +81,13 @@ impl Kubectl {
     pub fn in_new_namespace(&self, purpose: &str) -> Self {
         let name = format!("{purpose}-{}", self.minor);
         self.ok(&["create", "namespace", &name]);
-        Self { namespace: Some(name), ..self.clone() }
+        self.in_namespace(&name)
+    }
+
+    /// Returns the same kubectl with another namespace.
+    #[must_use]
+    pub fn in_namespace(&self, name: &str) -> Self {
+        Self { namespace: Some(name.to_owned()), ..self.clone() }
     }
 
     /// Returns a runner for a program that takes the same arguments, such as `steer`.

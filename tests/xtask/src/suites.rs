@@ -41,7 +41,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
     Suite {
         name: "containers",
         targets: &["--test=containers"],
-        tools: &[Kubectl, ClientPrograms, Bind, Chromium, Curl, Images, Nftables, Pebble, Prometheus],
+        tools: &[Kubectl, ClientPrograms, Bind, Chromium, Curl, Images, Nftables, Pebble, Prometheus, Restic],
     },
     Suite { name: "dashboard", targets: &["--test=dashboard"], tools: &[Kubectl, ClientPrograms, Chromium, Axe] },
     Suite { name: "embedding", targets: &["--test=embedding"], tools: &[Kubectl] },

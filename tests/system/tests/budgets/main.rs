@@ -6,6 +6,7 @@
 mod growth;
 mod large_objects;
 mod scale;
+mod trees;
 mod year;
 
 use http::{Method, Request, header};
@@ -89,6 +90,7 @@ fn allocations_stay_within_their_budgets() {
     frequent_work_stays_within_its_budget();
     scale::a_pod_costs_the_same_in_a_larger_cluster();
     growth::no_object_takes_more_than_a_multiple_of_its_size();
+    trees::no_tree_takes_more_than_a_multiple_of_its_paths();
     year::the_last_week_of_churn_holds_no_more_memory_than_the_first();
 }
 

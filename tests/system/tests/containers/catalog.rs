@@ -118,7 +118,7 @@ exec "$@" --protected-mode no
     busybox().with(programs).with(files.file("usr/local/bin/docker-entrypoint.sh", entrypoint)).running(run)
 }
 
-fn postgres() -> Image {
+pub(crate) fn postgres() -> Image {
     let entrypoint = r#"#!/bin/sh
 set -e
 if [ "$(id -u)" = 0 ]; then

@@ -24,6 +24,7 @@ mod host_routes;
 mod image;
 mod image_volumes;
 mod isolation;
+mod lost;
 mod monitoring;
 mod network;
 mod own_host;

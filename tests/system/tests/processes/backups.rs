@@ -2,6 +2,7 @@
 
 mod moments;
 mod repository;
+mod stores;
 mod volumes;
 
 use super::TIMEOUT;

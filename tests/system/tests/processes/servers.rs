@@ -2,6 +2,7 @@
 //! respond, one leads, and another takes over when the leader crashes or pauses.
 
 mod history;
+mod last_server;
 mod members;
 mod quorum;
 mod rejoining;

@@ -22,14 +22,14 @@ use tempfile::TempDir;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A repository, and a `restic` that fails as the file `fault` says.
-struct Repository {
+pub(super) struct Repository {
     dir: TempDir,
-    address: String,
+    pub(super) address: String,
 }
 
 impl Repository {
     /// Copies an empty repository whose key has the cheapest parameters of scrypt, which `restic init` never chooses.
-    fn in_directory() -> Self {
+    pub(super) fn in_directory() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let address = text(&dir.path().join("repository"));
         let empty = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/backups/empty-repository");
@@ -59,6 +59,13 @@ impl Repository {
             r#"#!/bin/sh
 case "$(cat '{home}/fault') $*" in
 "full backup "*) ulimit -f 64 ;;
+locked*" backup "*)
+    sed -i -e 's/^locked$/none/' -e 's/^locked-twice$/locked/' '{home}/fault'
+    echo 'unable to create lock in backend: repository is already locked exclusively by PID 1 on other' >&2
+    exit 1 ;;
+"gone "*)
+    echo 'Fatal: there is no such bucket' >&2
+    exit 1 ;;
 "hold backup "*)
     exec >/dev/null 2>&1
     : >'{home}/held'
@@ -81,7 +88,7 @@ exec '{real}' "$@"
         repository
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(super) fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
@@ -89,7 +96,7 @@ exec '{real}' "$@"
         fs::write(self.file("fault"), fault).expect("written");
     }
 
-    fn path(&self) -> OsString {
+    pub(super) fn path(&self) -> OsString {
         let installed = std::env::var_os("PATH").unwrap_or_default();
         let all = std::iter::once(self.dir.path().to_owned()).chain(std::env::split_paths(&installed));
         std::env::join_paths(all).expect("no path has a colon")
@@ -223,8 +230,8 @@ fn claims_and_namespaces_are_restored_into_the_running_cluster_or_by_restic_alon
     // The changed file is the last one of the archive, and restic's chunks have at most 8 MiB.
     write_word(&tables, "early!");
     let printed = ok(&ask(&up, &["save"]));
-    let line = printed.lines().find(|line| line.starts_with("claim shop/tables")).expect("it names the claim");
-    let (_, added) = line.split_once("12.0 MiB read, ").expect("it has read all");
+    let line = printed.lines().rfind(|line| line.starts_with("claim shop/tables")).expect("it names the claim");
+    let (_, added) = line.split_once("12.0 MiB read, ").unwrap_or_else(|| panic!("it has not read all: {printed}"));
     assert!(added.split(' ').next().expect("a size").parse::<f64>().expect("a number") < 9.0, "{line}");
     let unpack = "mkdir alone && restic dump --tag claim=shop/tables latest /volume.tar | tar -x -C alone";
     repository.shell(&format!("{unpack} && diff -r --no-dereference alone '{}'", tables.display()));
@@ -265,7 +272,8 @@ fn the_claim_of_a_lost_node_keeps_its_last_copy_and_returns_on_another_node() {
     refused(&ask(&up, &["save"]), &format!("the backup has its files of {whole}"));
     assert!(ok(&ask(&up, &["prune"])).contains(&format!("{whole} removed")));
     let listed = ok(&ask(&up, &["list"]));
-    assert!(listed.lines().count() == 2 && listed.contains(" 0/1 "), "{listed}");
+    assert!(listed.matches(" 0/1 ").count() == 1 && !listed.contains(" 1/1 "), "{listed}");
+    assert!(listed.contains("not saved: claim shop/db"), "{listed}");
 
     let _second = join(&up, "second");
     k.ok(&["delete", "node", "first"]);
@@ -303,9 +311,14 @@ fn a_new_machine_starts_from_the_scheduled_backups_and_one_key() {
     until(TIMEOUT, "the second backup replaces the first", has_pruned, || up.output());
     let metrics = up.kubectl().ok(&["get", "--raw", "/metrics"]);
     assert!(metrics.contains("\nsteersman_backup_repository_last_success_timestamp_seconds "), "{metrics}");
+    repository.set_fault("gone");
+    let steer = up.kubectl().with_program(binary());
+    let why = || steer.run(&["why"]).stdout;
+    until(TIMEOUT, "the failure is a finding", || why().contains("there is no such bucket"), why);
     up.stop(Signal::KILL);
     drop(up);
     repository.forget_mounts();
+    repository.set_fault("none");
 
     let data = Arc::new(tempfile::tempdir().expect("a folder"));
     let key = fs::read(repository.file("key")).expect("it exists");
@@ -352,9 +365,45 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
 
     repository.set_fault("cut");
     let up = repository.start(&[], Some(data));
+    wait_for_log(&up.kubectl(), &["started"]);
+    let pod = || up.kubectl().ok(&["get", "pods", "--namespace=shop", "--output=jsonpath={.items[*].metadata.uid}"]);
+    let before = pod();
     refused(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]), "the bucket is gone");
-    assert_eq!(word(&db), "late");
+    assert_eq!((word(&db).as_str(), pod()), ("late", before));
     repository.set_fault("none");
-    ok(&ask(&up, &["restore", "--namespace=shop", "--claim=db"]));
+    ok(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]));
     wait_for_log(&up.kubectl(), &["early"]);
+}
+
+#[test]
+fn a_backup_has_what_a_tenant_makes_hard_and_a_damaged_repository_is_a_finding() {
+    let repository = Repository::in_directory();
+    let up = repository.start(&[], None);
+    let k = up.kubectl();
+    let [db] = repository.deploy(&k, ["db"]);
+    write_word(&db, "early");
+    File::create(db.join("disk.img")).and_then(|image| image.set_len(1000 << 30)).expect("a hole");
+    k.ok(&["delete", "pv", &text(db.file_name().expect("a name").as_ref()), "--wait=false"]);
+    repository.set_fault("locked-twice");
+    let printed = ok(&ask(&up, &["save"]));
+    for part in ["waiting for up to 10 minutes", "1 of 1 volumes saved", "is deleted as soon as that claim is"] {
+        assert!(printed.contains(part), "{printed}");
+    }
+    let unpack = "mkdir alone && restic dump --tag claim=shop/db latest /volume.tar | tar -x -C alone";
+    assert_eq!(repository.shell(&format!("{unpack} && stat -c '%s %b' alone/disk.img")), "1073741824000 0\n");
+    // Files that have just changed are read once more, since a further change could leave their times as they are.
+    let save = || ok(&ask(&up, &["save"]));
+    until(TIMEOUT, "the volume is not read again", || save().contains("claim shop/db: unchanged"), save);
+
+    write_noise(&db.join("large"), 3);
+    save();
+    repository.shell("find repository/data -size +1M -delete");
+    refused(&ask(&up, &["save"]), "is damaged");
+    let why = || k.with_program(binary()).run(&["why"]).stdout;
+    assert!(why().contains("is damaged"), "{}", why());
+
+    // The remedy of the finding.
+    repository.shell("restic rebuild-index");
+    save();
+    assert!(!why().contains("is damaged"), "{}", why());
 }

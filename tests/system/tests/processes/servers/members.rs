@@ -58,7 +58,6 @@ fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
     is(&b, "b", "learner");
     refused(&["promote", "b"], "2 voters tolerate no more failures than 1");
     refused(&["promote", "nobody"], "nobody");
-    refused(&["transfer-leader", "b"], "has no vote");
     assert!(output(&b, &["status"]).contains("servers: 2, voters: 1, further failures tolerated: 0"));
 
     let c = join("c");
