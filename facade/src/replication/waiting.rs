@@ -68,7 +68,7 @@ impl Wait<'_> {
             tokio::select! {
                 biased;
                 result = self.announce_address() => result?,
-                () = self.elected() => {}
+                () = self.elected_or_recorded(local) => {}
             }
         }
         while let Err(error) = member.fresh().await {
@@ -87,8 +87,10 @@ impl Wait<'_> {
         }
     }
 
-    async fn elected(&self) {
-        while !self.member.leadership().is_self {
+    /// The search announces the address too. A running announcement may then still try the former addresses of the others.
+    async fn elected_or_recorded(&self, local: &Peer) {
+        let member = self.member;
+        while !member.leadership().is_self && member.peers().get(&member.id()) != Some(local) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -240,7 +240,11 @@ impl Member {
             Change::AddLearner(id, _) if is_voter(id) => Ok(()),
             Change::AddLearner(id, peer) => self.0.raft.add_learner(id, peer, true).await.map(drop),
             Change::UpdatePeer(id, peer) => match peer_of(&id) {
-                Some(before) if before == peer => Ok(()),
+                Some(before) if before == peer => {
+                    // The request that has made the change may have ended before its commit.
+                    self.0.network.update_peer(id, peer);
+                    Ok(())
+                }
                 Some(_) => {
                     let change = ChangeMembers::SetNodes([(id, peer.clone())].into());
                     let changed = self.0.raft.change_membership(change, true).await;

@@ -147,7 +147,11 @@ impl NetworkFactory {
     fn locate(&self, id: MemberId, mut peer: Peer) -> Peer {
         let mut moved = self.moved.lock();
         match moved.get(&id) {
-            Some(known) if known.actual == peer.address => drop(moved.remove(&id)),
+            Some(known) if known.actual == peer.address => {
+                moved.remove(&id);
+                // The stream of a leader still has the former address, and has relied on that entry.
+                self.update_peer(id, peer.clone());
+            }
             Some(known) if known.recorded == peer.address => peer.address = known.actual.clone(),
             _ => {}
         }
@@ -184,7 +188,8 @@ impl PeerConnection {
     }
 
     async fn send(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, RpcError> {
-        let peer = self.network.locate(self.to, self.address.lock().clone());
+        let recorded = self.address.lock().clone();
+        let peer = self.network.locate(self.to, recorded);
         let call = self.network.peers.call(self.to, &peer, request);
         let Ok(response) = Runtime::timeout(timeout, call).await else {
             return Err(RpcError::TimedOut { member: self.to, timeout });
