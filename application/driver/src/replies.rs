@@ -39,20 +39,21 @@ pub(crate) fn holding(stream: PodStream, permit: OwnedSemaphorePermit) -> PodStr
     PodStream { input: stream.input, output: Box::new(Holding { output: stream.output, _permit: permit }) }
 }
 
-/// Reverses [`json`].
-pub(crate) async fn read_json<T: DeserializeOwned>(mut stream: PodStream, max_bytes: usize) -> Result<T, ApiError> {
+/// Reverses [`json`] and [`later`].
+pub(crate) async fn decode<T: DeserializeOwned>(mut stream: PodStream, max_bytes: usize) -> Result<T, RuntimeError> {
     let mut text = Vec::new();
-    while text.len() <= max_bytes {
-        match stream.output.next().await.map_err(unreadable)? {
-            StreamOutput::Data(bytes) => text.extend_from_slice(&bytes),
-            StreamOutput::Stderr(_) | StreamOutput::End(_) => return serde_json::from_slice(&text).map_err(unreadable),
+    while let StreamOutput::Data(bytes) = stream.output.next().await? {
+        text.extend_from_slice(&bytes);
+        if text.len() > max_bytes {
+            return Err(RuntimeError::Refused(format!("the reply has more than {max_bytes} bytes")));
         }
     }
-    Err(unreadable(format!("it has more than {max_bytes} bytes")))
+    serde_json::from_slice(&text).map_err(|error| RuntimeError::Refused(format!("the reply is invalid: {error}")))
 }
 
-fn unreadable(reason: impl std::fmt::Display) -> ApiError {
-    ApiError::Unavailable(format!("cannot read the reply: {reason}"))
+/// Like [`decode`], for a request of the API.
+pub(crate) async fn read_json<T: DeserializeOwned>(stream: PodStream, max_bytes: usize) -> Result<T, ApiError> {
+    decode(stream, max_bytes).await.map_err(|error| ApiError::Unavailable(format!("cannot read the reply: {error}")))
 }
 
 struct NoInput;

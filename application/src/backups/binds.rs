@@ -13,7 +13,7 @@ use steersman_domain::{
 /// The label of the volume that stands in for a bind mount during its restore.
 pub const STAND_IN: &str = "steersman.io/restored-bind-mount";
 
-/// Directories and files that are the running system's, and hold nobody's data.
+/// Directories and files of the running system, which hold no application's data.
 const WITHOUT_DATA: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
 /// A volume of a pod that a container may write to, and that outlives the pod without a claim.

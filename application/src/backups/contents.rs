@@ -48,7 +48,7 @@ pub struct Item {
     pub name: Str,
     /// Its node.
     pub node: Str,
-    /// What it is.
+    /// The volume or the bind mount.
     pub origin: Origin,
 }
 
@@ -223,7 +223,10 @@ impl Contents {
         let namespace = &pod.metadata.namespace;
         let node = &pod.spec.node_name;
         let mut items = Vec::new();
-        for outside in binds::written_by(&pod.spec).into_iter().filter(|_| !node.is_empty()) {
+        if node.is_empty() {
+            return items;
+        }
+        for outside in binds::written_by(&pod.spec) {
             if outside.is_nfs || !pod.metadata.labels.contains_key(PROJECT_LABEL) {
                 let kind = if outside.is_nfs { "NFS export" } else { "hostPath" };
                 self.leave_out(

@@ -22,7 +22,7 @@ pub const PARTIAL: &str = "BackupIncomplete";
 pub const OVERDUE: &str = "BackupOverdue";
 /// A check has found the repository damaged.
 pub const DAMAGED: &str = "BackupDamaged";
-/// Scheduled backups do not have the bind mounts of Compose projects, and nobody has said that they should not.
+/// Scheduled backups do not have the bind mounts of Compose projects, and no setting says that they should not.
 pub const BINDS_UNSAVED: &str = "BindMountsNotSaved";
 /// The reason of the Event of a claim whose restore was given up, and of those that end such a state.
 pub const RESTORE_FAILED: &str = "RestoreFailed";
@@ -98,7 +98,7 @@ impl RepositoryHealth {
 /// Damage to a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
-    /// What the check has found.
+    /// The output of the check.
     pub message: String,
     /// The data that it has read.
     pub part: Option<DataPart>,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use steersman_domain::backups::{BackupRetention, FillStage, PlaceState, RepositoryBackup, StandbyMoment};
 use steersman_domain::compose::{DEPENDS_ON, PROJECT_LABEL};
 use steersman_domain::cron::Cron;
-use steersman_domain::volume_copies::Copies;
+use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{DIRECTORY, JOB_CONTROLLER_UID, Kind, Node, Object, PersistentVolume, Time, VOLUMES_DIRECTORY};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -197,6 +197,20 @@ fn a_backup_fills_a_volume_only_if_no_node_has_anything_newer() {
     ] {
         assert_eq!(search(states), expected, "{states:?}");
     }
+}
+
+#[test]
+fn a_standby_that_was_lost_with_the_server_is_made_again() {
+    let mut guarded = volume();
+    let standby = StandbyRecord { node: "b".into(), taken_at: Some(hours(0)), ..StandbyRecord::default() };
+    Copies { standby: Some(standby), ..Copies::default() }.write_to(&mut guarded);
+    let answer = |name: &str, has_files| {
+        let node = serde_json::from_value::<Node>(json!({"metadata": {"name": name}})).expect("a node");
+        Answer { node: Arc::new(node), state: Some(PlaceState { has_files, ..PlaceState::default() }) }
+    };
+    let found = whereabouts::find(&guarded, &[answer("a", true), answer("b", false)], hours(0));
+    let Whereabouts::Unprotected(corrected) = found else { panic!("{found:?}") };
+    assert_eq!(Copies::of(&corrected).and_then(|copies| copies.standby).expect("it stays wanted").taken_at, None);
 }
 
 #[test]

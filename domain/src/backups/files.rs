@@ -13,7 +13,7 @@ pub enum Place {
     Host(PathBuf),
 }
 
-/// What a node has at a place.
+/// The state of a place on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceState {
     /// True if it has the directory of a volume, or data at a path of the host.

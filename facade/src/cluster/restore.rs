@@ -70,7 +70,9 @@ impl ClusterBuilder {
         if let Storage::Postgres(url) = &self.storage {
             let old = format!("{OLD_SCHEMA_PREFIX}{}", now.to_string().replace(['-', ':'], "").to_lowercase());
             let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
-            discard_pending_volumes(data_dir.as_ref().filter(|_| is_other))?;
+            if is_other {
+                discard_pending_volumes(data_dir.as_ref())?;
+            }
             return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]
@@ -83,7 +85,9 @@ impl ClusterBuilder {
             old.undo()?;
             return Err(error);
         }
-        discard_pending_volumes(data_dir.as_ref().filter(|_| is_other))?;
+        if is_other {
+            discard_pending_volumes(data_dir.as_ref())?;
+        }
         let former = old.finish()?.map(|dir| dir.display().to_string());
         Ok(Restored { former, others })
     }

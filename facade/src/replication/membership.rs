@@ -73,8 +73,9 @@ fn with_names(error: MemberError, status: &GroupStatus) -> MembershipError {
 
 /// Returns the voter of a cluster that has only one.
 fn only_voter(status: &GroupStatus) -> Option<&ServerStatus> {
-    let mut voters = status.servers.iter().filter(|server| server.role != ServerRole::Learner);
-    voters.next().filter(|_| voters.next().is_none())
+    let voters: Vec<&ServerStatus> =
+        status.servers.iter().filter(|server| server.role != ServerRole::Learner).collect();
+    if let [voter] = voters[..] { Some(voter) } else { None }
 }
 
 impl Group {
@@ -239,7 +240,7 @@ impl Membership for Group {
             let successor = status.servers.iter().find(|server| server.id != id && has_caught_up(server));
             self.hand_over(&status, successor).await?;
             tokio::time::sleep(AGENTS_LEARN_WITHIN).await;
-        } else if let Some(reason) = removal_objection(&status, id).filter(|_| !force) {
+        } else if !force && let Some(reason) = removal_objection(&status, id) {
             return Err(MembershipError::Refused(format!("{reason}; --force removes it anyway")));
         }
         self.member.remove_member(id).await.map_err(|error| with_names(error, &status))

@@ -148,7 +148,11 @@ impl BackupStore for FolderStore {
 
     /// A folder has no index, so only a reading shows damage, and each reading covers all files.
     async fn check(&self, read: Option<DataPart>) -> Result<(), StoreFailure> {
-        for backup in self.list().await?.into_iter().filter(|_| read.is_some()) {
+        let backups = self.list().await?;
+        if read.is_none() {
+            return Ok(());
+        }
+        for backup in backups {
             for file in backup.copies.into_iter().map(|copy| copy.snapshot).chain([backup.snapshot]) {
                 let path = PathBuf::from(&file);
                 let verified = blocking(move || Self::verify(&path)).await;

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_domain::{Node, PersistentVolume};
 
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
@@ -52,7 +53,7 @@ pub struct ServerArg {
 pub struct Remove {
     #[command(flatten)]
     server: ServerArg,
-    /// Remove even if the cluster tolerates fewer failures or may lose its quorum
+    /// Remove even if the cluster tolerates fewer failures or may lose its quorum, or volumes stay behind
     #[arg(long)]
     force: bool,
 }
@@ -74,11 +75,7 @@ pub async fn run(command: Cluster) -> anyhow::Result<()> {
             out::print_escaped(&summary(&group))
         }
         Cluster::Add(add) => add_server(add).await,
-        Cluster::Remove(Remove { server: ServerArg { name, client }, force }) => {
-            let path = format!("{SERVERS}/{name}?force={force}");
-            Api::new(&client)?.json(ApiRequest::delete(path, &json!({}))).await?;
-            out::println(format!("server {name} was removed from the cluster"))
-        }
+        Cluster::Remove(remove) => remove_server(remove).await,
         Cluster::Promote(ServerArg { name, client }) => {
             Api::new(&client)?.json(ApiRequest::post(format!("{SERVERS}/{name}/promote"), &json!({}))).await?;
             out::println(format!("server {name} is a voter"))
@@ -88,6 +85,47 @@ pub async fn run(command: Cluster) -> anyhow::Result<()> {
             out::println(format!("server {name} leads"))
         }
     }
+}
+
+async fn remove_server(Remove { server: ServerArg { name, client }, force }: Remove) -> anyhow::Result<()> {
+    let api = Api::new(&client)?;
+    let group = api.json(ApiRequest::get(SERVERS)).await?;
+    // A caller who may remove servers need not be allowed to read volumes.
+    let claims = claims_beside(&api, &group, &name).await.unwrap_or_default();
+    if !claims.is_empty() {
+        let problem = format!("the machine of {name} has the files of {}", claims.join(", "));
+        let is_only_voter = servers(&group).all(|server| (server["role"] == "learner") != (server["name"] == *name));
+        if is_only_voter && servers(&group).count() > 1 && !force {
+            anyhow::bail!("{problem}: move them with `steer volume move` first, or leave them there with --force");
+        }
+        out::eprintln(format!("warning: {problem}; they are out of reach once the server's node has ended"));
+    }
+    api.json(ApiRequest::delete(format!("{SERVERS}/{name}?force={force}"), &json!({}))).await?;
+    out::println(format!("server {name} was removed from the cluster"))
+}
+
+/// Returns the claims whose files are on a ready node with the address of a server.
+async fn claims_beside(api: &Api, group: &Value, server: &str) -> anyhow::Result<Vec<String>> {
+    let url = servers(group).find(|it| it["name"] == server).and_then(|it| it["address"].as_str()).unwrap_or_default();
+    let host =
+        url.trim_start_matches("https://").rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+    let mut nodes = Vec::new();
+    for node in api.list(&ApiRequest::get("/api/v1/nodes")).await? {
+        let node: Node = serde_json::from_value(node)?;
+        if node.is_ready() && node.status.addresses.iter().any(|it| it.address == host) {
+            nodes.push(node.metadata.name);
+        }
+    }
+    let mut claims = Vec::new();
+    for volume in api.list(&ApiRequest::get("/api/v1/persistentvolumes")).await? {
+        let volume: PersistentVolume = serde_json::from_value(volume)?;
+        if volume.made_by().is_some_and(|node| nodes.contains(node))
+            && let Some(claim) = &volume.spec.claim_ref
+        {
+            claims.push(format!("claim {}/{}", claim.namespace, claim.name));
+        }
+    }
+    Ok(claims)
 }
 
 async fn add_server(add: Add) -> anyhow::Result<()> {

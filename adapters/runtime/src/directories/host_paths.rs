@@ -78,3 +78,27 @@ pub(super) fn noted_aside(link: &Path) -> io::Result<Option<PathBuf>> {
 pub(super) fn is_note(name: &str) -> bool {
     name.starts_with("bind-mount.before-restore-")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_from_a_checkout_counts_as_empty() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join(".gitkeep"), "").expect("written");
+        assert!(!has_files(dir.path()).expect("readable"));
+        fs::write(dir.path().join(".env"), "").expect("written");
+        assert!(has_files(dir.path()).expect("readable"));
+    }
+
+    #[test]
+    fn a_path_may_be_missing_but_not_behind_a_dangling_link() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let volumes = dir.path().join("volumes");
+        std::os::unix::fs::symlink(dir.path().join("unmounted"), dir.path().join("disk")).expect("linked");
+        assert_eq!(resolve(&dir.path().join("data"), &volumes).expect("allowed"), dir.path().join("data"));
+        let error = resolve(&dir.path().join("disk/data"), &volumes).expect_err("the disk may be away");
+        assert!(error.to_string().contains("target is missing"), "{error}");
+    }
+}

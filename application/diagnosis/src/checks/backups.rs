@@ -85,7 +85,7 @@ impl View<'_> {
         let mut events = self.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
         let last = events.find(|event| [RESTORED, RESTORE_SKIPPED, RESTORE_FAILED].contains(&event.reason.as_str()))?;
         let finding = Finding::warning(&claim.key(), RESTORE_FAILED, &last.message);
-        let remedy = "Resolve that and restore it again, or restore another backup.";
+        let remedy = "Resolve that and restore it again, or restore another backup. If it was only a copy, delete it.";
         (last.reason == RESTORE_FAILED).then(|| finding.remedy(remedy).since(Some(last_seen(last))))
     }
 }

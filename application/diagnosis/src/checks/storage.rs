@@ -65,7 +65,10 @@ impl View<'_> {
         }
         let Some(volume) = self.get::<PersistentVolume>("", name) else {
             let need = format!("{} names it as its volume", named(&key));
-            return self.missing(&Key::cluster(Kind::PersistentVolume, name), &need);
+            let finding = self.missing(&Key::cluster(Kind::PersistentVolume, name), &need)?;
+            // Only a provisioner or a restore gives such a name, so that a volume made by hand would be empty.
+            let remedy = "Restore that claim from a backup that has its files, or delete it.";
+            return Some(if name.starts_with("pvc-") { finding.remedy(remedy) } else { finding });
         };
         if claim.status.phase != "Bound" {
             return volume_mismatch(claim, volume);

@@ -28,8 +28,17 @@ impl VolumeCommand for FilesCommand {
     const VERB: &'static str = "files";
 }
 
-/// The inventory of a place, `None` if the node takes none of such a place, or the reason why it cannot be read.
-pub type Measured = Result<Option<Inventory>, String>;
+/// The reply to [`FilesCommand::Measure`] for one place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Measured {
+    /// Its inventory.
+    Files(Inventory),
+    /// The node takes no inventory of such a place.
+    Unsupported,
+    /// The reason why it cannot be read.
+    Unreadable(String),
+}
 
 /// Asks a node for archives that show its volumes at one common moment. The output has the archives in order, and
 /// standard error a [`SaveNote`] in each message. The exit code is 0 only if there was such a moment.

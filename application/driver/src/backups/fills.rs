@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::backups::restore::PlannedFill;
 use steersman_domain::Str;
-use steersman_domain::backups::{RestoreQueue, StoreFailure};
+use steersman_domain::backups::{Fill, FillStage, RestoreQueue, StoreFailure};
 use tokio::sync::{Notify, watch};
 
 /// The state of the restore of one volume or bind mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
+    /// The queue may still have the entry of an earlier request.
+    Adding,
     /// No step has been tried yet.
     Queued,
     /// The restore copies or waits, as the text says.
@@ -18,6 +20,12 @@ pub(super) enum Progress {
     Done(String),
     /// The restore was cancelled or given up.
     Failed(String),
+}
+
+impl Progress {
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self, Progress::Done(_) | Progress::Failed(_))
+    }
 }
 
 /// The queue of a server, with the progress of its entries.
@@ -41,8 +49,10 @@ impl Fills {
 
     /// Adds files, in place of any earlier restore of them.
     pub(super) async fn add(&self, planned: &PlannedFill) -> Result<(), StoreFailure> {
-        self.set(&planned.fill.volume, Progress::Queued);
+        self.set(&planned.fill.volume, Progress::Adding);
         let added = self.queue.add(&planned.fill, planned.stage).await;
+        let progress = added.as_ref().map_or_else(|error| Progress::Failed(error.to_string()), |()| Progress::Queued);
+        self.set(&planned.fill.volume, progress);
         self.added.notify_one();
         added
     }
@@ -57,8 +67,23 @@ impl Fills {
         self.queue.pending().await.into_iter().map(|(fill, _)| fill.snapshot).collect()
     }
 
-    pub(super) fn is_queued(&self, volume: &str) -> bool {
-        self.progress.borrow().get(volume) == Some(&Progress::Queued)
+    /// Returns whether a request has added an entry that no step has been tried for.
+    pub(super) fn is_replaced(&self, volume: &str) -> bool {
+        matches!(self.progress.borrow().get(volume), Some(Progress::Adding | Progress::Queued))
+    }
+
+    /// Returns the entries of the queue. Those that [`Fills::add`] has written since the last call count as begun, and their
+    /// names are returned too.
+    pub(super) async fn take_up(&self) -> (Vec<(Fill, FillStage)>, BTreeSet<Str>) {
+        let mut new = BTreeSet::new();
+        self.progress.send_if_modified(|all| {
+            for (volume, progress) in all.iter_mut().filter(|(_, progress)| **progress == Progress::Queued) {
+                *progress = Progress::Running("waiting for its turn".into());
+                new.insert(volume.clone());
+            }
+            !new.is_empty()
+        });
+        (self.queue.pending().await, new)
     }
 
     pub(super) fn set(&self, volume: &Str, progress: Progress) {
@@ -72,7 +97,7 @@ impl Fills {
     pub(super) fn watch(&self) -> watch::Receiver<BTreeMap<Str, Progress>> {
         self.progress.send_modify(|all| {
             if self.progress.receiver_count() == 0 {
-                all.retain(|_, progress| matches!(progress, Progress::Queued | Progress::Running(_)));
+                all.retain(|_, progress| !progress.has_ended());
             }
         });
         self.progress.subscribe()

@@ -3,17 +3,21 @@
 use super::server::{Server, change, options};
 use crate::api::saves::{FilesCommand, SaveVolumes};
 use crate::api::streams::{VolumeCommand as _, VolumeTransfer};
+use crate::replies;
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use steersman_application::claims::last_backup::{LAST_BACKUP, LastBackup};
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::backups::{Place, PlaceState};
-use steersman_domain::ports::{PodStream, RuntimeError, StreamOutput, StreamRequest};
+use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind, Object, PersistentVolume, Resource as _, Str, Uid};
 
 /// Maximum wait for a node to say whether it has files.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Far more than the reply for the volumes of a pod.
+const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// The requests for archives that nodes of earlier releases know.
 #[derive(Clone, Debug)]
@@ -80,16 +84,8 @@ impl Source for Server {
 }
 
 /// Reads the reply to a command.
-pub(super) async fn reply<T: DeserializeOwned>(mut stream: PodStream) -> Result<T, RuntimeError> {
-    /// Far more than the reply for the volumes of a pod.
-    const MAX_BYTES: usize = 1 << 20;
-    let mut json = Vec::new();
-    while json.len() <= MAX_BYTES
-        && let StreamOutput::Data(data) = stream.output.next().await?
-    {
-        json.extend_from_slice(&data);
-    }
-    serde_json::from_slice(&json).map_err(|error| RuntimeError::Refused(format!("cannot read the reply: {error}")))
+pub(super) async fn reply<T: DeserializeOwned>(stream: PodStream) -> Result<T, RuntimeError> {
+    replies::decode(stream, MAX_REPLY_BYTES).await
 }
 
 impl Server {

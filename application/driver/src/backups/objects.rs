@@ -40,7 +40,11 @@ pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &
             fail(&key, format!("lacks its owners: {error}"));
         }
     }
-    report.note(format!("{} of {} objects created in namespace {namespace}", created.len(), planned.len()));
+    let mut summary = format!("{} of {} objects created in namespace {namespace}", created.len(), planned.len());
+    if failures == 0 && created.len() < planned.len() {
+        summary.push_str("; the others were there, or its controllers have made them");
+    }
+    report.note(summary);
     failures
 }
 
@@ -52,7 +56,9 @@ async fn create_one(client: &dyn Client, new: &NewObject) -> Result<(Uid, bool),
         found => (found?, false),
     };
     // An interrupted restore has left the annotation too.
-    if let Some(status) = new.end.as_ref().filter(|_| stored.object.meta().annotations.contains_key(RESTORING)) {
+    if let Some(status) = &new.end
+        && stored.object.meta().annotations.contains_key(RESTORING)
+    {
         finish_job(client, &key, status).await?;
     }
     Ok((stored.object.meta().uid.clone(), is_new))

@@ -120,12 +120,12 @@ impl Restore<'_> {
             let mut is_running = false;
             for PlannedFill { title, fill, .. } in fills {
                 let Some(progress) = current.get(&fill.volume) else { continue };
-                is_running |= matches!(progress, Progress::Queued | Progress::Running(_));
+                is_running |= !progress.has_ended();
                 if shown.insert(&fill.volume, progress.clone()).as_ref() == Some(progress) {
                     continue;
                 }
                 match progress {
-                    Progress::Queued => {}
+                    Progress::Adding | Progress::Queued => {}
                     Progress::Running(state) => self.report.note(format!("{title}: {state}")),
                     Progress::Done(result) => self.report.note(format!("{title} {result}")),
                     Progress::Failed(reason) => {

@@ -236,7 +236,7 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// Returns what a node knows about each item; `None` if it is of an earlier release.
+    /// Returns the measurement of each item by its node; `None` if it is of an earlier release.
     async fn measure(&self, node: &str, group: &[Item]) -> Result<Option<Vec<Measured>>, CopyError> {
         let command = FilesCommand::Measure(group.iter().map(Item::place).collect());
         let Some(stream) = self.source.command(node, &command).await? else { return Ok(None) };
@@ -262,12 +262,12 @@ impl<'a> Save<'a> {
         for (index, item) in group.iter().enumerate() {
             // A bind mount that cannot be read does not keep the claims of its pod from being saved.
             let inventory = match (measured.as_ref().map(|all| &all[index]), item.bind()) {
-                (Some(Ok(Some(inventory))), _) => Some(inventory.clone()),
-                (Some(Err(cause)), Some(_)) => {
+                (Some(Measured::Files(inventory)), _) => Some(inventory.clone()),
+                (Some(Measured::Unreadable(cause)), Some(_)) => {
                     outcomes[index] = Some(Outcome::Failed(cause.clone()));
                     continue;
                 }
-                (Some(Ok(None)), Some(_)) => {
+                (Some(Measured::Unsupported), Some(_)) => {
                     outcomes[index] = Some(Outcome::LeftOut("it is a socket or a device, or has the data directory"));
                     continue;
                 }

@@ -10,6 +10,7 @@ use crate::backups::protocol::RestoreRequest;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::storage::ProvisioningMethod;
 use std::sync::Arc;
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::volume_copies::{COPIES, Cleanup, Copies, Leftover, RESTORING, StandbyRecord};
 use steersman_domain::{
     DIRECTORY, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim, Resource as _, StorageClass,
@@ -34,7 +35,7 @@ pub(super) struct ClaimPlan {
     /// The name of that volume.
     pub(super) volume: Str,
     pub(super) writes: Vec<Write>,
-    /// What happens to the claim, in words.
+    /// The change to the claim, in words.
     pub(super) step: String,
 }
 
@@ -42,7 +43,11 @@ pub(super) struct ClaimPlan {
 pub(super) fn unbound(saved: &PersistentVolumeClaim, namespace: &str, name: &str) -> PersistentVolumeClaim {
     let mut claim = saved.clone();
     claim.metadata = new_metadata(&saved.metadata, namespace);
-    claim.metadata.name = name.into();
+    if claim.metadata.name != name {
+        // The next apply of the project would take the copy for a volume that its file has lost.
+        claim.metadata.labels.remove(PROJECT_LABEL);
+        claim.metadata.name = name.into();
+    }
     claim.spec.volume_name = Str::default();
     for key in saved.metadata.annotations.keys() {
         if BINDING_ANNOTATIONS.iter().any(|prefix| key.starts_with(*prefix)) {
@@ -152,7 +157,7 @@ fn remaining_cleanups(
     // The directory on a former node stays, as it does after a promotion.
     leftovers.retain(|leftover| leftover.cleanup == Cleanup::RemoveStandby);
     for standby in copies.standby.into_iter().chain(copies.previous) {
-        if let Some(taken_at) = standby.taken_at.filter(|_| !is_standby_lost) {
+        if !is_standby_lost && let Some(taken_at) = standby.taken_at {
             return Err(promote_first(claim, &standby, taken_at));
         }
         leftovers.push(Leftover { node: standby.node, cleanup: Cleanup::RemoveStandby, generation: copies.generation });
@@ -243,6 +248,15 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_beside_a_claim_is_no_part_of_its_project() {
+        let mut saved = PersistentVolumeClaim::default();
+        saved.metadata.name = "data".into();
+        saved.metadata.labels.insert(PROJECT_LABEL, "shop".into());
+        let is_labelled = |name| unbound(&saved, "shop", name).metadata.labels.contains_key(PROJECT_LABEL);
+        assert_eq!(["data", "earlier"].map(is_labelled), [true, false]);
+    }
+
+    #[test]
     fn a_lost_volume_gives_way_unless_its_standby_is_complete() {
         let claim = PersistentVolumeClaim::default();
         let unfinished = volume(None);
@@ -253,5 +267,6 @@ mod tests {
         let refusal =
             remaining_cleanups(&volume(Some(Time::from_secs(1))), &claim, false).expect_err("it may be newer");
         assert!(refusal.to_string().contains("steer volume promote"), "{refusal}");
+        remaining_cleanups(&volume(Some(Time::from_secs(1))), &claim, true).expect("its node has lost that standby");
     }
 }

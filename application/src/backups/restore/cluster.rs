@@ -21,9 +21,9 @@ pub enum Files {
 pub struct ClusterPlan {
     /// The work for the next start of the server.
     pub fills: Vec<PlannedFill>,
-    /// What it does, a line for each volume and bind mount.
+    /// Its steps, a line for each volume and bind mount.
     pub steps: Vec<String>,
-    /// What it does not bring back.
+    /// The data that it does not bring back.
     pub warnings: Vec<String>,
 }
 

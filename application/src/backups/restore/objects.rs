@@ -165,8 +165,10 @@ fn shared_paths(object: &Object) -> Vec<String> {
         let spec = content.pointer_mut("/spec/template/spec").map(serde_json::Value::take).unwrap_or_default();
         return written_by(&serde_json::from_value(spec).unwrap_or_default()).into_iter().map(|it| it.path).collect();
     }
-    let has_pods = turn(&object.key()) == Turn::Workloads;
-    let written = object.pod_spec().filter(|_| has_pods).map(|(_, spec)| written_by(spec)).unwrap_or_default();
+    if turn(&object.key()) != Turn::Workloads {
+        return Vec::new();
+    }
+    let written = object.pod_spec().map(|(_, spec)| written_by(spec)).unwrap_or_default();
     written.into_iter().map(|outside| outside.path).collect()
 }
 

@@ -24,9 +24,9 @@ pub struct Plan {
     pub fills: Vec<PlannedFill>,
     /// The other objects. Those that exist stay as they are.
     pub objects: Vec<NewObject>,
-    /// What it does, in words.
+    /// Its steps, in words.
     pub steps: Vec<String>,
-    /// What it leaves as it is, or cannot bring back.
+    /// The data that it leaves as it is, or cannot bring back.
     pub warnings: Vec<String>,
     /// The number of claims that have to wait, since the backup lacks their files.
     pub failures: usize,
@@ -63,8 +63,10 @@ impl Plan {
             planner.add_claim(claim)?;
         }
         // The original keeps its bind mounts.
-        for (bind, copy) in selected.binds.iter().filter(|_| !selected.is_copy()) {
-            planner.add_bind(bind, copy.as_ref())?;
+        if !selected.is_copy() {
+            for (bind, copy) in &selected.binds {
+                planner.add_bind(bind, copy.as_ref())?;
+            }
         }
         let mut plan = planner.plan;
         plan.warnings.extend(selected.left_out.iter().map(|text| format!("not included: {text}")));

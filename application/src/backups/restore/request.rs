@@ -64,7 +64,7 @@ fn is_requested(copy: &VolumeCopy, request: &RestoreRequest) -> bool {
     }
 }
 
-/// What a request restores, as the backup has it.
+/// The objects and files that a request restores, as the backup has them.
 #[derive(Clone, Debug)]
 pub struct Selected {
     pub(super) request: RestoreRequest,

@@ -20,7 +20,7 @@ pub(super) struct Contents {
     states: Vec<Vec<Object>>,
     /// The archives whose data is gone.
     pub(super) lost: BTreeSet<String>,
-    /// True from a loss until the next check, before which nobody can know.
+    /// True from a loss until the next check, before which it cannot be known.
     pub(super) has_unchecked_loss: bool,
     pub(super) is_unreachable: bool,
 }

@@ -6,7 +6,7 @@
 mod missing;
 mod steps;
 
-use super::fills::{Fills, Progress};
+use super::fills::Fills;
 use super::server::Server;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -41,7 +41,7 @@ struct Attempts {
     failures: u32,
     /// The last state that the log has.
     logged: String,
-    /// What the node has said about the files, for the last message.
+    /// The remarks of the node on the files, for the last message.
     remarks: Vec<String>,
 }
 
@@ -84,16 +84,17 @@ impl Filler {
         Box::pin(async move {
             let mut attempts = BTreeMap::<Str, Attempts>::new();
             loop {
-                let pending = self.fills.queue.pending().await;
+                let (pending, new) = self.fills.take_up().await;
                 let is_pending = |name: &Str| pending.iter().any(|(fill, _)| fill.volume == *name);
-                attempts.retain(|name, _| is_pending(name) && !self.fills.is_queued(name));
+                attempts.retain(|name, _| is_pending(name) && !new.contains(name));
                 let mut has_tried = false;
                 let mut has_advanced = false;
                 for (fill, stage) in &pending {
                     let own = attempts.entry(fill.volume.clone()).or_default();
                     if own.failures < MAX_FAILURES {
                         has_tried = true;
-                        has_advanced |= !is_nested(fill, &pending) && self.attempt(fill, *stage, own).await;
+                        let may_go_on = !self.fills.is_replaced(&fill.volume) && !is_nested(fill, &pending);
+                        has_advanced |= may_go_on && self.attempt(fill, *stage, own).await;
                     }
                 }
                 match (has_tried, has_advanced) {
@@ -109,11 +110,10 @@ impl Filler {
     /// Tries one step. Returns whether it has succeeded.
     async fn attempt(&self, fill: &Fill, stage: FillStage, attempts: &mut Attempts) -> bool {
         let steps = Steps { filler: self, fill };
-        if self.fills.is_queued(&fill.volume) {
-            self.fills.set(&fill.volume, Progress::Running("asking its node".into()));
-        }
         let state = match Box::pin(steps.advance(stage, &mut attempts.remarks)).await {
             Ok(()) => return true,
+            // The step belongs to the entry of an earlier request.
+            Err(_) if self.fills.is_replaced(&fill.volume) => return true,
             Err(StepError::Api(error)) => format!("waiting: {error}"),
             Err(error) => {
                 attempts.failures += 1;

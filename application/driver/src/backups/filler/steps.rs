@@ -15,7 +15,7 @@ use steersman_application::backups::health::{RESTORE_FAILED, RESTORE_SKIPPED, RE
 use steersman_application::backups::restore::whereabouts::{self, Whereabouts};
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, only};
-use steersman_domain::backups::{ArchiveReader, Fill, FillStage, Place, Swap};
+use steersman_domain::backups::{ArchiveReader, Bind, Fill, FillStage, Place, Swap};
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamSender};
 use steersman_domain::volume_copies::{Copies, RESTORING};
 use steersman_domain::volume_settings::Setting;
@@ -78,7 +78,7 @@ impl Steps<'_> {
         self.fill.bind.as_ref().map(|bind| &bind.node).or(volume.made_by()).map_or("", Str::as_str)
     }
 
-    /// Takes the entry to its next stage. `remarks` collects what the last message is to say.
+    /// Takes the entry to its next stage. `remarks` collects the additions to the last message.
     pub(super) async fn advance(&self, stage: FillStage, remarks: &mut Vec<String>) -> Result<(), StepError> {
         if stage == FillStage::Staged {
             self.mark().await?;
@@ -153,7 +153,7 @@ impl Steps<'_> {
 
     /// Sets the progress, unless a later request has replaced this entry.
     fn set_progress(&self, progress: Progress) {
-        if !self.filler.fills.is_queued(&self.fill.volume) {
+        if !self.filler.fills.is_replaced(&self.fill.volume) {
             self.filler.fills.set(&self.fill.volume, progress);
         }
     }
@@ -198,7 +198,7 @@ impl Steps<'_> {
     /// Lets a claim ask for the standby that it got after the backup. The controller would otherwise remove that.
     async fn keep_standby(&self, volume: &PersistentVolume) -> Result<(), ApiError> {
         let has_setting = Copies::of(volume).is_some_and(|copies| copies.interval().is_some());
-        let Some(claim) = volume.spec.claim_ref.as_ref().filter(|_| !has_setting) else { return Ok(()) };
+        let (false, Some(claim)) = (has_setting, &volume.spec.claim_ref) else { return Ok(()) };
         let key = Key::new(Kind::PersistentVolumeClaim, &claim.namespace, &claim.name);
         let annotate = |claim: &mut Object| {
             claim.meta_mut().annotations.insert(Setting::Standby.annotation(), FOUND_STANDBY_INTERVAL.into());
@@ -258,7 +258,7 @@ impl Steps<'_> {
     /// instead of adopting it.
     async fn replace_pods(&self, volume: &PersistentVolume, which: Pods) -> Result<(), ApiError> {
         let node = self.node(volume);
-        let claim = volume.spec.claim_ref.as_ref().filter(|_| self.fill.bind.is_none());
+        let claim = if self.fill.bind.is_none() { volume.spec.claim_ref.as_ref() } else { None };
         for pod in self.server().all::<Pod>(claim.map(|claim| claim.namespace.clone())).await? {
             let has_files = match &self.fill.bind {
                 Some(bind) => pod.spec.node_name == node && binds::holds(&pod, Path::new(&bind.path)),
@@ -333,7 +333,7 @@ impl Steps<'_> {
         remarks: &[String],
     ) -> Result<(), StepError> {
         // A later request has replaced the entry, and needs the mark.
-        if self.filler.fills.is_queued(&self.fill.volume) {
+        if self.filler.fills.is_replaced(&self.fill.volume) {
             return Ok(());
         }
         self.release().await?;
@@ -362,7 +362,7 @@ impl Steps<'_> {
         }
     }
 
-    /// Logs the end of a restore, and records it as an Event of the claim.
+    /// Logs the end of a restore, and records it as an Event of the claim, or of the namespace of a bind mount.
     async fn announce(
         &self,
         volume: Option<&PersistentVolume>,
@@ -372,10 +372,17 @@ impl Steps<'_> {
     ) {
         let message = format!("{} {result}", self.title());
         tracing::info!(target: "steersman::events", "{message}");
-        if let Some(claim) = volume.filter(|_| self.fill.bind.is_none()).and_then(|it| it.spec.claim_ref.clone()) {
-            let about = ObjectReference { kind: "PersistentVolumeClaim".into(), ..claim };
-            self.server().event(about, kind, reason, &message).await;
-        }
+        let about = match (&self.fill.bind, volume.and_then(|volume| volume.spec.claim_ref.clone())) {
+            (Some(Bind { namespace, .. }), _) => ObjectReference {
+                kind: "Namespace".into(),
+                name: namespace.clone(),
+                namespace: namespace.clone(),
+                ..ObjectReference::default()
+            },
+            (None, Some(claim)) => ObjectReference { kind: "PersistentVolumeClaim".into(), ..claim },
+            (None, None) => return,
+        };
+        self.server().event(about, kind, reason, &message).await;
     }
 
     /// Ends a restore that keeps failing. If the former files are still there, pods go on with them. Otherwise the entry
@@ -393,7 +400,7 @@ impl Steps<'_> {
         let state = if is_released {
             format!("{error}; its pods go on with the former files")
         } else {
-            format!("{error}; repeat the restore, or restart the server to try again")
+            format!("{error}; repeat the restore, restart the server to try again, or delete the claim to give it up")
         };
         self.show(&format!("failed: {state}")).await;
         self.announce(volume.as_deref(), "Warning", RESTORE_FAILED, &format!("is not restored: {state}")).await;

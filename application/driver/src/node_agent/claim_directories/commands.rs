@@ -60,7 +60,11 @@ async fn measure(shared: &Shared, places: &[Place]) -> Vec<Measured> {
             files_to_save(shared, place).await?;
             directories(shared)?.inventory(place).await
         };
-        all.push(measured.await.map_err(|error| error.to_string()));
+        all.push(match measured.await {
+            Ok(Some(inventory)) => Measured::Files(inventory),
+            Ok(None) => Measured::Unsupported,
+            Err(error) => Measured::Unreadable(error.to_string()),
+        });
     }
     all
 }

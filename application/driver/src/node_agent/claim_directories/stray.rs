@@ -2,6 +2,7 @@
 //! those that a restore or a promotion has left or replaced. They may hold the only copy of data, so they stay.
 
 use super::ClaimDirectories;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::backups::health::KEPT_ASIDE;
@@ -57,10 +58,9 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         tracing::warn!(%error, "cannot list the directories of volumes");
         Vec::new()
     });
-    if !stray.is_empty() {
-        let volumes = claims.client.list(volumes).await?.items;
-        stray.retain(|name| !volumes.iter().any(|volume| volume.key.name == name.as_str()));
-    }
+    let volumes = if stray.is_empty() { Vec::new() } else { claims.client.list(volumes).await?.items };
+    let volumes: Vec<&PersistentVolume> = volumes.iter().filter_map(|stored| Some(&**stored.typed()?)).collect();
+    stray.retain(|name| !volumes.iter().any(|volume| volume.metadata.name == name.as_str()));
     for name in std::mem::take(&mut stray) {
         if !has_moved_away(claims, &name).await {
             stray.push(name);
@@ -75,10 +75,10 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         count => format!(" and {count} more"),
     };
     stray.truncate(MAX_NAMES);
+    let paths: Vec<String> = stray.iter().map(|name| describe(claims.root(), name, &volumes)).collect();
     let message = format!(
-        "directories in {} belong to no volume: {}{more}; delete them when their files are no longer needed",
-        claims.root().display(),
-        stray.join(", ")
+        "directories belong to no volume: {}{more}; delete them when their files are no longer needed",
+        paths.join(", ")
     );
     if !claims.stray.update(&message, claims.clock.monotonic()) {
         return Ok(true);
@@ -95,6 +95,16 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         tracing::debug!(%error, "cannot record the stray directories");
     }
     Ok(true)
+}
+
+/// Returns the path of a stray directory, with the claim whose former files it has. `name` may be an absolute path already.
+fn describe(root: &Path, name: &str, volumes: &[&PersistentVolume]) -> String {
+    let path = root.join(name);
+    let former = name.rsplit_once('.').and_then(|(stem, _)| volumes.iter().find(|it| it.metadata.name == stem));
+    match former.and_then(|volume| volume.spec.claim_ref.as_ref()) {
+        Some(claim) => format!("{} (former files of claim {}/{})", path.display(), claim.namespace, claim.name),
+        None => path.display().to_string(),
+    }
 }
 
 /// Returns whether a directory is that of a volume which has moved, so that the node is about to tidy it up or has done so.

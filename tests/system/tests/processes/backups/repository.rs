@@ -9,12 +9,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::{Kubectl, Running};
 use steersman_tests::process::{Signal, write_script};
 use steersman_tests::s3::S3Server;
-use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::{eventually, until};
 use tempfile::TempDir;
 
@@ -127,7 +127,10 @@ exec '{real}' "$@"
 
     /// Starts a cluster with this repository. It has no schedule, unless the arguments set one.
     fn start(&self, args: &[&str], data: Option<Arc<TempDir>>) -> SteerUp {
-        let mut options = Options { data, ..Options::with(args) };
+        self.start_with(Options { data, ..Options::with(args) })
+    }
+
+    fn start_with(&self, mut options: Options) -> SteerUp {
         options.args.extend(self.flags());
         options.environment = vec![
             ("PATH", self.path()),
@@ -346,7 +349,8 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
     let [db] = repository.deploy(&up.kubectl(), ["db"]);
     write_word(&db, "early");
     write_noise(&db.join("large"), 3);
-    ok(&ask(&up, &["save"]));
+    let printed = ok(&ask(&up, &["save"]));
+    let first_name = printed.trim().rsplit_once(" saved as ").expect("it prints the name").1.to_owned();
     write_word(&db, "late");
     write_noise(&db.join("large"), 3);
 
@@ -370,9 +374,46 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
     let before = pod();
     refused(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]), "the bucket is gone");
     assert_eq!((word(&db).as_str(), pod()), ("late", before));
+    let copy = ["restore", "--namespace=shop", "--claim=db", "--as=copy"];
+    refused(&ask(&up, &copy), "delete the claim to give it up");
     repository.set_fault("none");
-    ok(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]));
+    refused(&ask(&up, &["save"]), "its restore is not complete");
+    let printed = ok(&ask(&up, &[&copy[..], &[first_name.as_str()]].concat()));
+    assert!(!printed.contains("failed"), "{printed}");
+    ok(&ask(&up, &["restore", &first_name, "--namespace=shop", "--claim=db", "--replace"]));
     wait_for_log(&up.kubectl(), &["early"]);
+}
+
+#[test]
+fn a_standby_that_is_newer_than_the_backup_outlives_the_server() {
+    let repository = Repository::in_directory();
+    let listen = Some(free_address());
+    let start = |args: &[&str]| repository.start_with(Options { listen: listen.clone(), ..Options::with(args) });
+    let mut up = start(&["--node-name", "old"]);
+    let k = up.kubectl().in_namespace("shop");
+    let [db] = repository.deploy(&up.kubectl(), ["db"]);
+    let _second = join(&up, "second");
+    write_word(&db, "early");
+    ok(&ask(&up, &["save"]));
+    write_word(&db, "late");
+    // The times of backups and rounds are whole seconds.
+    let second = || SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later").as_secs();
+    let saved = second();
+    until(TIMEOUT, "the next second begins", || second() > saved, String::new);
+    k.ok(&["annotate", "pvc", "db", "steersman.io/standby=1h"]);
+    k.wait_for(TIMEOUT, "pvc/db", r#"{.status.conditions[?(@.type=="Standby")].status}"#, "True");
+    up.stop(Signal::KILL);
+    drop(up);
+    repository.forget_mounts();
+
+    let up = start(&["--restore", "latest"]);
+    let k = up.kubectl().in_namespace("shop");
+    k.wait_for_output(TIMEOUT, &["get", "events", "--field-selector=reason=RestoreSkipped"], &["promote it"]);
+    k.wait_for(TIMEOUT, "pvc/db", r"{.metadata.annotations.steersman\.io/standby}", "5m");
+    assert!(volume_of(&up.kubectl(), "db")["metadata"]["annotations"]["steersman.io/last-backup"].is_string());
+    let promote = || k.with_program(binary()).run(&["volume", "promote", "db"]);
+    until(TIMEOUT, "the standby is promoted", || promote().status == Some(0), || promote().to_string());
+    wait_for_log(&up.kubectl(), &["late"]);
 }
 
 #[test]

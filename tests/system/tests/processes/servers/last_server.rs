@@ -2,9 +2,11 @@
 
 use super::super::TIMEOUT;
 use super::{Backend, cluster};
+use serde_json::json;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_tests::agent::Agent;
 use steersman_tests::process::{Signal, using_dir};
 use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::until;
@@ -77,15 +79,27 @@ fn the_last_server_goes_on_with_every_write_that_it_has_acknowledged() {
 fn a_single_server_hands_over_to_a_new_machine_and_ends_its_pods() {
     let mut old = Backend::Raft.first(&["--member", "old", "--nodes", "1", "--leave-pods"]);
     let k = old.kubectl();
-    let overrides = r#"--overrides={"spec": {"runtimeClassName": "process", "terminationGracePeriodSeconds": 1}}"#;
-    k.ok(&["run", "sleeper", "--image=none", overrides, "--command", "--", "sleep", "1000"]);
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    k.ok_with(&["create", "-f", "-"], &claim.to_string());
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let spec = json!({"runtimeClassName": "process", "terminationGracePeriodSeconds": 1, "volumes": volumes});
+    let overrides = format!("--overrides={}", json!({"spec": spec}));
+    k.ok(&["run", "sleeper", "--image=none", &overrides, "--command", "--", "sleep", "1000"]);
     k.wait_for(TIMEOUT, "pod/sleeper", "{.status.phase}", "Running");
     let new = Backend::Raft.another(&old, &["--member", "new"]);
-    let remove = || cluster(&new, &["remove", "old"]);
+    let _agent = Agent::join(&old, "other");
+    k.wait_for(TIMEOUT, "node/other", r#"{.status.conditions[?(@.type=="Ready")].status}"#, "True");
+    let refusal = cluster(&new, &["remove", "old"]).expect_err("the volume would stay behind");
+    assert!(refusal.contains("claim default/data"), "{refusal}");
+    let remove = || cluster(&new, &["remove", "old", "--force"]);
     steersman_tests::wait::eventually(TIMEOUT, "the new server has caught up", remove);
     old.wait_for_exit(TIMEOUT + Duration::from_secs(30));
     let left = || using_dir(old.data().path());
     until(TIMEOUT, "its pods have ended", || left().is_empty(), || format!("{:?}", left()));
-    new.kubectl().ok(&["create", "configmap", "later"]);
+    let k = new.kubectl();
+    let overrides = r#"--overrides={"spec": {"runtimeClassName": "process", "nodeName": "other"}}"#;
+    k.ok(&["run", "later", "--image=none", "--restart=Never", overrides, "--command", "--", "true"]);
+    k.wait_for(TIMEOUT, "pod/later", "{.status.phase}", "Succeeded");
     assert!(cluster(&new, &["status"]).expect("a status").contains("servers: 1, voters: 1"));
 }
