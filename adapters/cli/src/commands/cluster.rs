@@ -112,7 +112,7 @@ async fn claims_beside(api: &Api, group: &Value, server: &str) -> anyhow::Result
     let mut nodes = Vec::new();
     for node in api.list(&ApiRequest::get("/api/v1/nodes")).await? {
         let node: Node = serde_json::from_value(node)?;
-        if node.is_ready() && node.status.addresses.iter().any(|it| it.address == host) {
+        if node.is_ready() && node.status.addresses.iter().any(|it| is_same_machine(&it.address, host)) {
             nodes.push(node.metadata.name);
         }
     }
@@ -159,6 +159,11 @@ fn is_loopback(address: &str) -> bool {
     let authority = address.trim_start_matches("https://");
     let ip = authority.parse::<std::net::SocketAddr>().map(|address| address.ip());
     ip.map_or_else(|_| authority.starts_with("localhost"), |ip| ip.is_loopback())
+}
+
+fn is_same_machine(address: &str, other: &str) -> bool {
+    let is_loopback = |text: &str| text.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
+    address == other || is_loopback(address) && is_loopback(other)
 }
 
 fn servers(group: &Value) -> impl Iterator<Item = &Value> {

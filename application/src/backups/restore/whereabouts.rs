@@ -4,7 +4,9 @@
 use crate::storage::relocated;
 use std::sync::Arc;
 use steersman_domain::backups::PlaceState;
-use steersman_domain::volume_copies::{Cleanup, Copies, Leftover, MOVE_TO, PROMOTE, StandbyRecord};
+use steersman_domain::volume_copies::{
+    Cleanup, Copies, Failure, FailureKind, Leftover, MOVE_TO, PROMOTE, StandbyRecord,
+};
 use steersman_domain::{Node, PersistentVolume, Str, Time};
 
 /// A node of the cluster, with what it has of a volume.
@@ -108,7 +110,13 @@ impl Search<'_> {
         // The volume has left the node that now has its standby. Any other one stands for the node that has lost it.
         let others = self.answers.iter().map(|answer| &answer.node).filter(|node| ***node != *holder);
         let node = others.max_by_key(|node| self.is_own(node))?;
-        self.recorded_on(node, newest.generation.max(self.record.generation))
+        let mut volume = self.recorded_on(node, newest.generation.max(self.record.generation))?;
+        // A promotion would otherwise be refused until the next round has failed.
+        let mut record = Copies::of(&volume)?;
+        let message = format!("node {} has lost the directory", node.metadata.name);
+        record.standby.as_mut()?.failure = Some(Failure { kind: FailureKind::Missing, message });
+        record.write_to(&mut volume);
+        Some(volume)
     }
 
     /// Returns the volume on a node, with the newest standby that another node has, and without the requests of the past.
@@ -125,7 +133,8 @@ impl Search<'_> {
             |(_, node): (_, &Str)| Leftover { node: node.clone(), cleanup: Cleanup::RemoveStandby, generation };
         let leftovers = standbys.into_iter().map(leftover).collect();
         let Copies { group, interval_millis, max_pause_millis, .. } = self.record.clone();
-        let mut volume = relocated(self.volume, node)?;
+        // The path of a volume changes only with its node, also if that has another data directory now.
+        let mut volume = if self.is_own(node) { self.volume.clone() } else { relocated(self.volume, node)? };
         volume.metadata.annotations.remove(MOVE_TO);
         volume.metadata.annotations.remove(PROMOTE);
         Copies { generation, standby, leftovers, group, interval_millis, max_pause_millis, ..Copies::default() }

@@ -14,7 +14,7 @@ use steersman_application::backups::binds;
 use steersman_application::backups::health::{RESTORE_FAILED, RESTORE_SKIPPED, RESTORED};
 use steersman_application::backups::restore::whereabouts::{self, Whereabouts};
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
-use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, only};
+use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions, only};
 use steersman_domain::backups::{ArchiveReader, Bind, Fill, FillStage, Place, Swap};
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamSender};
 use steersman_domain::volume_copies::{Copies, RESTORING};
@@ -182,8 +182,7 @@ impl Steps<'_> {
                 format!("it has moved after the backup, and node {} has its files", self.node(&moved))
             }
             Whereabouts::Standby(lost) => {
-                self.keep_standby(&lost).await?;
-                self.correct_record(&lost).await?;
+                self.record_standby(&lost).await?;
                 let holder = Copies::of(&lost).and_then(|copies| copies.standby).unwrap_or_default().node;
                 format!("its standby on node {holder} is newer than the backup: promote it")
             }
@@ -195,15 +194,26 @@ impl Steps<'_> {
         Ok(Next::End(End::Skipped(reason)))
     }
 
-    /// Lets a claim ask for the standby that it got after the backup. The controller would otherwise remove that.
-    async fn keep_standby(&self, volume: &PersistentVolume) -> Result<(), ApiError> {
+    /// Records a standby, and lets its claim ask for one if it did so only after the backup. That is one transaction: the
+    /// controller would remove a standby without the request, and begin another one for the request alone.
+    async fn record_standby(&self, volume: &PersistentVolume) -> Result<(), ApiError> {
         let has_setting = Copies::of(volume).is_some_and(|copies| copies.interval().is_some());
-        let (false, Some(claim)) = (has_setting, &volume.spec.claim_ref) else { return Ok(()) };
-        let key = Key::new(Kind::PersistentVolumeClaim, &claim.namespace, &claim.name);
-        let annotate = |claim: &mut Object| {
-            claim.meta_mut().annotations.insert(Setting::Standby.annotation(), FOUND_STANDBY_INTERVAL.into());
+        let (false, Some(claim)) = (has_setting, &volume.spec.claim_ref) else {
+            return self.correct_record(volume).await;
         };
-        change(&*self.server().api, &key, Part::Main, &options("restore"), &annotate).await.map(drop)
+        let api = &*self.server().api;
+        let key = Key::new(Kind::PersistentVolumeClaim, &claim.namespace, &claim.name);
+        let mut claim = match api.get(&key).await {
+            Err(ApiError::NotFound(_)) => return self.correct_record(volume).await,
+            stored => stored?.object.clone(),
+        };
+        claim.meta_mut().annotations.insert(Setting::Standby.annotation(), FOUND_STANDBY_INTERVAL.into());
+        let objects = [Object::PersistentVolume(Arc::new(volume.clone())), claim];
+        let writes = objects.map(|object| Write::Update(object, Part::Main)).into();
+        for result in api.write(writes, &WriteOptions { atomic: true, ..options("restore") }).await {
+            result?;
+        }
+        self.replace_pods(volume, Pods::Elsewhere).await
     }
 
     /// Records the backup in its volume. The restored object is older than that record.

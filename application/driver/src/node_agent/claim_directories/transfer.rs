@@ -36,7 +36,7 @@ pub(in crate::node_agent) async fn open(
     let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
         (None, _) => return Err(refused(UNKNOWN_STREAM)),
         (Some(VolumeTransfer::Save), true) => {
-            return Err(refused({ "its restore is not complete: repeat that, or delete its claim" }));
+            return Err(refused("its restore is not complete: repeat that, or delete its claim"));
         }
         (Some(VolumeTransfer::Save), false) => {
             Ok(save::open(shared, vec![PodFiles::Volume(Arc::clone(volume))], false))

@@ -411,7 +411,8 @@ fn a_standby_that_is_newer_than_the_backup_outlives_the_server() {
     k.wait_for_output(TIMEOUT, &["get", "events", "--field-selector=reason=RestoreSkipped"], &["promote it"]);
     k.wait_for(TIMEOUT, "pvc/db", r"{.metadata.annotations.steersman\.io/standby}", "5m");
     assert!(volume_of(&up.kubectl(), "db")["metadata"]["annotations"]["steersman.io/last-backup"].is_string());
-    let promote = || k.with_program(binary()).run(&["volume", "promote", "db"]);
+    let steer = up.kubectl().with_program(binary());
+    let promote = || steer.run(&["volume", "promote", "db", "--namespace=shop"]);
     until(TIMEOUT, "the standby is promoted", || promote().status == Some(0), || promote().to_string());
     wait_for_log(&up.kubectl(), &["late"]);
 }
