@@ -1,11 +1,41 @@
 //! The annotations that give objects the behaviour of Docker Compose where Kubernetes has no field for it.
 //! `docs/guides/docker-behaviour.md` describes each. Kubernetes and earlier releases ignore them.
 
+mod image_pin;
+mod run;
+mod stop_order;
+
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
+pub use image_pin::{ImagePin, pinned_name, pinning_namespace};
+pub use run::{RunRequest, is_stopped};
 use serde::Deserialize;
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+pub use stop_order::{first_to_stop, stop_turns};
 
 /// The label of the objects and the pods of a project. Its value is the name of the project.
 pub const PROJECT_LABEL: &str = "steersman.io/project";
+
+/// The label of the objects and the pods of one service. Its value is the name of the service's workload.
+pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
+
+/// The start of the label that puts a pod into a network. The name of the network follows.
+pub const NETWORK_LABEL_PREFIX: &str = "network.steersman.io/";
+
+/// The address of Docker's resolver, at which the pods of a project reach the cluster's DNS too.
+pub const DOCKER_RESOLVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
+
+/// On a Service with [`STABLE_ADDRESS`]: the networks, separated by commas, whose pods resolve its names from any namespace.
+pub const NETWORKS: &str = "steersman.io/networks";
+
+/// On a Service with [`STABLE_ADDRESS`]: the pods of a project get the addresses of its pods for its names. Each of those
+/// pods also has a name, which is this value, a hyphen and a number from 1.
+pub const CONTAINER_NAMES: &str = "steersman.io/container-names";
+
+/// On a pod: entries of `/etc/hosts` whose names `hostAliases` refuses, as `NAME=ADDRESS`, separated by commas.
+pub const EXTRA_HOSTS: &str = "steersman.io/extra-hosts";
+
+/// On a pod: the domain that follows its host name in `/etc/hosts`, where `hostname -f` finds it.
+pub const DOMAIN_NAME: &str = "steersman.io/domain-name";
 
 /// On a Service: further names in the DNS domain of its namespace, separated by commas. They may have underscores and
 /// dots. On a pod: names that `/etc/hosts` gives to the pod's own address.
@@ -63,8 +93,25 @@ pub const USER: &str = "steersman.io/user";
 /// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images.
 pub const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 
-/// On a pod: the ID of the image that was built for it. The name of that image is the same after every build.
+/// On a pod: the ID of the image of its first container. See [`ImagePin`].
 pub const IMAGE_ID: &str = "steersman.io/image-id";
+
+/// Beside [`IMAGE_ID`]: the `image` for which the ID holds. For an image from a registry, `@` and its digest follow.
+pub const IMAGE_SOURCE: &str = "steersman.io/image-source";
+
+/// On a pod, with the value `true`: its containers keep their files as long as the pod exists. One that has ended for
+/// good stays so when its node starts again.
+pub const KEEP_CONTAINERS: &str = "steersman.io/keep-containers";
+
+/// On a pod: `stop`, `stop:SECONDS` or `start:ATTEMPT`. See [`RunRequest`].
+pub const RUN: &str = "steersman.io/run";
+
+/// On a pod, with the value `true`: the output of a container waits up to a minute for a client to attach, and so does
+/// the report of its end. That client then gets all of it.
+pub const AWAIT_ATTACH: &str = "steersman.io/await-attach";
+
+/// The reason in the state of a container that [`RUN`] has stopped.
+pub const STOPPED: &str = "Stopped";
 
 /// Returns the items of an annotation that is a list.
 pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
@@ -75,6 +122,33 @@ pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
 /// Returns whether a pod asks for [`ANONYMOUS_VOLUMES`].
 pub fn has_anonymous_volumes(pod: &Pod) -> bool {
     pod.metadata.annotations.get(ANONYMOUS_VOLUMES).is_some_and(|value| value == "true")
+}
+
+/// Returns whether a pod asks for [`KEEP_CONTAINERS`].
+pub fn keeps_containers(pod: &Pod) -> bool {
+    pod.metadata.annotations.get(KEEP_CONTAINERS).is_some_and(|value| value == "true")
+}
+
+/// Parses an item of [`EXTRA_HOSTS`].
+pub fn extra_host(item: &str) -> Option<(&str, IpAddr)> {
+    let (name, address) = item.split_once('=')?;
+    if is_host_name(name) { Some((name, address.parse().ok()?)) } else { None }
+}
+
+/// Returns whether a text is a name as Docker's resolver takes it. Unlike the names of Kubernetes, it may have underscores.
+pub fn is_host_name(name: &str) -> bool {
+    /// Limits of DNS.
+    const MAX_NAME_BYTES: usize = 253;
+    const MAX_LABEL_BYTES: usize = 63;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let is_label = |label: &str| (1..=MAX_LABEL_BYTES).contains(&label.len()) && label.bytes().all(is_plain);
+    name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label)
+}
+
+/// Returns whether the pods of a project may set a sysctl on any node. These concern only the pod's own network. The
+/// kernel hides the settings of the whole host below `net.ipv4` and `net.ipv6` from other namespaces.
+pub fn is_sysctl_of_own_network(name: &str) -> bool {
+    name.starts_with("net.ipv4.") || name.starts_with("net.ipv6.") || name == "net.core.somaxconn"
 }
 
 /// Returns whether [`FILL_VOLUMES`] may name a volume. The copy is made as root, so it must not reach a path of the

@@ -221,7 +221,7 @@ def batch(project: Project) -> str:
     project.up("--wait")
     expected = {"once": 1, "flaky": 2, "report": 2, "forever": 2}
     eventually("runs", runs, expected)
-    project.steer("apply", "--filename=.", "--profile=failing")
+    project.steer("compose", "--profile=failing", "up", "--detach", "hopeless")
     eventually("runs with the profile", runs, expected | {"hopeless": 2})
     eventually("state after the last retry", lambda: list(project.container("hopeless")["state"]), ["terminated"])
     expect("the cause", "code 3" in why(project), True)

@@ -60,6 +60,9 @@ pub(crate) const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json
 pub(crate) const JSON_PATCH: &str = "application/json-patch+json";
 /// `Accept` header that requests a table, with the plain object as a fallback.
 pub(crate) const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io, application/json";
+/// The annotation that holds the last applied manifest. It is kubectl's, so both tools can manage
+/// one object.
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// An error response of the server, read from its `Status`.
 #[derive(Debug, Clone)]

@@ -5,6 +5,7 @@ pub mod access;
 pub mod apply;
 pub mod authority;
 pub mod cluster;
+pub mod compose;
 pub mod convert;
 pub mod delete;
 pub mod describe;

@@ -26,6 +26,7 @@ pub mod mcp;
 pub mod mirror;
 pub mod out;
 mod point_in_time;
+mod project;
 pub mod settings;
 pub mod sources;
 pub mod table;

@@ -87,8 +87,13 @@ fn server_or_agent(server: PathBuf, agents: &[PathBuf]) -> PathBuf {
 }
 
 /// Returns whether a server or an agent runs in a data directory.
-pub(crate) fn is_running(data_dir: &Path) -> bool {
+pub fn is_running(data_dir: &Path) -> bool {
     File::open(data_dir.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Returns whether a data directory is that of the service which the packages install.
+pub(crate) fn is_of_service(data_dir: &Path) -> bool {
+    data_dir == Path::new(SERVICE_DATA_DIR)
 }
 
 /// Returns whether an agent has joined a cluster with this data directory.

@@ -9,11 +9,14 @@ use crate::out;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 pub use neighbours::Neighbours;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use steersman_compose::model::Project;
-use steersman_compose::{Files, Input, Options, Translation};
+use steersman_compose::{Files, Input, Object, Options, ServiceImage, Translation};
+use steersman_domain::ImageReference;
+use steersman_domain::compose::pinned_name;
+use steersman_domain::ports::Image;
 
 /// The flags that only Compose files use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -50,14 +53,26 @@ pub struct Compose {
     /// A change takes effect with the next [`Compose::translate`], which every apply calls.
     pub options: Options,
     pub translation: Translation,
+    /// The images that this command has built or would build, by their names.
+    pub(crate) built: BTreeMap<ImageReference, Image>,
+    /// True if the command goes on to show the pods, and with them the warnings of their nodes.
+    pub is_followed: bool,
+    pub(crate) pulls_quietly: bool,
     disk: Disk,
 }
 
 /// The files of this machine.
 #[derive(Debug, Default)]
-struct Disk {
+pub(crate) struct Disk {
     /// The sources that were read to find their format. A pipe cannot be read again.
     read_before: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl Disk {
+    /// Sets the content of a file that cannot be read from its path.
+    pub(crate) fn provide(&mut self, path: &Path, content: Vec<u8>) {
+        self.read_before.insert(path.to_owned(), content);
+    }
 }
 
 impl Files for Disk {
@@ -83,6 +98,13 @@ pub fn compose_files(directory: &Path) -> Vec<PathBuf> {
     // Manifests may have such a name too.
     let is_manifest = found.first().and_then(|file| disk.read(file).ok()).is_some_and(files::is_manifest);
     if is_manifest { Vec::new() } else { found }
+}
+
+/// Returns whether a source is a Compose file, or a directory with one.
+pub fn is_project(source: &Path) -> bool {
+    let is_file =
+        source.is_file() && Disk::default().read(source).is_ok_and(|text| steersman_compose::is_compose(&text));
+    is_file || !compose_files(source).is_empty()
 }
 
 /// Returns whether a file is the Compose file of its directory, whatever mistakes it has.
@@ -120,7 +142,7 @@ impl Sources {
                 continue;
             }
             for (origin, text) in files::texts(std::slice::from_ref(path), recursive, files::ENDINGS)? {
-                if !path.is_dir() && (project.takes(&text) || is_default_file(path)) {
+                if !path.is_dir() && (project.takes(path, &text) || is_default_file(path)) {
                     project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
                 } else {
                     sources.manifests.extend(files::parse(&origin, &text)?);
@@ -153,28 +175,84 @@ impl Sources {
 }
 
 impl Compose {
+    /// Loads and translates a project, and prints its warnings. `namespace` replaces the project's own.
+    pub(crate) fn load(input: &Input, disk: Disk, namespace: Option<&str>) -> anyhow::Result<Self> {
+        let project = steersman_compose::load(input, &disk)?;
+        for warning in &project.warnings {
+            out::eprintln(format!("Warning: {warning}"));
+        }
+        let mut options = Options::default();
+        options.namespace = namespace.map(str::to_owned);
+        let translation = translate(&project, &options, &disk)?;
+        for warning in &translation.warnings {
+            out::eprintln(format!("Warning: {warning}"));
+        }
+        Ok(Compose {
+            project,
+            options,
+            translation,
+            built: BTreeMap::new(),
+            is_followed: false,
+            pulls_quietly: false,
+            disk,
+        })
+    }
+
     /// Translates the project again, with the current options and the current files of its secrets and configs.
     ///
     /// # Errors
     /// When one of those files cannot be used any longer.
     pub fn translate(&mut self) -> anyhow::Result<()> {
-        self.translation = translate(&self.project, &self.options, &self.disk)?;
+        let translation = translate(&self.project, &self.options, &self.disk)?;
+        let shown: BTreeSet<_> = self.translation.warnings.iter().collect();
+        for warning in translation.warnings.iter().filter(|warning| !shown.contains(warning)) {
+            out::eprintln(format!("Warning: {warning}"));
+        }
+        self.translation = translation;
         Ok(())
     }
 
     /// Tells the user of a cluster that already runs how its node gets the devices of the services.
-    pub(crate) fn note_devices(&self) {
-        if !self.translation.devices.is_empty() {
-            let setting = shell_quote(&self.translation.devices.join(","));
+    pub fn note_devices(&self) {
+        Self::note_devices_of(&self.translation.devices);
+    }
+
+    pub(crate) fn note_devices_of(devices: &[String]) {
+        if !devices.is_empty() {
+            let setting = shell_quote(&devices.join(","));
             out::eprintln(format!("note: the node has to offer the devices: start it with --devices {setting}"));
         }
     }
 
     /// Returns the objects in the order in which they are to be applied.
     pub fn documents(&self) -> Vec<Document> {
-        let objects = self.translation.objects.iter();
+        self.documents_of(|_| true)
+    }
+
+    pub(crate) fn documents_of(&self, is_wanted: impl Fn(&Object) -> bool) -> Vec<Document> {
+        let objects = self.translation.objects.iter().filter(|object| is_wanted(object));
         objects.map(|object| Document { origin: object.place.to_string(), object: object.manifest.clone() }).collect()
     }
+
+    /// Returns the names under which nodes keep the known images.
+    pub(crate) fn pinned_images(&self) -> BTreeSet<ImageReference> {
+        let pinned = |(key, image): (&String, &ServiceImage)| {
+            let name = steersman_compose::image_name(&self.project, key).parse().ok()?;
+            pinned_name(&name, &self.translation.namespace, image.id.as_ref()?)
+        };
+        self.options.images.iter().filter_map(pinned).collect()
+    }
+}
+
+/// Returns the input of the loader for a working directory, with the variables of this process.
+pub(crate) fn input_in(current: &Path, profiles: &[String], env_files: &[PathBuf]) -> Input {
+    let mut input = Input::new(current);
+    input.profiles = profiles.to_vec();
+    input.env_files = env_files.iter().map(|file| current.join(file)).collect();
+    for (name, value) in std::env::vars_os() {
+        input.environment.insert(name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
+    }
+    input
 }
 
 fn translate(project: &Project, options: &Options, disk: &Disk) -> anyhow::Result<Translation> {
@@ -214,15 +292,17 @@ impl ProjectSources {
     }
 
     /// Returns whether a file belongs to the project. Only the first file needs `services`.
-    fn takes(&self, text: &str) -> bool {
+    fn takes(&self, path: &Path, text: &str) -> bool {
+        // The `name` of a `package.json` would rename the project.
+        let may_override = !self.files.is_empty() && path.extension().is_none_or(|extension| extension != "json");
         steersman_compose::is_compose(text.as_bytes())
-            || (!self.files.is_empty() && !files::is_manifest(text.as_bytes().to_vec()))
+            || (may_override && !files::is_manifest(text.as_bytes().to_vec()))
     }
 
     fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
         let path = std::path::absolute(path).context("cannot find the current directory")?;
         self.only_directory = None;
-        self.disk.read_before.insert(path.clone(), text.into_bytes());
+        self.disk.provide(&path, text.into_bytes());
         self.files.push(path);
         Ok(())
     }
@@ -237,28 +317,13 @@ impl ProjectSources {
             return Ok(None);
         }
         let current = std::env::current_dir().context("cannot find the current directory")?;
-        let mut input = Input::new(&current);
+        let mut input = input_in(&current, &flags.profiles, &flags.env_files);
         match self.only_directory {
             // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
             Some(directory) => input.directory = directory,
             None => input.files = self.files,
         }
-        input.profiles.clone_from(&flags.profiles);
-        input.env_files = flags.env_files.iter().map(|file| current.join(file)).collect();
-        for (name, value) in std::env::vars_os() {
-            input.environment.insert(name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
-        }
-        let project = steersman_compose::load(&input, &self.disk)?;
-        for warning in &project.warnings {
-            out::eprintln(format!("Warning: {warning}"));
-        }
-        let mut options = Options::default();
-        options.namespace = namespace.map(str::to_owned);
-        let translation = translate(&project, &options, &self.disk)?;
-        for warning in &translation.warnings {
-            out::eprintln(format!("Warning: {warning}"));
-        }
-        Ok(Some(Compose { project, options, translation, disk: self.disk }))
+        Compose::load(&input, self.disk, namespace).map(Some)
     }
 }
 

@@ -13,6 +13,10 @@ pub struct Input {
     /// The Compose files, of which later ones override earlier ones. The directory of the first is that of the project.
     /// If empty: those of `COMPOSE_FILE`, or else the [`default_files`](crate::default_files) of `directory`.
     pub files: Vec<PathBuf>,
+    /// The directory of the project, in place of that of the first file.
+    pub project_directory: Option<PathBuf>,
+    /// The services that the command names. Their profiles are active too.
+    pub services: Vec<String>,
     /// The active profiles, or `*` for all. If empty: those of `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
     /// The files with variables for interpolation. If empty: `.env`, if it exists.

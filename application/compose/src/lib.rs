@@ -27,8 +27,9 @@ pub mod model;
 mod translate;
 
 pub use input::{Files, Input};
-pub use load::{LoadError, default_files, is_compose, load};
+pub use load::{LoadError, configuration, default_files, is_compose, load};
 pub use translate::{
-    Object, Options, PROJECT_LABEL, Problem, PublishedPort, Refusal, SERVICE_LABEL, Translation, image_name,
-    object_name, pod_selector, project_selector, translate,
+    CONTAINER_NAME, EDITION, Edition, HEALTHY_WITHIN, ImageCheck, NamedVolume, ONE_OFF, Object, Options, PROJECT_LABEL,
+    Problem, PublishedPort, Refusal, SERVICE_KEY, SERVICE_LABEL, ServiceImage, Translation, image_claim, image_name,
+    namespace_of, object_name, one_off, pod_selector, project_label, project_selector, translate,
 };

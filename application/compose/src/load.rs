@@ -6,9 +6,13 @@
 //! 4. `combine` follows `include` and `extends`, and lays the documents over each other by `merge`.
 //! 5. `decode` turns the tree into structs, and refuses unknown keys.
 //! 6. `resolve` selects the services by profile and adds what they imply, and `check` tests their references.
+//!
+//! All steps draw on one `budget`.
 
+mod budget;
 mod check;
 mod combine;
+mod configuration;
 mod decode;
 mod discover;
 mod dotenv;
@@ -31,6 +35,7 @@ use crate::input::{Files, Input};
 use crate::model::{Project, Warning};
 pub use discover::{default_files, is_compose};
 pub use error::LoadError;
+use node::Node;
 use reader::Reader;
 use std::collections::BTreeSet;
 
@@ -39,23 +44,44 @@ use std::collections::BTreeSet;
 /// # Errors
 /// For the first file that cannot be read, and the first key or value that is not valid.
 pub fn load(input: &Input, files: &dyn Files) -> Result<Project, LoadError> {
+    load_with_tree(input, files).map(|(project, _)| project)
+}
+
+/// Like [`load`], and also returns the project as one Compose file, with long forms and without variables.
+///
+/// # Errors
+/// As [`load`].
+pub fn configuration(input: &Input, files: &dyn Files) -> Result<(Project, serde_json::Value), LoadError> {
+    let (project, tree) = load_with_tree(input, files)?;
+    let document = configuration::of(&tree, &project);
+    Ok((project, document))
+}
+
+fn load_with_tree(input: &Input, files: &dyn Files) -> Result<(Project, Node), LoadError> {
     let mut reader = Reader::new(files, &input.directory);
-    match load_with(input, &mut reader) {
-        Ok(project) => Ok(Project { files: reader.paths, warnings: without_repeats(reader.warnings), ..project }),
-        Err(error) => Err(blame_unset_variable(error, reader.warnings)),
+    match read(input, &mut reader) {
+        Ok((project, tree)) => {
+            let warnings = without_repeats(reader.budget.warnings);
+            Ok((Project { files: reader.paths, warnings, ..project }, tree))
+        }
+        Err(error) => Err(blame_unset_variable(error, reader.budget.warnings)),
     }
 }
 
-fn load_with(input: &Input, reader: &mut Reader<'_>) -> Result<Project, LoadError> {
-    let found = discover::discover(input, reader)?;
-    let tree = combine::combine(found.documents, &found.scope, reader, &[])?;
+fn read(input: &Input, reader: &mut Reader<'_>) -> Result<(Project, Node), LoadError> {
+    let mut found = discover::discover(input, reader)?;
+    let tree = combine::combine(found.documents, &found.scope, reader)?;
     let draft = decode::project(&tree)?;
+    for named in input.services.iter().filter_map(|name| draft.services.get(name)) {
+        found.profiles.extend_from_slice(&named.service.profiles);
+    }
     let mut project = resolve::active_services(draft, &found.profiles, &found.scope.variables, reader)?;
     project.name = found.name;
     project.directory = found.scope.directory;
+    project.compose_files = found.paths;
     check::services(&project)?;
     resolve::shared_entries(&mut project)?;
-    Ok(project)
+    Ok((project, tree))
 }
 
 /// Keeps one warning for each unset variable, and one of each other warning.

@@ -14,6 +14,7 @@ mod deploy;
 mod hook;
 mod keys;
 mod mounts;
+mod order;
 mod project;
 mod service;
 

@@ -4,38 +4,38 @@
 //! since they name each other, and share a node if they share a claim.
 
 mod databases;
-mod docker_resolver;
 mod names;
+mod object;
+mod one_off;
+mod options;
 mod other_keys;
 mod pod;
 mod policies;
+mod relations;
 mod report;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod traefik;
 mod workload;
 
 use crate::Files;
 use crate::model::{Place, Project};
-pub use names::{PROJECT_LABEL, SERVICE_LABEL, image_name, object_name, pod_selector, project_selector};
-use pod::Pod;
+pub use names::{
+    PROJECT_LABEL, SERVICE_LABEL, image_claim, image_name, namespace_of, object_name, pod_selector, project_label,
+    project_selector,
+};
+pub use object::Object;
+pub use one_off::{ONE_OFF, one_off};
+pub use options::{EDITION, Edition, ImageCheck, Options, ServiceImage};
+use pod::{Pod, Surroundings};
+use relations::Relations;
 use report::Report;
 pub use report::{Problem, Refusal};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-
-/// The facts for a translation that are not in the files.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Options {
-    /// An existing namespace for the objects. Without it, the project gets a namespace of its own.
-    pub namespace: Option<String>,
-    /// The `kubernetes.io/hostname` of the node on the machine that has the files.
-    pub node: Option<String>,
-    /// The ID of the built image, by the name of its service. A new ID replaces the pods of that service.
-    pub image_ids: BTreeMap<String, String>,
-}
+use steersman_domain::Namespace;
+pub use workload::{CONTAINER_NAME, HEALTHY_WITHIN, SERVICE_KEY};
 
 /// The objects of a project, and what its user has to know.
 #[derive(Clone, Debug, Default)]
@@ -53,14 +53,15 @@ pub struct Translation {
     /// The entries that the node needs in its setting `--devices`.
     pub devices: Vec<String>,
     pub ports: Vec<PublishedPort>,
+    pub named_volumes: Vec<NamedVolume>,
 }
 
-/// A manifest, and the key from which it comes.
+/// A volume with a `name`. In Docker, all projects that write this name have one volume.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Object {
+pub struct NamedVolume {
     pub place: Place,
-    pub manifest: Value,
+    pub claim: String,
 }
 
 /// A port of a container that clients reach from outside of the cluster.
@@ -78,52 +79,31 @@ pub struct PublishedPort {
     pub host_port: Option<u16>,
 }
 
-impl Object {
-    /// Completes `manifest`, which has the fields beside the type and the name.
-    fn new(place: &Place, api_version: &str, kind: &str, name: &str, mut manifest: Value) -> Self {
-        manifest["apiVersion"] = json!(api_version);
-        manifest["kind"] = json!(kind);
-        manifest["metadata"]["name"] = json!(name);
-        Self { place: place.clone(), manifest }
-    }
-
-    #[must_use]
-    pub fn kind(&self) -> &str {
-        self.manifest["kind"].as_str().unwrap_or_default()
-    }
-
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.manifest["metadata"]["name"].as_str().unwrap_or_default()
-    }
-
-    /// Adds the labels of a Compose file. They become annotations, since the values of labels are restricted.
-    fn annotate(&mut self, labels: &BTreeMap<String, String>, place: &Place, report: &mut Report) {
-        for (key, value) in other_keys::annotations(labels, place, report) {
-            self.manifest["metadata"]["annotations"][key] = json!(value);
-        }
-    }
-}
-
 /// Returns the objects of a project. `files` provides its secrets, its configs and the files that it mounts.
 ///
 /// # Errors
 /// With every key that asks for something that a cluster cannot do.
 pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Result<Translation, Refusal> {
-    let namespace = options.namespace.clone().unwrap_or_else(|| names::dns_label(&project.name));
-    let mut translation = Translation { namespace, ..Translation::default() };
+    let namespace = options.namespace.clone().unwrap_or_else(|| namespace_of(&project.name));
+    let mut translation =
+        Translation { namespace, named_volumes: shared::named_volumes(project), ..Translation::default() };
     let mut report = Report::default();
     other_keys::report(project, &mut report);
-    docker_resolver::report(project, files, &mut report);
 
     let mut objects = shared::claims(project, &mut report);
     let file_objects = shared::file_objects(project, files, &mut report);
+    let surroundings = Surroundings {
+        project,
+        options,
+        relations: Relations::of(project),
+        files: file_objects.iter().map(|file| ((file.kind(), file.name()), file.manifest.to_string())).collect(),
+    };
     objects.extend_from_slice(&file_objects);
     objects.extend(policies::of_networks(project, &mut report));
 
     let mut pods = Vec::new();
-    for key in workload::in_order_of_dependencies(project) {
-        let mut pod = Pod::new(project, key, &file_objects);
+    for key in project.in_order_of_dependencies() {
+        let mut pod = Pod::new(&surroundings, key);
         report.append(&mut pod.report);
         translation.host_path = translation.host_path.take().or_else(|| pod.host_path.clone());
         translation.uses_node |= pod.is_pinned;
@@ -133,21 +113,19 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     }
     translation.devices.sort();
     translation.devices.dedup();
-    objects.extend(workload::objects(pods, options, &mut report));
+    objects.extend(workload::objects(pods, &mut report));
 
     refuse_equal_names(&objects, &mut report);
     if options.namespace.is_none() {
-        translation.objects.push(Object::new(
-            &project.keys.place,
-            "v1",
-            "Namespace",
-            &translation.namespace,
-            json!({}),
-        ));
+        let namespace = Namespace { metadata: object::named(&translation.namespace), ..Namespace::default() };
+        translation.objects.push(Object::new(&project.keys.place, &namespace));
     }
     for mut object in objects {
-        object.manifest["metadata"]["namespace"] = json!(translation.namespace);
-        object.manifest["metadata"]["labels"][PROJECT_LABEL] = json!(names::label_value(&project.name));
+        object.set_namespace(&translation.namespace);
+        object.label(PROJECT_LABEL, &project_label(&project.name));
+        if options.edition == Edition::Second && (object.is_workload() || object.kind() == "PersistentVolumeClaim") {
+            object.annotate(EDITION, "2");
+        }
         translation.objects.push(object);
     }
     translation.warnings = report.finish()?;

@@ -11,6 +11,7 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 pub use sources::{Provision, Sources, Start};
+use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
 use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
 pub use suppliers::Suppliers;
@@ -110,6 +111,11 @@ pub fn is_trusted(node: &Node) -> bool {
 /// Returns whether a container of a pod runs an image, or mounts it.
 pub fn uses_image(pod: &Pod, image: &ImageReference) -> bool {
     let spec = &pod.spec;
+    if let Some(pin) = spec.containers.first().and_then(|container| ImagePin::of(pod, container))
+        && (pin.name == *image || pin.in_registry.as_ref() == Some(image))
+    {
+        return true;
+    }
     let ephemeral = spec.ephemeral_containers();
     let mut names = Vec::new();
     for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {

@@ -5,7 +5,9 @@ use super::exits::{INTERRUPTED, STATUS_UNKNOWN};
 use super::observation::Block;
 use super::roles::Role;
 use std::time::Duration;
-use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, RestartLimit, WAITING_FOR_DEPENDENCY};
+use steersman_domain::compose::{
+    DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, RestartLimit, RunRequest, WAITING_FOR_DEPENDENCY, is_stopped,
+};
 use steersman_domain::meta::condition;
 use steersman_domain::{Container, Pod};
 
@@ -21,17 +23,53 @@ pub(super) fn unmet_dependency(pod: &Pod) -> Option<Block> {
     }
 }
 
-/// Returns whether a container has ended by itself, and the limit of its pod keeps it from restarting.
-pub(super) fn stays_ended(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
-    let ContainerPhase::Exited(end) = &run.phase else { return false };
-    let is_interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
-    role == Role::Main
-        && !is_interrupted
-        && RestartLimit::of(pod).is_some_and(|limit| !limit.allows(end.exit_code.0, run.restarts()))
+/// Returns the grace period with which a container has to stop, if its pod asks for that.
+pub(super) fn requested_stop(pod: &Pod, role: Role, usual_grace: Duration) -> Option<Duration> {
+    match RunRequest::of(pod) {
+        Some(RunRequest::Stop { grace_seconds }) if role == Role::Main => {
+            Some(grace_seconds.map_or(usual_grace, |seconds| Duration::from_secs(seconds.into())))
+        }
+        Some(RunRequest::Stop { .. } | RunRequest::Start { .. }) | None => None,
+    }
 }
 
-/// Returns whether a container has done its work, and stays in its pod.
-pub(super) fn has_completed(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
+/// Returns whether the pod asks for the stop of a container.
+pub(super) fn must_stop(pod: &Pod, role: Role) -> bool {
+    role == Role::Main && is_stopped(pod)
+}
+
+fn requested_attempt(pod: &Pod) -> Option<u32> {
+    match RunRequest::of(pod)? {
+        RunRequest::Start { attempt } => Some(attempt),
+        RunRequest::Stop { .. } => None,
+    }
+}
+
+/// Returns whether a user has asked for the next attempt of a container. It waits for no dependency and no back-off.
+pub(super) fn is_start_requested(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
+    role == Role::Main && requested_attempt(pod).is_some_and(|attempt| run.next_attempt() <= attempt)
+}
+
+/// Returns whether a container has ended, and a stop or the limit of its pod keeps it from restarting.
+pub(super) fn stays_ended(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
+    let ContainerPhase::Exited(end) = &run.phase else { return false };
+    if role != Role::Main || is_start_requested(pod, role, run) {
+        return false;
+    }
+    if is_stopped(pod) {
+        return true;
+    }
+    let is_interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
+    // As in Docker, the limit counts anew after a start by hand.
+    let restarts = run.restarts().saturating_sub(requested_attempt(pod).unwrap_or(0));
+    !is_interrupted && RestartLimit::of(pod).is_some_and(|limit| !limit.allows(end.exit_code.0, restarts))
+}
+
+/// Returns whether a container does not run although nothing is wrong: it has done its work, or was stopped.
+pub(super) fn is_at_rest(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
+    if must_stop(pod, role) {
+        return !run.is_alive();
+    }
     run.has_succeeded() && stays_ended(pod, role, run)
 }
 

@@ -8,7 +8,7 @@ use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Earliest, Progress, Step, TerminationCause};
 use super::{backoff, compose, ephemeral, termination};
 use std::time::Duration;
-use steersman_domain::{Container, Pod, ProbeKind, Time};
+use steersman_domain::{Container, Pod, ProbeKind, RestartPolicy, Time};
 
 /// Returns the next step. Every state has one, and only [`Step::Done`] ends the worker.
 ///
@@ -124,24 +124,30 @@ fn next_container_step(
     let name = &container.name;
     let deadlines = &observed.deadlines;
     let start = || Some(Step::Start { container: container.name.clone(), attempt: run.next_attempt() });
+    let requested_stop = compose::requested_stop(pod, role, grace(pod));
+    let is_start_requested = compose::is_start_requested(pod, role, run);
     match &run.phase {
-        ContainerPhase::Waiting { .. } if compose::unmet_dependency(pod).is_some() => None,
+        ContainerPhase::Waiting { .. } if requested_stop.is_some() => None,
+        ContainerPhase::Waiting { .. } if !is_start_requested && compose::unmet_dependency(pod).is_some() => None,
         ContainerPhase::Waiting { .. } => {
             deadlines.has_passed(&Deadline::StartRetry(name.clone()), now, until).then(start).flatten()
         }
         ContainerPhase::Starting => None,
         ContainerPhase::Running(r) => {
             let failed_probe = r.unwell();
-            if failed_probe.is_some() || run.is_resized || r.image != container.image && role != Role::Init {
+            let is_replaced = run.is_resized || r.image != container.image && role != Role::Init;
+            if requested_stop.is_some() || failed_probe.is_some() || is_replaced {
+                let grace = requested_stop.unwrap_or_else(|| restart_grace(pod, container, failed_probe));
                 let may_stop = deadlines.has_passed(&Deadline::StopRetry(name.clone()), now, until);
                 return (!r.stopping && may_stop).then(|| Step::Stop {
                     container: name.clone(),
                     attempt: run.attempt,
-                    deadline: now.after(restart_grace(pod, container, failed_probe)),
+                    deadline: now.after(grace),
                 });
             }
             next_check(pod, container, run.attempt, r)
         }
+        ContainerPhase::Exited(_) if is_start_requested && pod.spec.restart_policy != RestartPolicy::Never => start(),
         ContainerPhase::Exited(end) => {
             if !restarts(pod, role, container, end) || compose::stays_ended(pod, role, run) {
                 return None;

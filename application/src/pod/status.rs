@@ -3,7 +3,7 @@
 //! preserved. Source of the rules: Kubernetes "Pod Lifecycle".
 
 use super::backoff;
-use super::compose::{has_completed, stays_ended, unmet_dependency, uses_image_check};
+use super::compose::{is_at_rest, must_stop, stays_ended, unmet_dependency, uses_image_check};
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
 use super::merge::{OWN_DISRUPTION, OWNED_CONDITIONS};
@@ -13,10 +13,12 @@ use super::roles::{Role, all_containers, find_container, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Progress, TerminationCause};
 use crate::eviction::is_pressure_message;
+use steersman_domain::compose::STOPPED;
 use steersman_domain::meta::{self, set_condition};
 use steersman_domain::{
     AlwaysBool, AlwaysI32, AlwaysStr, Condition, Container, ContainerState, ContainerStateRunning,
-    ContainerStateWaiting, ContainerStatus, Pod, PodIp, PodPhase, PodStatus, ProbeKind, Str, Time,
+    ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod, PodIp, PodPhase, PodStatus, ProbeKind, Str,
+    Time,
 };
 
 /// Returns the message for a closed port.
@@ -209,7 +211,13 @@ fn states(
 ) -> (ContainerState, ContainerState) {
     let ended = |end| ContainerState { terminated: Some(end), ..ContainerState::default() };
     let last = run.last.clone().map(ended).unwrap_or_default();
+    let is_stopped = must_stop(pod, role);
     match &run.phase {
+        ContainerPhase::Waiting { .. } if is_stopped => (waiting(STOPPED, ""), last),
+        // The record of the runtime, from which a restarted agent has the end, knows nothing of the request.
+        ContainerPhase::Exited(end) if is_stopped => {
+            (ended(ContainerStateTerminated { reason: STOPPED.into(), ..end.clone() }), last)
+        }
         ContainerPhase::Running(r) => {
             let running = ContainerStateRunning { started_at: Some(r.started_at), ..ContainerStateRunning::default() };
             (ContainerState { running: Some(running), ..ContainerState::default() }, last)
@@ -326,14 +334,13 @@ fn closed_gates(pod: &Pod, conditions: &[Condition]) -> Option<String> {
     (!messages.is_empty()).then(|| messages.join(", "))
 }
 
-/// Returns the containers that keep their pod from being ready. A container that has completed and stays in its pod is
+/// Returns the containers that keep their pod from being ready. A container that has completed or was stopped is
 /// none of them, since the rollout of that pod would never end.
 fn unready(pod: &Pod, observed: &PodRuntimeState) -> Vec<Str> {
     let mut unready = Vec::new();
     for (role, container) in all_containers(pod).filter(|(role, _)| *role != Role::Init) {
         let run = observed.run(&container.name);
-        if !run.is_some_and(|run| is_ready(pod, container, run, is_deleted(observed)) || has_completed(pod, role, run))
-        {
+        if !run.is_some_and(|run| is_ready(pod, container, run, is_deleted(observed)) || is_at_rest(pod, role, run)) {
             unready.push(container.name.clone());
         }
     }

@@ -17,7 +17,7 @@ pub fn namespaces(pod: &Pod, host_ips: &[Str], allowed: &[AllowedSysctl]) -> Res
         (false, true) => PidNamespace::Pod,
         (false, false) => PidNamespace::Container,
     };
-    options.sysctls = allowed_sysctls(spec, allowed)?;
+    options.sysctls = allowed_sysctls(pod, allowed)?;
     let host_paths = super::used_volumes(pod).into_iter().filter_map(|volume| volume.host_path.as_ref());
     options.host_files =
         host_paths.filter(|host| host.kind == "FileOrCreate").map(|host| host.path.as_str().into()).collect();

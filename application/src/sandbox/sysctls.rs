@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::str::FromStr;
-use steersman_domain::{PodSpec, Str};
+use steersman_domain::compose::{PROJECT_LABEL, is_sysctl_of_own_network};
+use steersman_domain::{Pod, Str};
 
 /// Sysctls that affect only the namespaces of a pod, as the kubelet allows them by default.
 const SAFE_SYSCTLS: [&str; 14] = [
@@ -106,7 +107,9 @@ pub enum ForbiddenSysctl {
 }
 
 /// Returns the names and the values of a pod's sysctls, if the node allows all of them.
-pub(super) fn allowed_sysctls(spec: &PodSpec, allowed: &[AllowedSysctl]) -> Result<Vec<(Str, Str)>, ForbiddenSysctl> {
+pub(super) fn allowed_sysctls(pod: &Pod, allowed: &[AllowedSysctl]) -> Result<Vec<(Str, Str)>, ForbiddenSysctl> {
+    let spec = &pod.spec;
+    let is_of_project = pod.metadata.labels.contains_key(PROJECT_LABEL);
     let mut sysctls = Vec::new();
     for (name, value) in spec.sysctls() {
         let name = name.replace('/', ".");
@@ -118,7 +121,8 @@ pub(super) fn allowed_sysctls(spec: &PodSpec, allowed: &[AllowedSysctl]) -> Resu
         if is_shared {
             return Err(ForbiddenSysctl::SharedWithHost(name));
         }
-        if !SAFE_SYSCTLS.contains(&name.as_str()) && !allowed.iter().any(|pattern| pattern.matches(&name)) {
+        let is_safe = SAFE_SYSCTLS.contains(&name.as_str()) || is_of_project && is_sysctl_of_own_network(&name);
+        if !is_safe && !allowed.iter().any(|pattern| pattern.matches(&name)) {
             return Err(ForbiddenSysctl::NotAllowed(name));
         }
         sysctls.push((name.into(), value));
@@ -149,11 +153,23 @@ mod tests {
         let allowed = ["net.ipv4.ip_forward", "kernel.msg*"].map(|text| text.parse::<AllowedSysctl>().unwrap());
         let check = |name: &str, host_ipc: bool| {
             let spec = json!({"hostIPC": host_ipc, "securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
-            allowed_sysctls(&serde_json::from_value(spec).unwrap(), &allowed).map(|sysctls| sysctls.len())
+            allowed_sysctls(&serde_json::from_value(json!({"spec": spec})).unwrap(), &allowed)
+                .map(|sysctls| sysctls.len())
         };
         assert_eq!(check("net/ipv4/ip_forward", true), Ok(1));
         assert_eq!(check("kernel.msgmax", false), Ok(1));
         assert!(matches!(check("kernel.msgmax", true), Err(ForbiddenSysctl::SharedWithHost(_))));
         assert!(matches!(check("net.ipv4.ip_forward_use_pmtu", false), Err(ForbiddenSysctl::NotAllowed(_))));
+    }
+
+    #[test]
+    fn the_pod_of_a_project_may_set_those_of_its_own_network() {
+        let check = |name: &str| {
+            let spec = json!({"securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
+            let pod = json!({"metadata": {"labels": {PROJECT_LABEL: "vpn"}}, "spec": spec});
+            allowed_sysctls(&serde_json::from_value(pod).unwrap(), &[]).is_ok()
+        };
+        assert!(check("net.ipv4.conf.all.src_valid_mark") && check("net.core.somaxconn"));
+        assert!(!check("net.core.rmem_max") && !check("kernel.msgmax"));
     }
 }

@@ -28,6 +28,8 @@ pub struct Image {
 pub struct ImageDetails {
     /// The `HEALTHCHECK`, as a probe.
     pub check: Option<Probe>,
+    /// The time after a start in which failures of that check do not count.
+    pub start_period: Duration,
     /// The TCP ports of `EXPOSE`.
     pub ports: Vec<u16>,
     /// The directories of `VOLUME`.
@@ -245,6 +247,11 @@ pub trait ImageStore: Send + Sync {
     /// Returns the details of an image that the node has. The default has none.
     async fn details(&self, _image: &Image) -> Result<ImageDetails, ImageError> {
         Ok(ImageDetails::default())
+    }
+
+    /// Gives an image a further name, if `name` still stands for this ID. The default fails.
+    async fn add_name(&self, _name: &ImageReference, _id: &str, _further: &ImageReference) -> Result<(), ImageError> {
+        Err(ImageError::Unavailable("the image store of the node gives no image a second name".into()))
     }
 
     /// Returns all images, ordered by name.

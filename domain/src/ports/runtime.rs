@@ -402,6 +402,16 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.remove_sandbox(pod).await
     }
 
+    /// Returns the pods that have files by [`StartOptions::keeps_files`], with a sandbox or without. The default is none.
+    async fn pods_with_kept_files(&self) -> Vec<Uid> {
+        Vec::new()
+    }
+
+    /// Removes those files of a pod whose containers have ended. Succeeds for unknown pods.
+    async fn discard_kept_files(&self, _pod: &Uid) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     /// Subscribes to events from now on.
     async fn events(&self) -> Box<dyn RuntimeEvents>;
 }

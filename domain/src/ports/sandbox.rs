@@ -283,6 +283,9 @@ pub struct StartOptions {
     pub filled_volumes: Vec<Str>,
     /// If true, the directories that the image declares as volumes keep their files until the pod ends.
     pub has_anonymous_volumes: bool,
+    /// If true, the next attempt has the changes of this one to the image, also in a new sandbox of the pod. They stay
+    /// until [`Runtime::discard_kept_files`](super::Runtime::discard_kept_files).
+    pub keeps_files: bool,
     /// `USER` or `USER:GROUP` in place of the user that the image names.
     pub image_user: Option<Str>,
 }

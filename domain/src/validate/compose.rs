@@ -2,16 +2,15 @@
 
 use super::path::{Errors, Path};
 use crate::compose::{
-    ALIASES, ANONYMOUS_VOLUMES, CheckTimings, DEPENDS_ON, Dependency, FILL_VOLUMES, HEALTH_CHECK, RESTART,
-    RestartLimit, STABLE_ADDRESS, can_be_filled, items,
+    ALIASES, ANONYMOUS_VOLUMES, AWAIT_ATTACH, CONTAINER_NAMES, CheckTimings, DEPENDS_ON, DOMAIN_NAME, Dependency,
+    EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, KEEP_CONTAINERS, NETWORKS, RESTART, RUN, RestartLimit, RunRequest,
+    STABLE_ADDRESS, can_be_filled, extra_host, is_host_name, items,
 };
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
 /// Limit of each list. A controller or the DNS goes through all items whenever it needs one.
 const MAX_ITEMS: usize = 256;
-/// Limits of DNS.
-const MAX_NAME_BYTES: usize = 253;
-const MAX_LABEL_BYTES: usize = 63;
+const HOST_NAME_RULE: &str = "must be a host name: letters, digits, '-' and '_', in parts of up to 63 between dots";
 
 /// Validates the annotations of a pod or a pod template; `path` is that of the annotations.
 pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
@@ -29,8 +28,21 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
             errors.invalid(&path.key(FILL_VOLUMES), name, "must be an emptyDir, or a claim without readOnly");
         }
     }
-    if let Some(value) = metadata.annotations.get(ANONYMOUS_VOLUMES) {
-        errors.one_of(&path.key(ANONYMOUS_VOLUMES), value, &["false", "true"]);
+    for item in limited_items(metadata, EXTRA_HOSTS, path, errors) {
+        if extra_host(item).is_none() {
+            errors.invalid(&path.key(EXTRA_HOSTS), item, "must be a host name, '=' and an IP address");
+        }
+    }
+    host_name(metadata, DOMAIN_NAME, path, errors);
+    for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS] {
+        if let Some(value) = metadata.annotations.get(key) {
+            errors.one_of(&path.key(key), value, &["false", "true"]);
+        }
+    }
+    if let Some(value) = metadata.annotations.get(RUN)
+        && RunRequest::parse(value).is_none()
+    {
+        errors.invalid(&path.key(RUN), value.as_str(), "must be stop, stop:SECONDS or start:ATTEMPT");
     }
     if let Some(value) = metadata.annotations.get(HEALTH_CHECK)
         && CheckTimings::parse(value).is_none()
@@ -50,6 +62,8 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
 /// Validates the annotations of a Service; `path` is that of the annotations.
 pub(super) fn service(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     aliases(&service.metadata, path, errors);
+    host_name(&service.metadata, CONTAINER_NAMES, path, errors);
+    limited_items(&service.metadata, NETWORKS, path, errors);
     if let Some(value) = service.metadata.annotations.get(STABLE_ADDRESS) {
         errors.one_of(&path.key(STABLE_ADDRESS), value, &["false", "true"]);
         if value == "true" && !service.is_headless() {
@@ -67,16 +81,16 @@ fn limited_items<'a>(metadata: &'a ObjectMeta, key: &str, path: &Path<'_>, error
 
 fn aliases(metadata: &ObjectMeta, path: &Path<'_>, errors: &mut Errors) {
     for name in limited_items(metadata, ALIASES, path, errors) {
-        if name.len() > MAX_NAME_BYTES || !name.split('.').all(is_label) {
-            let detail = "must be a host name: letters, digits, '-' and '_', in parts of up to 63 between dots";
-            errors.invalid(&path.key(ALIASES), name, detail);
+        if !is_host_name(name) {
+            errors.invalid(&path.key(ALIASES), name, HOST_NAME_RULE);
         }
     }
 }
 
-fn is_label(label: &str) -> bool {
-    let has_plain_characters = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-    has_plain_characters && (1..=MAX_LABEL_BYTES).contains(&label.len())
+fn host_name(metadata: &ObjectMeta, key: &str, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(name) = metadata.annotations.get(key).filter(|name| !is_host_name(name)) {
+        errors.invalid(&path.key(key), name.as_str(), HOST_NAME_RULE);
+    }
 }
 
 #[cfg(test)]
@@ -103,9 +117,12 @@ mod tests {
             ("anonymous-volumes", "true", "yes"),
             ("depends-on", "statefulset/db=healthy,job/migrate=completed", "deployment/web=completed"),
             ("depends-on", "deployment/web=started", "web"),
+            ("domain-name", "example.test", "example test"),
+            ("extra-hosts", "my_db=10.0.0.1", "my_db"),
             ("fill-volumes", "data", "host"),
             ("health-check", r#"{"periodSeconds":5}"#, r#"{"interval":5}"#),
             ("restart", "on-failure:3", "unless-stopped"),
+            ("run", "stop:5", "start"),
         ] {
             assert!(!errors_with(key, good).contains("steersman.io/"), "{key}: {good}");
             assert!(errors_with(key, bad).contains(&format!("steersman.io/{key}")), "{key}: {bad}");

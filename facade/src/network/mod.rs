@@ -19,6 +19,7 @@ mod peers;
 mod pods;
 mod ports_bound;
 mod process;
+mod project_names;
 mod proxy_lock;
 mod route_conflicts;
 mod router_watch;
@@ -280,6 +281,13 @@ impl Network {
         let targets = if is_stable { Targets::of(&slices, &self.local, self.cluster_cidr) } else { None };
         // The proxy serves an address before DNS returns it.
         let changes = self.names.update(key, service, &slices, &self.local, targets.is_some());
+        let in_project = match (service, changes.stable_address, &targets) {
+            (Some(service), Some(address), Some(targets)) => {
+                Some(project_names::of_service(service, &slices, address, targets))
+            }
+            _ => None,
+        };
+        self.names.zone().write().projects.set_service(key, in_project);
         self.proxy.admit(key, &changes.local);
         for removed in &changes.removed {
             self.proxy.remove(removed);

@@ -101,7 +101,13 @@ impl DataPath {
         });
         let mut path = DataPath {
             gateway: Gateway::new(proxy.clone(), Limits::default(), log.transpose().map_err(PathError::Threads)?),
-            pods: Arc::new(LocalPods::new(proxy.clone(), routing.clone(), cluster_cidr, supervisor)),
+            pods: Arc::new(LocalPods::new(
+                proxy.clone(),
+                routing.clone(),
+                cluster_cidr,
+                server.zone().clone(),
+                supervisor,
+            )),
             proxy: proxy.clone(),
             nodes: Vec::new(),
             is_successor: Arc::default(),

@@ -1,14 +1,14 @@
 //! The pods of this host in its network: their host ports, their place in the router with their
 //! isolation, and their withdrawal from Services.
 
-use super::PathPorts;
 use super::route_conflicts::RouteConflicts;
 use super::routing::{Routing, Unrouted};
 use super::specs::host_ports;
 use super::trials::Trials;
+use super::{PathPorts, project_names};
 use crate::live::spawn;
 use async_trait::async_trait;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::link::link_condition;
 use steersman_application::network::policy::Policies;
 use steersman_application::network::trial::{Outcome, Trial};
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::container_network::{ClusterCidr, NO_HOST_LOOPBACK, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
@@ -25,6 +26,7 @@ use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Condition, Key, Kind, Object, Pod, Str, Time, Uid};
 use steersman_driver::node_agent::TrafficDrain;
 use steersman_driver::supervision::Supervisor;
+use steersman_network::dns::Zone;
 use steersman_network::proxy::{PodUid, Proxy};
 use steersman_network::router::{Router, Withdrawal};
 use tokio::sync::{oneshot, watch};
@@ -41,6 +43,7 @@ pub(super) struct LocalPods {
     proxy: Arc<Proxy>,
     routing: Result<Routing, Unrouted>,
     cluster_cidr: ClusterCidr,
+    zone: Arc<RwLock<Zone>>,
     pub(super) route_conflicts: RouteConflicts,
     /// The condition about the links to other hosts.
     pub(super) links: watch::Sender<Condition>,
@@ -66,11 +69,20 @@ fn pod_uid(uid: &Uid) -> PodUid {
     PodUid::from(uid.as_str())
 }
 
+async fn plug(router: &Router, pod: &Pod, address: Ipv4Addr) -> std::io::Result<()> {
+    router.plug(address).await?;
+    if pod.metadata.labels.contains_key(PROJECT_LABEL) {
+        router.route_docker_resolver(address).await?;
+    }
+    Ok(())
+}
+
 impl LocalPods {
     pub(super) fn new(
         proxy: Arc<Proxy>,
         routing: Result<Routing, Unrouted>,
         cluster_cidr: ClusterCidr,
+        zone: Arc<RwLock<Zone>>,
         supervisor: Supervisor,
     ) -> Self {
         let route_conflicts = RouteConflicts::new(cluster_cidr, routing.as_ref().ok().map(|it| it.router.clone()));
@@ -81,6 +93,7 @@ impl LocalPods {
             proxy,
             routing,
             cluster_cidr,
+            zone,
             route_conflicts,
             supervisor,
             state: Mutex::default(),
@@ -206,6 +219,9 @@ impl LocalPods {
             state.pods.remove(&before);
             router.isolate(before, Isolation::default())?;
         }
+        if self.cluster_cidr.contains(address) {
+            self.zone.write().projects.set_pod(address, project_names::of_pod(pod));
+        }
         router.confine(address, pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK));
         router.isolate(address, state.policies.isolation(pod))
     }
@@ -237,8 +253,8 @@ impl LocalPods {
             router.isolate(address, Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()) })?;
         }
         router.load()?;
-        for address in pods.into_keys().filter(|address| self.cluster_cidr.contains(*address)) {
-            let _not_running = router.plug(address).await;
+        for (address, pod) in pods.into_iter().filter(|(address, _)| self.cluster_cidr.contains(*address)) {
+            let _not_running = plug(router, &pod, address).await;
         }
         Ok(())
     }
@@ -301,7 +317,7 @@ impl TrafficDrain for LocalPods {
         let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         self.taken_over().await;
         self.isolate(&mut self.state.lock(), pod, address)?;
-        router.plug(address).await
+        plug(router, pod, address).await
     }
 
     async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {

@@ -11,8 +11,9 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::compose::stop_turns;
 use steersman_domain::ports::{NodeProvisioner as _, ProvisionError, Runtime, RuntimeError};
-use steersman_domain::{Str, Uid};
+use steersman_domain::{ObjectMeta, Str, Uid};
 use steersman_runtime::{LocalNodes, LocalNodesConfig, OpenError, ProcessConfig};
 use tokio::task::JoinSet;
 
@@ -51,6 +52,8 @@ struct RunningPod {
     /// Namespace and name.
     name: String,
     containers: Vec<Str>,
+    /// The namespace, the labels and the annotations, which decide the order of the stops.
+    metadata: ObjectMeta,
 }
 
 /// Pods and agents that run in a data directory without a server or agent. The directory is locked
@@ -163,21 +166,25 @@ pub(crate) async fn end_pods_of(node: &Path, shim: &[OsString]) -> Result<(), Le
     end_pods(&pods_of(node, shim).await?, GRACE).await
 }
 
-/// Ends pods concurrently, and returns the error of the first that could not be ended.
+/// Ends pods, each before those that it depends on. Returns the error of the first that could not be ended.
 async fn end_pods(pods: &[RunningPod], grace: Duration) -> Result<(), LeftoversError> {
-    let mut ending = JoinSet::new();
-    for RunningPod { runtime, uid, name, containers } in pods {
-        for container in containers.clone() {
-            let runtime = runtime.clone();
-            let uid = uid.clone();
-            let pod = name.clone();
-            ending.spawn(async move {
-                let stopped = runtime.stop_container(&uid, &container, grace).await;
-                stopped.map(drop).map_err(|source| LeftoversError::Pod { pod, source })
-            });
+    let mut results = Vec::new();
+    for turn in stop_turns(&pods.iter().map(|pod| &pod.metadata).collect::<Vec<_>>()) {
+        let mut ending = JoinSet::new();
+        for RunningPod { runtime, uid, name, containers, .. } in turn.into_iter().map(|index| &pods[index]) {
+            for container in containers.clone() {
+                let runtime = runtime.clone();
+                let uid = uid.clone();
+                let pod = name.clone();
+                ending.spawn(async move {
+                    let stopped = runtime.stop_container(&uid, &container, grace).await;
+                    stopped.map(drop).map_err(|source| LeftoversError::Pod { pod, source })
+                });
+            }
         }
+        results.extend(ending.join_all().await);
     }
-    ending.join_all().await.into_iter().collect::<Result<(), _>>()?;
+    results.into_iter().collect::<Result<(), _>>()?;
     // Their shims would stay for some seconds, and with them the network.
     for pod in pods {
         let reset = pod.runtime.reset_sandbox(&pod.uid).await;
@@ -210,6 +217,12 @@ async fn running_pods(config: ProcessConfig) -> Result<Vec<RunningPod>, Leftover
         runtime: runtime.clone(),
         name: format!("{}/{}", sandbox.spec.namespace, sandbox.spec.name),
         uid: sandbox.spec.uid,
+        metadata: ObjectMeta {
+            namespace: sandbox.spec.namespace,
+            labels: sandbox.spec.labels,
+            annotations: sandbox.spec.annotations,
+            ..ObjectMeta::default()
+        },
         containers: sandbox.containers.into_iter().filter(|c| c.exit.is_none()).map(|c| c.name).collect(),
     });
     Ok(pods.collect())

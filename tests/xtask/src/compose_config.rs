@@ -7,7 +7,7 @@ use crate::conda;
 use crate::files::{recreate_dir, write};
 use crate::run::{capture, cargo, root, run, target_dir};
 use anyhow::{Context, Result, ensure};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The place of the projects in the records.
@@ -18,9 +18,7 @@ const RECORDED_DIRECTORY: &str = "/my projects";
 /// # Errors
 /// When `docker-compose` is not available or refuses a project, or when the models differ.
 pub(crate) fn compose_config() -> Result<()> {
-    let docker = conda::programs("docker-compose", &["docker-compose=5"])
-        .context("docker-compose is not available; install micromamba, which fetches it from conda-forge")?
-        .join("docker-compose");
+    let docker = docker_compose()?;
     let cases = root()?.join("application/compose/cases");
     let from_windows = target_dir()?.join("compose-config/from windows");
     recreate_dir(&from_windows)?;
@@ -40,6 +38,13 @@ pub(crate) fn compose_config() -> Result<()> {
         write(&project.with_extension("json"), model)?;
     }
     run(&mut cargo(&["test", "--package", "steersman-compose", "--lib", "load::tests::docker"])?)
+}
+
+/// Returns the program of Docker Compose, which is fetched once.
+pub(crate) fn docker_compose() -> Result<PathBuf> {
+    let programs = conda::programs("docker-compose", &["docker-compose=5"])
+        .context("docker-compose is not available; install micromamba, which fetches it from conda-forge")?;
+    Ok(programs.join("docker-compose"))
 }
 
 /// Returns Docker's model of a project. The tests set the same variables.

@@ -9,6 +9,7 @@ mod applications;
 mod arch;
 mod backups;
 mod bench;
+mod beside_docker;
 mod binaries;
 mod cache;
 mod clients;
@@ -110,6 +111,10 @@ usage: cargo xtask TASK
                     as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts
   compose-applications [--only NAME]... [--as root|user] [--steer FILE]
                     as root, run five applications from their Compose files, in clusters with and without root
+  compose-sequences [--only NAME]... [--seed FIRST] [--seeds N] [--length N] [--replay FILE]... [--steer FILE]
+                    as root, play generated commands on Docker Compose and on `steer compose`, and compare their results
+  compose-speed [--runs N] [--steer FILE]
+                    as root, measure `steer compose` beside Docker Compose
   soak [--minutes N] [--round-seconds N] [--memory MIB]
                     as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel objects or
                     files still grow in the second half
@@ -163,6 +168,7 @@ fn main() -> ExitCode {
         ["conformance", options @ ..] => conformance::conformance(options),
         ["applications", options @ ..] => applications::applications(options),
         ["compose-applications", options @ ..] => compose_applications::compose_applications(options),
+        [task @ ("compose-sequences" | "compose-speed"), options @ ..] => beside_docker::beside_docker(task, options),
         ["soak", options @ ..] => soak::soak(options),
         ["copies", options @ ..] => copies::copies(options),
         ["gateway", options @ ..] => gateway::gateway(options),

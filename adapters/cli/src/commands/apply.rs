@@ -2,31 +2,32 @@
 //! apply. An annotation keeps the last manifest, so that the next apply can detect removed fields.
 
 mod placement;
-mod project;
+pub(crate) mod project;
 mod three_way;
 mod watch;
 
-use crate::client::{self, Api, ApiRequest, ClientFlags, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
+use crate::client::{
+    self, Api, ApiRequest, ClientFlags, Discovery, LAST_APPLIED, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags,
+};
 use crate::commands::develop::{self, NodeImages};
 use crate::commands::why::print_addresses;
 use crate::follow::progress::workloads;
 use crate::follow::{FollowOptions, Source, follow};
+use crate::project::Project;
+use crate::project::waiting::{Until, Wait};
 use crate::sources::{ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
-pub use project::warn_of_unkept_volumes;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_kubernetes::k4s::{DocumentKind, kind_of};
 use steersman_kubernetes::{Gvk, schema::schema};
-pub use watch::watch;
+pub(crate) use watch::watch;
+pub use watch::watch_project;
 
-/// The annotation that holds the last applied manifest. It is kubectl's, so both tools can manage
-/// one object.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// Maximum attempts when another client creates or deletes the object meanwhile.
 const MAX_ATTEMPTS: u32 = 5;
 /// Maximum size of the annotation. Servers allow 256 KiB for all annotations of an object.
@@ -73,6 +74,22 @@ pub struct ApplyOptions {
     /// Server policy for unknown fields
     #[arg(long, value_enum, default_value_t = Validate::Strict)]
     pub validate: Validate,
+    /// True to print no line for each object.
+    #[arg(skip)]
+    is_quiet: bool,
+}
+
+impl ApplyOptions {
+    /// The options of an apply without flags.
+    pub const PLAIN: Self = ApplyOptions { dry_run: false, validate: Validate::Strict, is_quiet: false };
+    pub(crate) const QUIET: Self = ApplyOptions { is_quiet: true, ..Self::PLAIN };
+
+    /// Prints a result. A closed standard output must not stop an apply half way.
+    fn print(self, line: &str) {
+        if !self.is_quiet {
+            let _closed = out::println(line);
+        }
+    }
 }
 
 /// Manifests to read.
@@ -124,27 +141,22 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     } else {
         develop::prepare(&mut sources, images, apply.watch).await?
     };
-    if let Some(compose) = &sources.compose
-        && !apply.wait
-        && watcher.is_none()
-    {
-        warn_of_unkept_volumes(&api, compose).await;
+    if let Some(compose) = &mut sources.compose {
+        compose.is_followed = apply.wait || watcher.is_some();
     }
-    apply_sources(&api, &mut sources, requested, apply.how).await?;
+    apply_sources(&api, &mut sources, requested, images, apply.how).await?;
     if let Some(watcher) = watcher
         && let Some(compose) = &mut sources.compose
     {
         show_addresses(&api, &compose.documents(), &compose.translation.namespace).await;
-        return watch(&api, compose, watcher, images, apply.how).await;
+        return watch_project(&api, compose, watcher, images, apply.how).await;
     }
     if !apply.wait {
         return Ok(());
     }
     let documents = sources.documents();
     let namespace = apply.target.namespace(&api.namespace);
-    let only = Some(workloads(&documents, &namespace));
-    let ready =
-        follow(Source::Remote(api.clone()), FollowOptions { only, until_ready: true, explain_with: Some(api.clone()) });
+    let ready = wait_until_ready(Source::Remote(api.clone()), &api, &sources, &namespace);
     match apply.timeout {
         None => ready.await?,
         Some(limit) => match tokio::time::timeout(limit, ready).await {
@@ -156,21 +168,43 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn show_addresses(api: &Api, documents: &[files::Document], namespace: &str) {
+/// Shows the progress of the workloads of applied sources until all are ready. `namespace` is the default one.
+///
+/// # Errors
+/// When a workload cannot become ready.
+pub async fn wait_until_ready(
+    source: Source,
+    api: &Arc<Api>,
+    sources: &Sources,
+    namespace: &str,
+) -> anyhow::Result<()> {
+    let only = Some(workloads(&sources.documents(), namespace));
+    let following = follow(source, FollowOptions { only, until_ready: true, explain_with: Some(api.clone()) });
+    let Some(compose) = &sources.compose else { return following.await };
+    // To its workload, a service that has ended for good or is unhealthy is only not ready yet.
+    let workloads = compose.translation.objects.iter().filter(|object| object.is_workload());
+    let services = workloads.map(|workload| workload.name().to_owned()).collect();
+    let wait = Wait { services, until: Until::Ready, resting: Default::default(), ignores_other_services: false };
+    let project = Project::of(api, compose);
+    tokio::try_join!(biased; following, Box::pin(wait.run(&project))).map(drop)
+}
+
+pub(crate) async fn show_addresses(api: &Api, documents: &[files::Document], namespace: &str) {
     if let Err(error) = print_addresses(api, documents, namespace).await {
         out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
     }
 }
 
 /// Applies the Compose project and the manifests, and removes the objects that the project no longer has. The images of
-/// `build` have to be loaded before, with their IDs in the project's options.
+/// `build` have to be built before.
 ///
 /// # Errors
 /// As [`apply_documents`].
 pub async fn apply_sources(
-    api: &Api,
+    api: &Arc<Api>,
     sources: &mut Sources,
     namespace: Option<&str>,
+    images: &dyn NodeImages,
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
     if !sources.neighbours.is_empty() {
@@ -178,7 +212,8 @@ pub async fn apply_sources(
     }
     let mut failures = Vec::new();
     if let Some(compose) = &mut sources.compose {
-        failures.extend(project::apply(api, compose, options).await.err());
+        let project = Project::of(api, compose);
+        failures.extend(Box::pin(project::apply_and_resume(&project, compose, images, options)).await.err());
     }
     failures.extend(apply_documents(api, &sources.manifests, namespace, options).await.err());
     crate::errors::combine_errors(failures)
@@ -215,6 +250,24 @@ pub async fn apply_documents(
         }
     }
     crate::errors::combine_errors(failures).and(printed)
+}
+
+/// Applies documents whose kinds a discovery has, as [`apply_documents`] does.
+async fn apply_known(
+    api: &Api,
+    discovery: &Discovery,
+    documents: &[files::Document],
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    let applier = Applier { api, discovery, namespace: None, options };
+    let mut failures = Vec::new();
+    for document in documents {
+        match applier.apply_object(&document.object).await.with_context(|| format!("applying {}", document.origin)) {
+            Ok(line) => options.print(&line),
+            Err(error) => failures.push(error),
+        }
+    }
+    crate::errors::combine_errors(failures)
 }
 
 /// Loads the resource types as soon as they include those of the definitions, or the time is up.
@@ -400,7 +453,7 @@ mod tests {
 
     #[tokio::test]
     async fn missing_objects_are_created_and_changed_ones_patched() {
-        let options = ApplyOptions { dry_run: false, validate: Validate::Strict };
+        let options = ApplyOptions::PLAIN;
         let query = "fieldManager=steer&fieldValidation=Strict";
         let maps = "/api/v1/namespaces/n/configmaps";
         assert_eq!(sent_writes(None, options).await, [format!("POST {maps}?{query}")]);
@@ -408,7 +461,7 @@ mod tests {
         let mut current = with_last_applied(&object).expect("good");
         assert!(sent_writes(Some(current.clone()), options).await.is_empty(), "unchanged");
         current["data"]["x"] = json!("2");
-        let dry = ApplyOptions { dry_run: true, validate: Validate::Warn };
+        let dry = ApplyOptions { dry_run: true, validate: Validate::Warn, is_quiet: false };
         let dry_query = "dryRun=All&fieldManager=steer&fieldValidation=Warn";
         assert_eq!(sent_writes(Some(current.clone()), options).await, [format!("PATCH {maps}/a?{query}")]);
         assert_eq!(sent_writes(Some(current), dry).await, [format!("PATCH {maps}/a?{dry_query}")]);

@@ -4,12 +4,14 @@
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, has_status};
 use crate::commands::get::Select;
 use crate::local::shell_quote;
-use crate::sources::{ComposeFlags, Sources};
+use crate::project::Project;
+use crate::sources::{Compose, ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The arguments of `delete`.
@@ -106,14 +108,14 @@ const KINDS_WITH_DATA: [&str; 4] =
     ["CustomResourceDefinition", "Namespace", "PersistentVolume", "PersistentVolumeClaim"];
 
 /// An object to delete.
-pub(super) struct ToDelete {
-    pub(super) resource: Resource,
-    pub(super) namespace: Option<String>,
-    pub(super) name: String,
+pub(crate) struct ToDelete {
+    pub(crate) resource: Resource,
+    pub(crate) namespace: Option<String>,
+    pub(crate) name: String,
 }
 
 impl ToDelete {
-    pub(super) fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         self.resource.path(self.namespace.as_deref(), Some(&self.name))
     }
 }
@@ -123,7 +125,7 @@ impl ToDelete {
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
 pub async fn run(delete: Delete) -> anyhow::Result<()> {
-    let api = Api::new(&delete.scope.target.client)?;
+    let api = Arc::new(Api::new(&delete.scope.target.client)?);
     let discovery = Discovery::load(&api).await?;
     let to_delete = if delete.files.is_empty() {
         select_by_args(&delete, &api, &discovery).await?
@@ -227,8 +229,30 @@ fn sources(delete: &Delete) -> anyhow::Result<Sources> {
     Ok(sources)
 }
 
-async fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+/// Gives the workloads of a project the kinds that they have in the cluster, which depend on their images. Then stops
+/// the services in the order of their dependencies, unless the pods are to stay or nothing may be waited for.
+async fn prepare_project(how: &DeleteFlags, api: &Arc<Api>, compose: &mut Compose) -> anyhow::Result<()> {
+    let project = Project::of(api, compose);
+    let services = project.services().await?;
+    let mut deleted = Vec::new();
+    for workload in compose.translation.objects.iter_mut().filter(|object| object.is_workload()) {
+        if let Some(service) = services.iter().find(|service| service.name() == workload.name()) {
+            workload.manifest["apiVersion"] = json!(service.kind.info().api_version);
+            workload.manifest["kind"] = json!(service.kind.info().kind);
+            deleted.push(service);
+        }
+    }
+    if how.wait && !how.dry_run && how.cascade != Cascade::Orphan {
+        project.stop_before_deletion(&deleted).await?;
+    }
+    Ok(())
+}
+
+async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let mut sources = sources(delete)?;
+    if let Some(compose) = &mut sources.compose {
+        Box::pin(prepare_project(&delete.how, api, compose)).await?;
+    }
     let mut documents = sources.documents();
     let namespace = delete.scope.target.namespace(&api.namespace);
     for document in std::mem::take(&mut sources.neighbours).into_served(discovery, &documents, &namespace) {
@@ -267,7 +291,7 @@ fn address(document: &files::Document, delete: &Delete, api: &Api, discovery: &D
 }
 
 /// Waits until the object is gone, or another object has its name.
-pub(super) async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
+pub(crate) async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
     loop {
         let Some(object) = api.find(ApiRequest::get(to_delete.path())).await? else { return Ok(()) };
         if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {

@@ -1,9 +1,12 @@
 //! `steer exec`: runs a command in a container.
 
+mod captured;
+
 use crate::client::{Api, ApiRequest, ChannelReceiver, ChannelSender, TargetFlags};
 use crate::commands::logs::{default_container, pod_of};
 use crate::out;
 use anyhow::{Context as _, bail};
+pub(crate) use captured::{Captured, Tail, first_container, run_captured};
 use clap::Args;
 use rustix::termios::{self, OptionalActions, Termios};
 use serde_json::{Value, json};
@@ -74,14 +77,28 @@ pub async fn run(exec: Exec) -> anyhow::Result<ExitCode> {
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods/{name}/exec"))
         .query("container", exec.container.map_or_else(|| default_container(&pod), Ok)?)
-        .query("stdin", exec.stdin.to_string())
+        .queries("command", exec.command);
+    connect(&api, call, Streams { has_input: exec.stdin, has_terminal }).await
+}
+
+/// The standard streams that a command gets beside its output.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Streams {
+    pub(crate) has_input: bool,
+    pub(crate) has_terminal: bool,
+}
+
+/// Connects the standard streams of this program to those of an `exec` or an `attach`, and returns its exit code.
+pub(crate) async fn connect(api: &Api, call: ApiRequest, streams: Streams) -> anyhow::Result<ExitCode> {
+    let Streams { has_input, has_terminal } = streams;
+    let call = call
+        .query("stdin", has_input.to_string())
         .query("stdout", "true")
         .query("stderr", (!has_terminal).to_string())
-        .query("tty", has_terminal.to_string())
-        .queries("command", exec.command);
+        .query("tty", has_terminal.to_string());
     let (sender, receiver) = api.channels(&call, "v5.channel.k8s.io").await?;
     let _raw = has_terminal.then(RawMode::enter).transpose().context("cannot configure the terminal")?;
-    if exec.stdin {
+    if has_input {
         tokio::spawn(send_input(sender, has_terminal));
     }
     print_output(receiver).await
@@ -134,10 +151,14 @@ async fn print_output(mut receiver: ChannelReceiver) -> anyhow::Result<ExitCode>
 }
 
 pub fn exit_code(status: &Value) -> anyhow::Result<ExitCode> {
+    code_of(status).map(ExitCode::from)
+}
+
+fn code_of(status: &Value) -> anyhow::Result<u8> {
     let cause = status["details"]["causes"][0]["message"].as_str().unwrap_or_default();
     match (status["status"].as_str(), status["reason"].as_str()) {
-        (Some("Success"), _) => Ok(ExitCode::SUCCESS),
-        (_, Some("NonZeroExitCode")) => Ok(cause.parse::<u8>().map_or(ExitCode::FAILURE, ExitCode::from)),
+        (Some("Success"), _) => Ok(0),
+        (_, Some("NonZeroExitCode")) => Ok(cause.parse().unwrap_or(1)),
         _ if cause.is_empty() => bail!("{}", status["message"].as_str().unwrap_or("the command failed")),
         _ => bail!("{cause}"),
     }

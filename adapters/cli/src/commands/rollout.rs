@@ -1,4 +1,4 @@
-//! `steer rollout`: manages rollouts of deployments, with kubectl's messages.
+//! `steer rollout`: manages rollouts of Deployments, StatefulSets and DaemonSets, with kubectl's messages.
 
 mod history;
 mod offer;
@@ -6,10 +6,11 @@ mod status;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, STRATEGIC_PATCH, TargetFlags};
 use crate::out;
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 pub use offer::offer_after_load;
 use serde_json::{Value, json};
+use steersman_domain::Kind;
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]
@@ -21,16 +22,16 @@ pub enum Rollout {
     /// Return to an earlier revision
     Undo(history::Undo),
     /// Pause the rollout of template changes
-    Pause(DeploymentArgs),
+    Pause(WorkloadArgs),
     /// Resume a paused rollout
-    Resume(DeploymentArgs),
+    Resume(WorkloadArgs),
     /// Replace all pods with a rolling restart
-    Restart(DeploymentArgs),
+    Restart(WorkloadArgs),
 }
 
-/// Arguments that select deployments.
+/// Arguments that select workloads.
 #[derive(Debug, Args)]
-pub struct DeploymentArgs {
+pub struct WorkloadArgs {
     /// TYPE NAME or TYPE/NAME…
     #[arg(required = true, value_name = "RESOURCE")]
     what: Vec<String>,
@@ -38,8 +39,9 @@ pub struct DeploymentArgs {
     target: TargetFlags,
 }
 
-/// A deployment in its current state.
-struct Deployment {
+/// A workload in its current state.
+struct Workload {
+    kind: Kind,
     resource: Resource,
     path: String,
     name: String,
@@ -62,21 +64,26 @@ pub async fn run(rollout: Rollout) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the selected deployments.
-async fn deployments(args: &DeploymentArgs, api: &Api) -> anyhow::Result<Vec<Deployment>> {
+/// Returns the selected workloads.
+async fn workloads(args: &WorkloadArgs, api: &Api) -> anyhow::Result<Vec<Workload>> {
     let namespace = args.target.namespace(&api.namespace);
     let mut found = Vec::new();
     for target in client::resolve(&args.what, &Discovery::load(api).await?)? {
-        if !target.resource.is("apps", "Deployment") {
-            bail!("{} do not support rollouts: only deployments.apps do", target.resource.qualified());
-        }
+        let mut kinds = [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet].into_iter();
+        let Some(kind) = kinds.find(|kind| target.resource.is("apps", kind.info().kind)) else {
+            bail!(
+                "{} do not support rollouts: only deployments, statefulsets and daemonsets do",
+                target.resource.qualified()
+            );
+        };
         if target.names.is_empty() {
-            bail!("specify the deployment, as deployment/NAME");
+            bail!("specify the {0}, as {0}/NAME", kind.info().singular);
         }
         for name in target.names {
             let path = target.resource.path(Some(&namespace), Some(&name));
             let object = api.json(ApiRequest::get(path.clone())).await?;
-            found.push(Deployment {
+            found.push(Workload {
+                kind,
                 resource: target.resource.clone(),
                 path,
                 name,
@@ -89,41 +96,53 @@ async fn deployments(args: &DeploymentArgs, api: &Api) -> anyhow::Result<Vec<Dep
 }
 
 async fn change(
-    args: &DeploymentArgs,
-    make_patch: fn(&Deployment) -> anyhow::Result<(Value, &'static str)>,
+    args: &WorkloadArgs,
+    make_patch: fn(&Workload) -> anyhow::Result<(Value, &'static str)>,
 ) -> anyhow::Result<()> {
     let api = Api::new(&args.target.client)?;
-    for deployment in deployments(args, &api).await? {
-        let (patch, outcome) = make_patch(&deployment)?;
-        api.json(ApiRequest::patch(deployment.path.clone(), STRATEGIC_PATCH, &patch).idempotent()).await?;
-        out::println(format!("{} {outcome}", deployment.resource.object_ref(&deployment.name)))?;
+    for workload in workloads(args, &api).await? {
+        let (patch, outcome) = make_patch(&workload)?;
+        api.json(ApiRequest::patch(workload.path.clone(), STRATEGIC_PATCH, &patch).idempotent()).await?;
+        out::println(format!("{} {outcome}", workload.resource.object_ref(&workload.name)))?;
     }
     Ok(())
 }
 
-impl Deployment {
+impl Workload {
     fn paused(&self) -> bool {
         self.object["spec"]["paused"] == true
     }
+
+    fn check_pausable(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.kind == Kind::Deployment,
+            "{} {:?} cannot be paused: only deployments can",
+            self.resource.qualified(),
+            self.name
+        );
+        Ok(())
+    }
 }
 
-fn pause(deployment: &Deployment) -> anyhow::Result<(Value, &'static str)> {
-    if deployment.paused() {
-        bail!("deployments.apps {:?} is already paused", deployment.name);
+fn pause(workload: &Workload) -> anyhow::Result<(Value, &'static str)> {
+    workload.check_pausable()?;
+    if workload.paused() {
+        bail!("deployments.apps {:?} is already paused", workload.name);
     }
     Ok((json!({"spec": {"paused": true}}), "paused"))
 }
 
-fn resume(deployment: &Deployment) -> anyhow::Result<(Value, &'static str)> {
-    if !deployment.paused() {
-        bail!("deployments.apps {:?} is not paused", deployment.name);
+fn resume(workload: &Workload) -> anyhow::Result<(Value, &'static str)> {
+    workload.check_pausable()?;
+    if !workload.paused() {
+        bail!("deployments.apps {:?} is not paused", workload.name);
     }
     Ok((json!({"spec": {"paused": null}}), "resumed"))
 }
 
-fn restart(deployment: &Deployment) -> anyhow::Result<(Value, &'static str)> {
-    if deployment.paused() {
-        bail!("can't restart paused deployment {:?} (run rollout resume first)", deployment.name);
+fn restart(workload: &Workload) -> anyhow::Result<(Value, &'static str)> {
+    if workload.paused() {
+        bail!("can't restart paused deployment {:?} (run rollout resume first)", workload.name);
     }
     // Whole seconds, as in kubectl. Two restarts within one second count as one.
     let now = format!("{:.0}", jiff::Timestamp::now());
@@ -135,21 +154,21 @@ fn restart(deployment: &Deployment) -> anyhow::Result<(Value, &'static str)> {
 mod tests {
     use super::*;
 
-    fn deployment(paused: bool) -> Deployment {
+    fn workload(paused: bool) -> Workload {
         let object = json!({"spec": {"paused": paused}});
         let path = String::new();
         let name = "web".to_owned();
         let namespace = "default".to_owned();
-        Deployment { resource: Resource::default(), path, name, namespace, object }
+        Workload { kind: Kind::Deployment, resource: Resource::default(), path, name, namespace, object }
     }
 
     #[test]
     fn redundant_pause_and_resume_are_rejected() {
-        assert!(pause(&deployment(false)).is_ok() && resume(&deployment(true)).is_ok());
-        let error = pause(&deployment(true)).expect_err("paused").to_string();
+        assert!(pause(&workload(false)).is_ok() && resume(&workload(true)).is_ok());
+        let error = pause(&workload(true)).expect_err("paused").to_string();
         assert_eq!(error, "deployments.apps \"web\" is already paused");
-        assert!(resume(&deployment(false)).is_err() && restart(&deployment(true)).is_err());
-        let (patch, _) = restart(&deployment(false)).expect("good");
+        assert!(resume(&workload(false)).is_err() && restart(&workload(true)).is_err());
+        let (patch, _) = restart(&workload(false)).expect("good");
         let at = &patch["spec"]["template"]["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"];
         assert!(at.as_str().expect("a time").parse::<jiff::Timestamp>().is_ok());
     }

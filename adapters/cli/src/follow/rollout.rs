@@ -1,4 +1,4 @@
-//! The progress of a Deployment's rollout, in kubectl's words.
+//! The progress of a rollout, in kubectl's words.
 
 use serde_json::Value;
 
@@ -13,8 +13,27 @@ pub(crate) enum Progress {
     Failed(String),
 }
 
-/// Returns the progress of a deployment's rollout from its status.
-pub(crate) fn progress(deployment: &Value, revision: i64) -> Progress {
+/// Returns the progress of a workload's rollout from its status. Only a Deployment can be asked for a revision.
+pub(crate) fn progress(workload: &Value, revision: i64) -> Progress {
+    let kind = match workload["kind"].as_str() {
+        Some("StatefulSet") => "statefulset",
+        Some("DaemonSet") => "daemon set",
+        _ => return of_deployment(workload, revision),
+    };
+    if revision > 0 {
+        return Progress::Failed("--revision works only for deployments".to_owned());
+    }
+    if workload["spec"]["updateStrategy"]["type"] == "OnDelete" {
+        return Progress::Failed("rollout status is only available for RollingUpdate strategy type".to_owned());
+    }
+    let name = workload["metadata"]["name"].as_str().unwrap_or_default();
+    match super::state::of(workload).map(|state| state.waiting_for).filter(|missing| !missing.is_empty()) {
+        Some(missing) => Progress::Waiting(format!("Waiting for {kind} {name:?} rollout to finish: {missing}...")),
+        None => Progress::Done(format!("{kind} {name:?} successfully rolled out")),
+    }
+}
+
+fn of_deployment(deployment: &Value, revision: i64) -> Progress {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
     let spec = &deployment["spec"];
     let status = &deployment["status"];

@@ -8,6 +8,7 @@
 //! DNSSEC. The caller must keep its [`Zone`] up to date.
 
 mod custom;
+mod projects;
 mod resolv_conf;
 mod response;
 mod server;
@@ -18,6 +19,8 @@ mod zone;
 mod tests;
 
 pub use custom::{CustomNames, InvalidLine};
+pub(crate) use projects::source_of;
+pub use projects::{ProjectPod, ProjectService, Projects};
 pub use resolv_conf::nameserver;
 pub use server::DnsServer;
 pub use zone::{NamedEndpoint, NamedPort, NamedService, Zone};

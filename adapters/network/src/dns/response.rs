@@ -6,8 +6,7 @@ use dns_wire::base::message_builder::{AdditionalBuilder, AnswerBuilder, PushErro
 use dns_wire::base::name::FromStrError;
 use dns_wire::base::{Message, MessageBuilder, Name, Serial, ToName, Ttl};
 use dns_wire::rdata::{A, Aaaa, Cname, Ptr, Soa, Srv, Txt};
-#[cfg(test)]
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// TTL of records: short, since pods come and go.
 const TTL: Ttl = Ttl::from_secs(5);
@@ -44,6 +43,26 @@ type Target = StaticCompressor<Vec<u8>>;
 /// Responds to a query from the zone, if the name belongs to it.
 pub(super) fn respond(query: &[u8], zone: &Zone, transport: Transport) -> Reply {
     respond_with(query, zone, transport, None)
+}
+
+/// Like [`respond`], for a client that may be a pod of a Compose project.
+pub(super) fn respond_to(client: SocketAddr, query: &[u8], zone: &Zone, transport: Transport) -> Reply {
+    match client {
+        SocketAddr::V4(client) if zone.projects.pod_at(*client.ip()).is_some() => {
+            respond_in_project(*client.ip(), query, zone, transport).unwrap_or_else(|| respond(query, zone, transport))
+        }
+        SocketAddr::V4(_) | SocketAddr::V6(_) => respond(query, zone, transport),
+    }
+}
+
+fn respond_in_project(source: Ipv4Addr, query: &[u8], zone: &Zone, transport: Transport) -> Option<Reply> {
+    let message = Message::from_octets(query).ok()?;
+    let question = message.sole_question().ok()?;
+    if message.header().qr() || message.header().opcode() != Opcode::QUERY || question.qclass() != Class::IN {
+        return None;
+    }
+    let records = zone.find_in_project(source, &normalized(question.qname()), query_type(question.qtype()))?;
+    encode_response(&message, zone, Some(&records), transport).ok().map(Reply::Response)
 }
 
 /// Like [`respond`], with the response to a [`Reply::Follow`]; empty if there was none.

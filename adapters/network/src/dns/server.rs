@@ -1,7 +1,7 @@
 //! The sockets of the DNS server.
 
 use super::resolv_conf::resolvers;
-use super::response::{Reply, Transport, error_response, queried_name, respond, respond_with};
+use super::response::{Reply, Transport, error_response, queried_name, respond_to, respond_with};
 use super::upstream::{Resolvers, Upstream, read_framed, write_framed};
 use super::zone::Zone;
 use dns_wire::base::Message;
@@ -159,7 +159,7 @@ async fn serve_udp(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
         // The error belongs to an earlier response, whose client is gone.
         let Ok((length, client)) = socket.recv_from(&mut scratch).await else { continue };
         let query = &scratch[..length];
-        let reply = respond(query, &inner.zone.read(), Transport::Datagram);
+        let reply = respond_to(client, query, &inner.zone.read(), Transport::Datagram);
         match reply {
             Reply::Response(response) => drop(socket.send_to(&response, client).await),
             Reply::Ignore => {}
@@ -182,12 +182,12 @@ async fn serve_tcp(inner: Arc<Inner>, listener: TcpListener) {
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, client)) => {
                 let inner = inner.clone();
                 tokio::spawn(async move {
                     let _permit = permit;
                     // The client has disconnected, so the error has no recipient.
-                    let _gone = serve_connection(&inner, stream).await;
+                    let _gone = serve_connection(&inner, stream, client).await;
                 });
             }
             // For example out of file descriptors. Connections that end free some.
@@ -199,10 +199,10 @@ async fn serve_tcp(inner: Arc<Inner>, listener: TcpListener) {
     }
 }
 
-async fn serve_connection(inner: &Inner, mut stream: TcpStream) -> io::Result<()> {
+async fn serve_connection(inner: &Inner, mut stream: TcpStream, client: SocketAddr) -> io::Result<()> {
     while let Ok(query) = timeout(IDLE_TIMEOUT, read_framed(&mut stream)).await {
         let query = query?;
-        let reply = respond(&query, &inner.zone.read(), Transport::Stream);
+        let reply = respond_to(client, &query, &inner.zone.read(), Transport::Stream);
         let Some(response) = inner.complete(&query, reply, Transport::Stream).await else { return Ok(()) };
         write_framed(&mut stream, &response).await?;
     }

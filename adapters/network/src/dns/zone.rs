@@ -1,6 +1,7 @@
 //! The names of a cluster and their records: plain data and a pure lookup.
 
 use super::custom::CustomNames;
+use super::projects::Projects;
 use crate::proxy::{Protocol, ServiceKey};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -90,6 +91,8 @@ pub struct Zone {
     /// Full names by address.
     addresses: BTreeMap<Ipv4Addr, String>,
     pub(super) custom: CustomNames,
+    /// The names that only the pods of Compose projects get.
+    pub projects: Projects,
     /// The addresses of the names by which this host reaches the API.
     servers: BTreeMap<String, Vec<IpAddr>>,
 }
@@ -105,6 +108,7 @@ impl Zone {
             stable_addresses: BTreeMap::new(),
             addresses: BTreeMap::new(),
             custom: CustomNames::default(),
+            projects: Projects::default(),
             servers: BTreeMap::new(),
         }
     }
@@ -191,6 +195,7 @@ impl Zone {
 
     /// Removes all Services for which `exists` returns false.
     pub fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
+        self.projects.retain(&exists);
         self.aliases.retain(|key, _| exists(key));
         self.further_names.retain(|key, _| exists(key));
         let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !exists(key)).cloned().collect();
@@ -236,6 +241,25 @@ impl Zone {
         }
         let Some(inner) = name.strip_suffix(self.domain.as_str())?.strip_suffix('.') else { return Some(Vec::new()) };
         self.schema_records(inner, qtype).or_else(|| self.further_records(inner, qtype))
+    }
+
+    /// Returns the records that a name has for the pod whose queries come from `source`, if it is a name of that pod's
+    /// project. The first search domain may follow the name.
+    pub(super) fn find_in_project(&self, source: Ipv4Addr, name: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
+        let pod = self.projects.pod_at(source)?;
+        let addresses = || {
+            let search_domain = format!(".{}.svc.{}", pod.namespace, self.domain);
+            self.projects.addresses(pod, name.strip_suffix(&search_domain).unwrap_or(name))
+        };
+        match qtype {
+            QueryType::Address | QueryType::Any => Some(addresses()?.into_iter().map(RecordData::Address).collect()),
+            QueryType::AddressV6 => addresses().map(|_| Vec::new()),
+            QueryType::Pointer => {
+                let container = self.projects.container_name(parse_reverse_name(name)?)?;
+                Some(vec![RecordData::Pointer(container.to_owned())])
+            }
+            QueryType::Service | QueryType::Text | QueryType::Other => None,
+        }
     }
 
     /// Resolves `my_db.default.svc`: a further name of one or more Services.

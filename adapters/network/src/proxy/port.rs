@@ -6,9 +6,11 @@ use super::bind::{BindRequest, PortReport, PortState};
 use super::clients::Clients;
 use super::metrics::Counters;
 use super::shared::Shared;
-use super::spec::PodUid;
+use super::spec::{PodUid, Protocol};
+use crate::dns;
 use parking_lot::Mutex;
-use std::net::{IpAddr, Ipv4Addr};
+use socket2::{Domain, Socket, Type};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use steersman_domain::network_policy::CLUSTER_DNS;
@@ -76,8 +78,26 @@ impl Port {
         !table.backends().is_empty() && !table.backends().iter().any(|backend| self.allows(client, backend))
     }
 
-    /// Returns a socket of the router for a connection to a container, if this host routes them.
-    pub(super) fn routed_socket(&self, client: IpAddr, backend: &Backend) -> Option<std::io::Result<socket2::Socket>> {
+    /// Returns a socket whose address tells the DNS server of this host which container asks.
+    fn socket_for_query(&self, container: Ipv4Addr) -> std::io::Result<Socket> {
+        let kind = if self.binding.protocol == Protocol::Tcp { Type::STREAM } else { Type::DGRAM };
+        let socket = Socket::new(Domain::IPV4, kind, None)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&SocketAddrV4::new(dns::source_of(container), 0).into())?;
+        Ok(socket)
+    }
+
+    /// Returns a socket of the router for a connection to a container, if this host routes them, or one for the query of
+    /// a container.
+    pub(super) fn routed_socket(&self, client: IpAddr, backend: &Backend) -> Option<std::io::Result<Socket>> {
+        if let IpAddr::V4(client) = client
+            && *backend.pod.uid.0 == *PodUid::DNS
+            && self.shared.config.cluster_cidr.contains(client)
+            // A host with a smaller loopback network still resolves all other names.
+            && let Ok(socket) = self.socket_for_query(client)
+        {
+            return Some(Ok(socket));
+        }
         let is_container = self.shared.config.cluster_cidr.contains(*backend.address.ip());
         if !is_container {
             return None;

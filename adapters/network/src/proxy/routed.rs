@@ -22,6 +22,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use steersman_domain::compose::DOCKER_RESOLVER;
 use steersman_domain::container_network::{
     is_metadata_service, is_private_to_host, is_proxied_address, range_of, seen_from_host,
 };
@@ -151,6 +152,10 @@ impl Proxy {
     }
 
     fn destination(&self, router: &Router, protocol: Protocol, Flow { from, to }: Flow) -> Destination {
+        if to.ip() == DOCKER_RESOLVER.ip() {
+            let port = if to == DOCKER_RESOLVER { self.dns_port(protocol) } else { None };
+            return port.map_or(Destination::Refused(Unreachable::PortUnreachable), Destination::Service);
+        }
         let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
         match self.target(protocol, on_host) {
             Some((port, clients)) if clients.contains((*from.ip()).into()) => Destination::Service(port),

@@ -21,7 +21,9 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
+use steersman_domain::DNS_SERVICE;
 use steersman_domain::container_network::is_proxied_address;
+use steersman_domain::network_policy::CLUSTER_DNS;
 use steersman_domain::ports::{Meter, Page};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -204,6 +206,14 @@ impl Proxy {
 
     fn tcp_port(&self, service: &ServiceKey, port: u16) -> Option<Arc<Port>> {
         Some(self.state.lock().services.by_key.get(service)?.ports.get(&(Protocol::Tcp, port, None))?.port.clone())
+    }
+
+    /// Returns the port of the cluster's DNS Service.
+    pub(super) fn dns_port(&self, protocol: Protocol) -> Option<Arc<Port>> {
+        let (namespace, name) = DNS_SERVICE;
+        let state = self.state.lock();
+        let service = state.services.by_key.get(&ServiceKey::new(namespace, name))?;
+        Some(service.ports.get(&(protocol, CLUSTER_DNS.port(), None))?.port.clone())
     }
 
     /// Returns the number of file descriptors that the proxy may use.

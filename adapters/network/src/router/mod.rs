@@ -37,6 +37,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use steersman_domain::Protocol;
+use steersman_domain::compose::DOCKER_RESOLVER;
 use steersman_domain::container_network::{ClusterCidr, range_of};
 use steersman_domain::network_policy::{AddressSet, End, Isolation, Rule, allows};
 use table::Table;
@@ -272,6 +273,15 @@ impl Router {
         let [device, peer] = pair([&inside, &state.routing], ["eth0", &name], &self.namespace)?;
         inside.configure_pod(device, pod)?;
         state.routing.add_route(&Route::new(pod, 32, Way::Device(peer, None)))
+    }
+
+    /// Leads the address of Docker's resolver out of a connected pod, to the cluster's DNS. A listener in the pod would
+    /// take port 53 from a name server that runs there.
+    pub async fn route_docker_resolver(&self, pod: Ipv4Addr) -> io::Result<()> {
+        let inside = Netlink::from(socket_in(pod, Wanted::Routing).await?);
+        let device = inside.index_of("eth0").ok_or_else(|| io::Error::other("the pod has no device eth0"))?;
+        let route = Route::new(*DOCKER_RESOLVER.ip(), 32, Way::Device(device, Some(pod)));
+        inside.add_route(&Route { table: LOCAL_TABLE, ..route })
     }
 
     /// Sets what a pod of this host may send and receive. Its own node always reaches it.

@@ -2,6 +2,7 @@
 
 use super::manifest::RunConfig;
 use serde::Deserialize;
+use std::time::Duration;
 use steersman_domain::ports::ImageDetails;
 use steersman_domain::{ExecAction, Probe, Str};
 
@@ -17,12 +18,14 @@ struct HealthCheck {
     test: Vec<Str>,
     interval: u64,
     timeout: u64,
+    start_period: u64,
     retries: i32,
 }
 
 pub(super) fn of(config: &RunConfig) -> ImageDetails {
     let mut details = ImageDetails::default();
     details.check = probe(config);
+    details.start_period = Duration::from_nanos(health_check(config).unwrap_or_default().start_period);
     details.volumes = config.volumes.iter().flatten().map(|(path, _)| Str::from(path.as_str())).collect();
     if let Some(serde_json::Value::Object(ports)) = &config.exposed_ports {
         // A port without a protocol is one of TCP.
@@ -31,9 +34,13 @@ pub(super) fn of(config: &RunConfig) -> ImageDetails {
     details
 }
 
+fn health_check(config: &RunConfig) -> Option<HealthCheck> {
+    HealthCheck::deserialize(config.healthcheck.as_ref()?).ok()
+}
+
 /// Returns the health check as a probe. `None`: there is none, it is disabled, or it has a form that Docker ignores.
 fn probe(config: &RunConfig) -> Option<Probe> {
-    let check = HealthCheck::deserialize(config.healthcheck.as_ref()?).ok()?;
+    let check = health_check(config)?;
     let (form, words) = check.test.split_first().filter(|(_, words)| !words.is_empty())?;
     let mut command = match form.as_str() {
         "CMD" => Vec::new(),

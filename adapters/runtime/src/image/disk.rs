@@ -154,6 +154,15 @@ impl Disk {
         self.replace(&self.record_path(&record.image.name), &bytes)
     }
 
+    /// Gives an image a further name, if `name` stands for this ID.
+    pub(super) fn add_name(&self, name: &str, id: &str, further: &str) -> Result<(), ImageError> {
+        let _protected = self.protect()?;
+        let record = self.record(name).filter(|record| record.image.id == id);
+        let mut record = record.ok_or_else(|| ImageError::NotFound(format!("{name} is no longer the image {id}")))?;
+        record.image.name = further.into();
+        self.put_record(&record)
+    }
+
     /// Returns a small blob if it is present and intact.
     pub(super) fn document(&self, digest: &str) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();

@@ -174,6 +174,14 @@ impl ImageStore for LocalImages {
         blocking(move || Ok(details::of(&disk.contents(&id)?.config))).await
     }
 
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<(), ImageError> {
+        let disk = self.disk.clone();
+        let name = name.to_string();
+        let id = id.to_owned();
+        let further = further.to_string();
+        blocking(move || disk.add_name(&name, &id, &further)).await
+    }
+
     async fn list(&self) -> Result<Vec<Image>, ImageError> {
         let disk = self.disk.clone();
         let mut images: Vec<Image> =

@@ -16,7 +16,9 @@ pub(super) fn of_pod(pod: &Path, helper: Option<&Helper>) -> DiskUsage {
     let name = |entry: &DirEntry| entry.file_name().to_string_lossy().as_ref().into();
     let mut usage = DiskUsage::default();
     for container in entries(&pod.join(layout::CONTAINERS)) {
-        let roots = entries(&container.path()).map(|attempt| attempt.path().join(layout::ROOT).join("changes"));
+        let roots = entries(&container.path()).map(|attempt| attempt.path().join(layout::ROOT));
+        let kept = entries(&layout::kept_dir(pod).join(container.file_name())).map(|image| image.path());
+        let roots = roots.chain(kept).map(|root| root.join(layout::CHANGES));
         let roots = roots.chain([pod.join(layout::WORK).join(container.file_name())]);
         usage.roots.push((name(&container), roots.map(|root| measure(&root, None)).sum()));
         usage.logs.push((name(&container), measure(&container.path(), Some(layout::ROOT))));

@@ -3,6 +3,7 @@
 //! ```text
 //! DATA/next-address                      last assigned octet
 //! DATA/disk-check                        rewritten to see whether the disk works
+//! DATA/kept/UID/NAME/IMAGE               changes of a container to its image, if they outlast the container
 //! DATA/log                               the logs once more, for collectors: see `node_logs`
 //! DATA/pods/UID/sandbox.json             spec and address of the pod
 //! DATA/pods/UID/devices.json             the devices of its containers
@@ -45,6 +46,15 @@ pub(super) const HOSTNAME: &str = "hostname";
 pub(super) const ROOT: &str = "root";
 pub(super) const SHARED_MEMORY: &str = "shm";
 pub(super) const MNT: &str = "mnt";
+pub(super) const KEPT: &str = "kept";
+/// The upper directory of an overlay.
+pub(super) const CHANGES: &str = "changes";
+
+/// Returns the directory of the files that the containers of a pod keep.
+pub(super) fn kept_dir(pod: &Path) -> PathBuf {
+    let pods = pod.parent().unwrap_or(pod);
+    pods.with_file_name(KEPT).join(pod.file_name().unwrap_or_default())
+}
 
 /// Returns the directory of a container attempt, below that of its pod.
 pub(super) fn attempt_dir(pod: &Path, container: &str, attempt: u32) -> PathBuf {

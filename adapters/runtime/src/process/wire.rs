@@ -193,6 +193,8 @@ pub(super) struct Launch {
 pub(super) struct ImageRoot {
     /// Directories, the top one first.
     pub(super) layers: Vec<PathBuf>,
+    /// The directory in which the changes to the image outlast the container.
+    pub(super) kept: Option<PathBuf>,
     /// Directories that the image declares as volumes, and that no mount covers.
     pub(super) volumes: Vec<PathBuf>,
     /// Sources of mounts that need a tmpfs first, with its size.

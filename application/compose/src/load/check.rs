@@ -3,7 +3,7 @@
 use super::error::LoadError;
 use super::resolve::before_colon;
 use crate::model::{Place, Project, Service};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub(crate) fn services(project: &Project) -> Result<(), LoadError> {
     let mut container_names = BTreeSet::new();
@@ -21,7 +21,7 @@ pub(crate) fn services(project: &Project) -> Result<(), LoadError> {
             return Err(LoadError::UsedTwice { place, what: "container name", name: name.clone() });
         }
     }
-    no_circle(&project.services)
+    no_circle(project)
 }
 
 fn contradictions(service: &Service) -> Result<(), LoadError> {
@@ -87,11 +87,10 @@ fn is_active(name: &str, place: &Place, project: &Project) -> Result<(), LoadErr
 }
 
 /// Fails if some services could never start, since each waits for another of them.
-fn no_circle(services: &BTreeMap<String, Service>) -> Result<(), LoadError> {
-    let mut waiting: BTreeSet<&String> = services.keys().collect();
-    while let Some(ready) = waiting.iter().copied().find(|name| blocker(&services[*name], &waiting).is_none()) {
-        waiting.remove(ready);
-    }
+fn no_circle(project: &Project) -> Result<(), LoadError> {
+    let services = &project.services;
+    let ordered: BTreeSet<&str> = project.in_order_of_dependencies().into_iter().collect();
+    let waiting: BTreeSet<&String> = services.keys().filter(|name| !ordered.contains(name.as_str())).collect();
     // Each service that is left has a blocker, so following the blockers ends in a circle.
     let mut steps: Vec<String> = Vec::new();
     let mut next = waiting.first().copied();

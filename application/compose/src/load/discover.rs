@@ -1,5 +1,6 @@
 //! Finds the files, the variables, the name and the profiles of a project.
 
+use super::budget::Budget;
 use super::error::LoadError;
 use super::expand::Scope;
 use super::interpolate::{self, Variables};
@@ -21,6 +22,7 @@ const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
 /// The start of a project.
 pub(crate) struct Found {
+    pub(crate) paths: Vec<PathBuf>,
     /// At least one.
     pub(crate) documents: Vec<Node>,
     pub(crate) scope: Scope,
@@ -53,21 +55,23 @@ pub fn is_compose(content: &[u8]) -> bool {
 
 pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, LoadError> {
     let mut paths: Vec<PathBuf> = input.files.iter().map(|file| join(&input.directory, file)).collect();
-    let directory = paths.first().map_or_else(|| input.directory.clone(), |first| directory_of(first));
+    let chosen = input.project_directory.as_ref().map(|directory| join(&input.directory, directory));
+    let directory = chosen.clone().or_else(|| paths.first().map(|first| directory_of(first)));
+    let directory = directory.unwrap_or_else(|| input.directory.clone());
     let mut variables = variables_in(&directory, input, &input.environment, reader)?;
     if paths.is_empty() {
-        paths = unnamed_files(input, &variables, reader);
+        paths = unnamed_files(&directory, &variables, reader);
     }
     let Some(first) = paths.first().cloned() else {
         return Err(LoadError::NoFile { directory: directory.display().to_string() });
     };
     // `COMPOSE_FILE` may lead to another directory, whose `.env` then adds its variables.
-    let project_directory = directory_of(&first);
+    let project_directory = chosen.unwrap_or_else(|| directory_of(&first));
     if project_directory != directory {
         variables = variables_in(&project_directory, input, &variables, reader)?;
     }
 
-    let sources: Vec<Source> = paths.into_iter().map(Source::required).collect();
+    let sources: Vec<Source> = paths.iter().cloned().map(Source::required).collect();
     let documents = reader.documents(&sources)?;
     if documents.is_empty() {
         return Err(LoadError::NoServices { place: Place { file: reader.show(&first), line: 1 } });
@@ -78,7 +82,7 @@ pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, 
         Some(list) if input.profiles.is_empty() => list.split(',').map(|name| name.trim().to_owned()).collect(),
         _ => input.profiles.clone(),
     };
-    Ok(Found { documents, scope: Scope { directory: project_directory, variables }, name, profiles })
+    Ok(Found { paths, documents, scope: Scope { directory: project_directory, variables }, name, profiles })
 }
 
 /// Returns the outer variables, and those that only the command's files of variables or the directory's `.env` have.
@@ -93,24 +97,24 @@ fn variables_in(
     if sources.is_empty() {
         sources.push(Source::dot_env(directory));
     }
-    let mut variables = reader.variables(&sources, outer)?;
+    let mut variables = reader.variables(&sources, &[outer])?;
     variables.extend(outer.clone());
     Ok(variables)
 }
 
 /// Returns the Compose files of a command that names none.
-fn unnamed_files(input: &Input, variables: &Variables, reader: &mut Reader<'_>) -> Vec<PathBuf> {
+fn unnamed_files(directory: &Path, variables: &Variables, reader: &mut Reader<'_>) -> Vec<PathBuf> {
     if let Some(list) = non_empty(variables, "COMPOSE_FILE") {
         let separator = non_empty(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
-        return list.split(separator).map(|file| join(&input.directory, file)).collect();
+        return list.split(separator).map(|file| join(directory, file)).collect();
     }
     let mut paths = Vec::new();
-    for group in candidates(&input.directory, reader.files) {
+    for group in candidates(directory, reader.files) {
         let Some((used, others)) = group.split_first() else { continue };
         for ignored in others {
             let used = reader.show(used).to_string();
             let ignored = reader.show(ignored).to_string();
-            reader.warnings.push(Warning::SeveralFiles { used, ignored });
+            reader.budget.warnings.push(Warning::SeveralFiles { used, ignored });
         }
         paths.push(used.clone());
     }
@@ -140,7 +144,7 @@ fn project_name(documents: &[Node], directory: &Path, variables: &Variables) -> 
     }
     if let Some(mut node) = documents.iter().rev().find_map(|document| document.get("name")).cloned() {
         // The warnings come when the whole document is interpolated.
-        interpolate::tree(&mut node, variables, &mut Vec::new())?;
+        interpolate::tree(&mut node, variables, &mut Budget::default())?;
         let name = normalized(node.as_text().unwrap_or_default());
         if !name.is_empty() {
             return Ok(name);

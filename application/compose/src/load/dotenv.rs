@@ -1,10 +1,14 @@
 //! Parses `.env`, and the files of `env_file` and `label_file`. Errors never quote a line, since it may have a
 //! password.
 
+use super::budget::Budget;
 use super::error::LoadError;
 use super::interpolate::{Interpolation, Variables};
-use crate::model::{Place, Warning};
+use crate::model::Place;
 use std::sync::Arc;
+
+/// The memory of a variable beside its name and its value.
+const ENTRY_BYTES: usize = 128;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -36,22 +40,23 @@ impl EnvText {
     pub(crate) fn add_to(
         &self,
         found: &mut Variables,
-        outer: &Variables,
-        warnings: &mut Vec<Warning>,
+        outer: &[&Variables],
+        budget: &mut Budget,
     ) -> Result<(), LoadError> {
         let mut place = Place { file: Arc::clone(&self.file), line: 1 };
         let mut rest = self.text.as_str();
         while !rest.is_empty() {
             let (statement, after) = statement(rest, self.format, &place)?;
-            let sources = [outer, &*found];
-            let mut interpolation = Interpolation { sources: &sources, place: &place, warnings: &mut *warnings };
+            let sources = [outer, &[&*found]].concat();
+            let mut interpolation = Interpolation { sources: &sources, place: &place, budget: &mut *budget };
             let assignment = match statement {
                 Statement::Blank => None,
-                Statement::Inherited(name) => interpolation.value(name).map(|value| (name, value)),
+                Statement::Inherited(name) => interpolation.value(name)?.map(|value| (name, value)),
                 Statement::Literal(name, value) => Some((name, value)),
                 Statement::Template(name, template) => Some((name, interpolation.text(&template)?)),
             };
             if let Some((name, value)) = assignment {
+                budget.charge(ENTRY_BYTES + name.len() + value.len(), &place)?;
                 found.insert(name.to_owned(), value);
             }
             place.line += rest[..rest.len() - after.len()].matches('\n').count();

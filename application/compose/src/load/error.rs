@@ -6,6 +6,12 @@ use crate::model::Place;
 use std::io;
 use std::sync::Arc;
 
+/// The longest chain of `include` or `extends`. It also ends a circle through a symbolic link, which has a new path at
+/// each step.
+pub(crate) const MAX_STEPS: usize = 32;
+/// The budget of a project. A service that publishes every port takes about 100 MiB, and large projects less than 10.
+pub(crate) const MAX_MIB: usize = 128;
+
 /// A mistake in the files of a project, with its place and remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -29,6 +35,13 @@ pub enum LoadError {
     UnknownTag { place: Place, tag: String },
     #[error("{place}: the file is nested too deeply, or its aliases repeat too much: use `extends` for shared keys")]
     TooLarge { place: Place },
+    #[error(
+        "{place}: with its variables, ports, `include` and `extends`, the project expands to more than {MAX_MIB} MiB: make \
+         it smaller. For very many ports, use `network_mode: host`"
+    )]
+    OverBudget { place: Place },
+    #[error("{place}: `{key}` leads through more than {MAX_STEPS} steps: make the chain shorter")]
+    LongChain { place: Place, key: &'static str },
 
     #[error("{place}: a `${{` must begin ${{NAME}} or ${{NAME:-default}}: write $$ for a dollar sign")]
     Interpolation { place: Place },

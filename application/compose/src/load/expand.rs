@@ -2,6 +2,7 @@
 //!
 //! A value of the wrong type is mostly left as it is, and `decode` reports it.
 
+use super::budget::Budget;
 use super::error::LoadError;
 use super::interpolate::Variables;
 use super::node::{Map, Node, Tag, Value};
@@ -67,16 +68,17 @@ const LOCAL_PATHS: &[&str] = &[
 ];
 
 /// The surroundings of a document.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Scope {
     /// The start of relative paths.
     pub(crate) directory: PathBuf,
     pub(crate) variables: Variables,
 }
 
-pub(crate) fn document(document: &mut Node, scope: &Scope, warnings: &mut Vec<Warning>) -> Result<(), LoadError> {
+pub(crate) fn document(document: &mut Node, scope: &Scope, budget: &mut Budget) -> Result<(), LoadError> {
     for service in document.select("services.*") {
-        general_forms(service, scope, warnings)?;
-        special_forms(service)?;
+        general_forms(service, scope, budget)?;
+        special_forms(service, budget)?;
         for path in NEVER_MERGED {
             service.select(path).into_iter().for_each(never_merge);
         }
@@ -93,7 +95,7 @@ pub(crate) fn document(document: &mut Node, scope: &Scope, warnings: &mut Vec<Wa
     for path in ["secrets.*.environment", "configs.*.environment"] {
         for node in document.select(path) {
             string_to_list(node);
-            variables_to_mapping(node, scope)?;
+            variables_to_mapping(node, scope, budget)?;
             never_merge(node);
         }
     }
@@ -101,7 +103,7 @@ pub(crate) fn document(document: &mut Node, scope: &Scope, warnings: &mut Vec<Wa
 }
 
 /// Expands the forms that several keys share.
-fn general_forms(service: &mut Node, scope: &Scope, warnings: &mut Vec<Warning>) -> Result<(), LoadError> {
+fn general_forms(service: &mut Node, scope: &Scope, budget: &mut Budget) -> Result<(), LoadError> {
     for path in STRING_OR_LIST {
         service.select(path).into_iter().for_each(string_to_list);
     }
@@ -115,21 +117,21 @@ fn general_forms(service: &mut Node, scope: &Scope, warnings: &mut Vec<Warning>)
     }
     for path in VARIABLES {
         for node in service.select(path) {
-            variables_to_mapping(node, scope)?;
+            variables_to_mapping(node, scope, budget)?;
         }
     }
     for path in COMMANDS {
         for node in service.select(path) {
-            command_to_words(node, warnings)?;
+            command_to_words(node, budget)?;
         }
     }
     Ok(())
 }
 
 /// Expands the keys with a syntax of their own.
-fn special_forms(service: &mut Node) -> Result<(), LoadError> {
-    service.select("ports").into_iter().try_for_each(short_forms::ports)?;
-    service.select("volumes.*").into_iter().try_for_each(short_forms::mount)?;
+fn special_forms(service: &mut Node, budget: &mut Budget) -> Result<(), LoadError> {
+    service.select("ports").into_iter().try_for_each(|list| short_forms::ports(list, budget))?;
+    service.select("volumes.*").into_iter().try_for_each(|mount| short_forms::mount(mount, &mut budget.warnings))?;
     service.select("devices.*").into_iter().try_for_each(short_forms::device)?;
     service.select("extra_hosts").into_iter().try_for_each(short_forms::hosts)?;
     service.select("build.extra_hosts").into_iter().try_for_each(short_forms::hosts)?;
@@ -198,7 +200,7 @@ fn pairs_to_mapping(node: &mut Node) -> Result<(), LoadError> {
     Ok(())
 }
 
-fn variables_to_mapping(node: &mut Node, scope: &Scope) -> Result<(), LoadError> {
+fn variables_to_mapping(node: &mut Node, scope: &Scope, budget: &mut Budget) -> Result<(), LoadError> {
     pairs_to_mapping(node)?;
     let key = node.key.clone();
     for variable in node.children() {
@@ -209,17 +211,18 @@ fn variables_to_mapping(node: &mut Node, scope: &Scope) -> Result<(), LoadError>
         if variable.is_null()
             && let Some(value) = scope.variables.get(&variable.key)
         {
+            budget.charge(value.len(), &variable.place)?;
             variable.value = Value::Text(value.clone());
         }
     }
     Ok(())
 }
 
-fn command_to_words(node: &mut Node, warnings: &mut Vec<Warning>) -> Result<(), LoadError> {
+fn command_to_words(node: &mut Node, budget: &mut Budget) -> Result<(), LoadError> {
     let Some(text) = node.as_text() else { return Ok(()) };
     let split = words::split(text).ok_or_else(|| LoadError::OpenQuote { place: node.place.clone() })?;
     if let Some(operator) = split.operator {
-        warnings.push(Warning::ShellOperator { place: node.place.clone(), operator });
+        budget.warnings.push(Warning::ShellOperator { place: node.place.clone(), operator });
     }
     let words = split.words.into_iter().map(|word| node.child(&node.key, Value::Text(word))).collect();
     node.value = Value::List(words);

@@ -1,5 +1,6 @@
 //! Replaces `$NAME`, `${NAME}` and the forms with `-`, `+` and `?`.
 
+use super::budget::Budget;
 use super::error::LoadError;
 use super::node::{Node, Value};
 use crate::model::{Place, Warning};
@@ -11,13 +12,13 @@ const MAX_BRACES: usize = 32;
 pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Replaces the variables in all values of a tree. Keys stay as they are.
-pub(crate) fn tree(node: &mut Node, variables: &Variables, warnings: &mut Vec<Warning>) -> Result<(), LoadError> {
+pub(crate) fn tree(node: &mut Node, variables: &Variables, budget: &mut Budget) -> Result<(), LoadError> {
     if let Value::Text(text) = &mut node.value {
-        let mut interpolation = Interpolation { sources: &[variables], place: &node.place, warnings: &mut *warnings };
+        let mut interpolation = Interpolation { sources: &[variables], place: &node.place, budget: &mut *budget };
         *text = interpolation.text(text)?;
     }
     for child in node.children() {
-        tree(child, variables, warnings)?;
+        tree(child, variables, budget)?;
     }
     Ok(())
 }
@@ -27,7 +28,7 @@ pub(crate) struct Interpolation<'a> {
     /// The first of these that has a variable gives its value.
     pub(crate) sources: &'a [&'a Variables],
     pub(crate) place: &'a Place,
-    pub(crate) warnings: &'a mut Vec<Warning>,
+    pub(crate) budget: &'a mut Budget,
 }
 
 impl Interpolation<'_> {
@@ -46,7 +47,7 @@ impl Interpolation<'_> {
                 result.push('$');
                 rest = after.strip_prefix('$').unwrap_or(after);
             } else {
-                result.push_str(&self.value_or_warning(name));
+                result.push_str(&self.value_or_warning(name)?);
                 rest = after_name;
             }
         }
@@ -61,9 +62,9 @@ impl Interpolation<'_> {
             return Err(self.malformed());
         }
         if operation.is_empty() {
-            return Ok(self.value_or_warning(name));
+            return self.value_or_warning(name);
         }
-        let mut value = self.value(name);
+        let mut value = self.value(name)?;
         // With a colon, an empty variable counts as unset.
         if let Some(rest) = operation.strip_prefix(':') {
             value = value.filter(|value| !value.is_empty());
@@ -81,16 +82,18 @@ impl Interpolation<'_> {
         }
     }
 
-    pub(crate) fn value(&self, name: &str) -> Option<String> {
-        self.sources.iter().find_map(|variables| variables.get(name)).cloned()
+    pub(crate) fn value(&mut self, name: &str) -> Result<Option<String>, LoadError> {
+        let value = self.sources.iter().find_map(|variables| variables.get(name));
+        self.budget.charge(value.map_or(0, String::len), self.place)?;
+        Ok(value.cloned())
     }
 
-    fn value_or_warning(&mut self, name: &str) -> String {
-        let value = self.value(name);
+    fn value_or_warning(&mut self, name: &str) -> Result<String, LoadError> {
+        let value = self.value(name)?;
         if value.is_none() {
-            self.warnings.push(Warning::UnsetVariable { place: self.place.clone(), name: name.to_owned() });
+            self.budget.warnings.push(Warning::UnsetVariable { place: self.place.clone(), name: name.to_owned() });
         }
-        value.unwrap_or_default()
+        Ok(value.unwrap_or_default())
     }
 
     fn malformed(&self) -> LoadError {

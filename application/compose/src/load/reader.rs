@@ -1,12 +1,14 @@
-//! Reads files for all steps, and collects their paths and the warnings.
+//! Reads files for all steps, and collects their paths.
 
+use super::budget::Budget;
 use super::dotenv::{EnvText, Format};
 use super::error::{LoadError, printable};
 use super::interpolate::Variables;
 use super::node::Node;
 use super::yaml;
 use crate::input::Files;
-use crate::model::{Place, Warning};
+use crate::model::Place;
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -38,12 +40,13 @@ pub(crate) struct Reader<'a> {
     working_directory: &'a Path,
     /// The files that were read.
     pub(crate) paths: Vec<PathBuf>,
-    pub(crate) warnings: Vec<Warning>,
+    known_paths: BTreeSet<PathBuf>,
+    pub(crate) budget: Budget,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(files: &'a dyn Files, working_directory: &'a Path) -> Self {
-        Self { files, working_directory, paths: Vec::new(), warnings: Vec::new() }
+        Self { files, working_directory, paths: Vec::new(), known_paths: BTreeSet::new(), budget: Budget::default() }
     }
 
     /// Returns a path as messages show it.
@@ -57,17 +60,20 @@ impl<'a> Reader<'a> {
         let mut documents = Vec::new();
         for source in sources {
             let text = self.text(source)?;
-            documents.extend(yaml::documents(&text, &self.show(&source.path))?);
+            for document in yaml::documents(&text, &self.show(&source.path))? {
+                self.budget.charge_tree(&document, source.named_at.as_ref().unwrap_or(&document.place))?;
+                documents.push(document);
+            }
         }
         Ok(documents)
     }
 
     /// Returns the variables of files, of which later ones win. References within the files look in `outer` first.
-    pub(crate) fn variables(&mut self, sources: &[Source], outer: &Variables) -> Result<Variables, LoadError> {
+    pub(crate) fn variables(&mut self, sources: &[Source], outer: &[&Variables]) -> Result<Variables, LoadError> {
         let mut found = Variables::new();
         for source in sources {
             let file = EnvText { text: self.text(source)?, file: self.show(&source.path), format: source.format };
-            file.add_to(&mut found, outer, &mut self.warnings)?;
+            file.add_to(&mut found, outer, &mut self.budget)?;
         }
         Ok(found)
     }
@@ -76,7 +82,7 @@ impl<'a> Reader<'a> {
     fn text(&mut self, source: &Source) -> Result<String, LoadError> {
         let error = match self.files.read_text(&source.path) {
             Ok(text) => {
-                if !self.paths.contains(&source.path) {
+                if self.known_paths.insert(source.path.clone()) {
                     self.paths.push(source.path.clone());
                 }
                 return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"));

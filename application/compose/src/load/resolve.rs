@@ -30,7 +30,9 @@ pub(crate) fn active_services(
     }
     for service in project.services.values_mut() {
         add_implied_dependencies(service);
-        service.depends_on.retain(|name, dependency| dependency.required || !project.inactive_services.contains(name));
+        service
+            .depends_on
+            .retain(|name, dependency| dependency.required || project.inactive_services.binary_search(name).is_err());
         if service.networks.is_empty() && service.network_mode.is_none() {
             let attachment = Attachment { aliases: Vec::new(), keys: keys_at(&service.keys.place) };
             service.networks.insert(DEFAULT_NETWORK.to_owned(), attachment);
@@ -42,14 +44,12 @@ pub(crate) fn active_services(
 /// Returns a service with the variables and labels of its files.
 fn with_files(draft: ServiceDraft, variables: &Variables, reader: &mut Reader<'_>) -> Result<Service, LoadError> {
     let mut service = draft.service;
-    let mut outer = service.environment.clone();
-    outer.extend(variables.clone());
-    for (name, value) in reader.variables(&draft.env_files, &outer)? {
+    for (name, value) in reader.variables(&draft.env_files, &[variables, &service.environment])? {
         if !draft.own_variables.contains(&name) {
             service.environment.insert(name, value);
         }
     }
-    for (name, value) in reader.variables(&draft.label_files, &Variables::new())? {
+    for (name, value) in reader.variables(&draft.label_files, &[])? {
         service.labels.entry(name).or_insert(value);
     }
     Ok(service)

@@ -2,29 +2,35 @@
 //!
 //! Each function replaces the value of a node, and leaves a long form as it is.
 
+use super::budget::Budget;
 use super::error::LoadError;
 use super::node::{Map, Node, Value};
 use super::reader::join;
 use super::scalars::parse_port_range;
+use crate::model::Warning;
 use std::path::Path;
 
 const PORT: &str = "like 80, 8080:80, 127.0.0.1:8080:80/udp or 8000-8009:9000-9009";
 const MOUNT: &str = "like NAME:/path, ./folder:/path:ro or /path";
 
 /// Expands a list of ports. A range of target ports becomes one entry for each port.
-pub(crate) fn ports(list: &mut Node) -> Result<(), LoadError> {
+pub(crate) fn ports(list: &mut Node, budget: &mut Budget) -> Result<(), LoadError> {
     let Value::List(items) = &mut list.value else { return Ok(()) };
     for item in std::mem::take(items) {
-        match item.as_text() {
-            Some(text) => items.extend(port_entries(text, &item).ok_or_else(|| item.invalid(PORT))?),
-            None => items.push(item),
+        let Some(text) = item.as_text() else {
+            items.push(item);
+            continue;
+        };
+        for entry in port_entries(text, &item).ok_or_else(|| item.invalid(PORT))? {
+            budget.charge_tree(&entry, &item.place)?;
+            items.push(entry);
         }
     }
     Ok(())
 }
 
 /// Parses `[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`.
-fn port_entries(text: &str, item: &Node) -> Option<Vec<Node>> {
+fn port_entries<'a>(text: &'a str, item: &'a Node) -> Option<impl Iterator<Item = Node> + use<'a>> {
     let (addresses, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let mut parts = addresses.rsplitn(3, ':');
     let targets = parse_port_range(parts.next()?)?;
@@ -32,8 +38,11 @@ fn port_entries(text: &str, item: &Node) -> Option<Vec<Node>> {
     let host_ip = parts.next().unwrap_or_default().trim_matches(['[', ']']);
     let host_ports = if published.is_empty() { None } else { Some(parse_port_range(published)?) };
 
-    let mut entries = Vec::new();
-    for target in targets.first..=targets.last {
+    let is_single = targets.first == targets.last;
+    if host_ports.is_some_and(|host| !is_single && host.last - host.first != targets.last - targets.first) {
+        return None;
+    }
+    Some((targets.first..=targets.last).map(move |target| {
         let mut entry = item.empty_map();
         entry.set_text("target", &target.to_string());
         entry.set_text("protocol", &protocol.to_lowercase());
@@ -42,21 +51,17 @@ fn port_entries(text: &str, item: &Node) -> Option<Vec<Node>> {
         }
         match host_ports {
             None => {}
-            Some(_) if targets.first == targets.last => entry.set_text("published", published),
-            Some(host) if host.last - host.first == targets.last - targets.first => {
-                entry.set_text("published", &(host.first + (target - targets.first)).to_string());
-            }
-            Some(_) => return None,
+            Some(_) if is_single => entry.set_text("published", published),
+            Some(host) => entry.set_text("published", &(host.first + (target - targets.first)).to_string()),
         }
-        entries.push(entry);
-    }
-    Some(entries)
+        entry
+    }))
 }
 
 /// Expands `[SOURCE:]TARGET[:OPTIONS]`, and cleans the target of either form.
-pub(crate) fn mount(node: &mut Node) -> Result<(), LoadError> {
+pub(crate) fn mount(node: &mut Node, warnings: &mut Vec<Warning>) -> Result<(), LoadError> {
     if let Some(text) = node.as_text() {
-        node.value = long_mount(text, node)?.value;
+        node.value = long_mount(text, node, warnings)?.value;
     }
     for target in node.select("target") {
         let Some(path) = target.as_text().filter(|path| path.starts_with('/')) else {
@@ -67,7 +72,7 @@ pub(crate) fn mount(node: &mut Node) -> Result<(), LoadError> {
     Ok(())
 }
 
-fn long_mount(text: &str, node: &Node) -> Result<Node, LoadError> {
+fn long_mount(text: &str, node: &Node, warnings: &mut Vec<Warning>) -> Result<Node, LoadError> {
     if text.contains(":\\") || text.starts_with(".\\") {
         return Err(node.invalid("a path of Linux, like ./folder:/path"));
     }
@@ -97,7 +102,7 @@ fn long_mount(text: &str, node: &Node) -> Result<Node, LoadError> {
             "z" | "Z" => bind.set_text("selinux", option),
             "private" | "rprivate" | "shared" | "rshared" | "slave" | "rslave" => bind.set_text("propagation", option),
             "cached" | "consistent" | "delegated" => mount.set_text("consistency", option),
-            _ => return Err(node.invalid("SOURCE:TARGET with options such as :ro, :z, :nocopy or :rshared")),
+            _ => warnings.push(Warning::UnknownMountOption { place: node.place.clone(), option: option.to_owned() }),
         }
     }
     for (key, options) in [("bind", bind), ("volume", volume)] {

@@ -2,6 +2,7 @@
 
 mod docker;
 mod errors;
+mod limits;
 
 use super::{LoadError, default_files, is_compose, load};
 use crate::input::Input;

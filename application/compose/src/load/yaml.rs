@@ -1,5 +1,6 @@
 //! Builds trees from the events of the YAML parser, with aliases and merge keys resolved.
 
+use super::budget::memory;
 use super::error::{LoadError, printable};
 use super::node::{Map, Node, Tag, Value};
 use crate::model::Place;
@@ -9,8 +10,8 @@ use std::sync::Arc;
 
 /// The deepest nesting, which bounds every recursion over a tree. The keys of Compose have up to ten levels.
 const MAX_DEPTH: usize = 48;
-/// The memory that the aliases of a file may copy. Large projects copy a few thousand nodes, which is less than 1 MiB.
-const MAX_COPIED_BYTES: usize = 32 << 20;
+/// The memory that the aliases of a file may copy. Large projects copy a few thousand nodes, which take a few MiB.
+const MAX_COPIED_BYTES: usize = 64 << 20;
 
 /// Returns the documents of a file, without empty ones.
 pub(crate) fn documents(text: &str, file: &Arc<str>) -> Result<Vec<Node>, LoadError> {
@@ -98,7 +99,7 @@ impl<'a> Builder<'a> {
         let Some(original) = self.anchors.get(&anchor) else {
             return Err(LoadError::Syntax { place, message: "the alias is part of its own anchor".to_owned() });
         };
-        self.copied_bytes += bytes(original);
+        self.copied_bytes += memory(original);
         if self.copied_bytes > MAX_COPIED_BYTES || depth + height(original) > MAX_DEPTH {
             return Err(LoadError::TooLarge { place });
         }
@@ -197,15 +198,6 @@ fn number(text: &str) -> Option<String> {
     // Docker would write other numbers with an exponent. They stay text, since they are more often a hash or an id.
     let float = unsigned.parse::<f64>().ok()?;
     (float == 0.0 || (1e-4..1e6).contains(&float)).then(|| format!("{sign}{float}"))
-}
-
-fn bytes(node: &Node) -> usize {
-    let content: usize = match &node.value {
-        Value::List(items) => items.iter().map(bytes).sum(),
-        Value::Map(map) => map.values().map(bytes).sum(),
-        _ => node.as_text().map_or(0, str::len),
-    };
-    size_of::<Node>() + node.key.len() + content
 }
 
 fn height(node: &Node) -> usize {

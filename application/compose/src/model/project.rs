@@ -14,6 +14,9 @@ pub struct Project {
     pub name: String,
     #[serde(skip)]
     pub directory: PathBuf,
+    /// The Compose files that the command has named or found.
+    #[serde(skip)]
+    pub compose_files: Vec<PathBuf>,
     /// Every file that was read: Compose files, and files of variables and labels.
     #[serde(skip)]
     pub files: Vec<PathBuf>,
@@ -48,6 +51,10 @@ pub enum Warning {
     SeveralFiles { used: String, ignored: String },
     #[error("{place}: no shell runs this command, so it ends before {operator:?}, as in Docker: write sh -c \"...\"")]
     ShellOperator { place: Place, operator: char },
+    #[error(
+        "{place}: the mount option {option:?} has no effect, as in Docker: write one such as ro, z, nocopy or rshared"
+    )]
+    UnknownMountOption { place: Place, option: String },
 }
 
 /// An entry of the top-level `networks`.

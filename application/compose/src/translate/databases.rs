@@ -1,7 +1,7 @@
 //! The official images of databases, and the directories with their data.
 //!
-//! Many Compose files give a database no volume, since Docker keeps the `VOLUME` of its image during an update. The
-//! translation cannot read an image, so it knows the usual ones by name. A node warns of the volumes of all others.
+//! Many Compose files give a database no volume, since Docker keeps the `VOLUME` of its image during an update. This list
+//! stands in for the image where that is not known, and in projects of the first edition.
 
 use crate::model::Service;
 use steersman_domain::ImageReference;

@@ -1,13 +1,13 @@
 //! The names and labels of objects. Each depends only on its own key, so that no other change of a file renames it.
 
 use crate::model::{Keys, Project};
-use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use steersman_domain::{Map, Quantity, Str};
 
 /// The label of every object in the namespace of a project, with the name of that project.
 pub const PROJECT_LABEL: &str = steersman_domain::compose::PROJECT_LABEL;
 /// The label of the objects that belong to one service, with its [`object_name`].
-pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
+pub const SERVICE_LABEL: &str = steersman_domain::compose::SERVICE_LABEL;
 
 /// The longest name of a StatefulSet whose pods get valid labels. It leaves room for the suffix `-node-ports`.
 const MAX_NAME_BYTES: usize = 52;
@@ -32,6 +32,25 @@ pub fn object_name(service: &str) -> String {
     if label.starts_with(|first: char| first.is_ascii_digit()) { dns_label(&format!("s-{label}")) } else { label }
 }
 
+/// Returns the namespace that a project with this name gets.
+#[must_use]
+pub fn namespace_of(project: &str) -> String {
+    dns_label(project)
+}
+
+/// Returns the value of [`PROJECT_LABEL`] for a project with this name.
+#[must_use]
+pub fn project_label(project: &str) -> String {
+    label_value(project)
+}
+
+/// Returns the claim for a `VOLUME` of a service's image. The name of an anonymous volume, such as `redis-data`, would
+/// often be that of a named one.
+#[must_use]
+pub fn image_claim(service: &str, directory: &str) -> String {
+    dns_label(&format!("{service}-image{directory}"))
+}
+
 /// Returns the label selector of the objects of a project.
 #[must_use]
 pub fn project_selector(project: &Project) -> String {
@@ -45,8 +64,8 @@ pub fn pod_selector(project: &Project, service: &str) -> String {
 }
 
 /// Returns the labels that [`pod_selector`] selects.
-pub(super) fn pod_labels(project: &Project, service: &str) -> Value {
-    json!({PROJECT_LABEL: label_value(&project.name), SERVICE_LABEL: object_name(service)})
+pub(super) fn pod_labels(project: &Project, service: &str) -> Map<Str> {
+    Map::from_iter([(PROJECT_LABEL, label_value(&project.name).into()), (SERVICE_LABEL, object_name(service).into())])
 }
 
 /// Returns the name of the object for a volume, secret or config. Docker's default name begins with the project, for
@@ -80,11 +99,16 @@ pub(super) fn checksum(text: &str) -> String {
 }
 
 /// Returns a number of bytes as the API writes it back, such as `512Mi`.
-pub(super) fn byte_quantity(bytes: u64) -> String {
+pub(super) fn byte_quantity(bytes: u64) -> Quantity {
     for (unit, size) in [("Gi", 1_u64 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)] {
         if bytes >= size && bytes.is_multiple_of(size) {
-            return format!("{}{unit}", bytes / size);
+            return quantity(&format!("{}{unit}", bytes / size));
         }
     }
-    bytes.to_string()
+    quantity(&bytes.to_string())
+}
+
+/// Returns a number with a unit. One beyond the range of quantities stands for the largest.
+pub(super) fn quantity(text: &str) -> Quantity {
+    Quantity::parse(text).unwrap_or_else(|_| Quantity::from_milli(i64::MAX))
 }

@@ -1,6 +1,7 @@
 //! The keys of the specification that have no effect here, and the remedy for each.
 
 use super::report::Report;
+use super::traefik;
 use crate::model::{Extension, Key, Place, Project};
 use std::collections::BTreeMap;
 use steersman_domain::names::qualified_name;
@@ -8,15 +9,11 @@ use steersman_domain::names::qualified_name;
 /// The only extension of a service that has an effect.
 pub(super) const EXTENSION: &str = "x-steersman";
 
-pub(super) const DOCKER_SOCKET: &str = "there is no Docker engine, and so no socket: remove this service or give it a \
-    profile. In place of a proxy that reads labels, give each web service `x-steersman: {host: NAME}`";
-
 /// The keys without which a service cannot work.
-const REFUSED: [(&str, &str); 6] = [
+const REFUSED: [(&str, &str); 5] = [
     ("pre_start", "make the step a service, and wait for it with `condition: service_completed_successfully`"),
     ("volumes.image", "remove it, and mount the whole image"),
     ("template_driver", "write the final text, with variables of the Compose file if needed"),
-    ("use_api_socket", DOCKER_SOCKET),
     ("provider models", "it needs a plugin of Docker: run that program as a service with an image"),
     ("credential_spec", "it is for Windows containers: use an image for Linux"),
 ];
@@ -54,7 +51,9 @@ pub(super) fn report(project: &Project, report: &mut Report) {
     keys.extend(project.networks.values().flat_map(|network| &network.other_keys));
     keys.extend(project.secrets.values().chain(project.configs.values()).flat_map(|object| &object.other_keys));
     for Key { name, place } in keys {
-        if let Some(remedy) = remedy(&REFUSED, name) {
+        if name == "use_api_socket" {
+            report.refuse(place, format!("{name} is not supported: {}", traefik::without_socket(project)));
+        } else if let Some(remedy) = remedy(&REFUSED, name) {
             report.refuse(place, format!("{name} is not supported: {remedy}"));
         } else {
             let remedy = remedy(&IGNORED, name).unwrap_or("a cluster has no such setting: remove this key");
@@ -101,7 +100,8 @@ pub(super) fn annotations(
         }
     }
     if labels.keys().any(|key| key.starts_with("traefik.")) {
-        report.warn(place, "no proxy reads the labels for Traefik: write `x-steersman: {host: NAME}` for a host name");
+        let key = traefik::extension(labels).unwrap_or_else(|| format!("{EXTENSION}: {{host: NAME}}"));
+        report.warn(place, format!("no proxy reads the labels for Traefik: write `{key}` for a host name"));
     }
     valid
 }

@@ -1,18 +1,35 @@
 //! One service as the template of a pod, with the objects that lead to that pod.
 
 mod gateway;
+mod health;
+mod image;
 mod mounts;
 mod network;
 mod ports;
 mod process;
 mod resources;
 mod security;
+mod volumes;
 
+use super::object::{named, set_field};
+use super::relations::Relations;
 use super::report::Report;
-use super::{Object, PublishedPort, names, other_keys, policies};
-use crate::model::{Condition, Place, Project, Service};
-use serde_json::{Value, json};
+use super::{Object, Options, PublishedPort, names, other_keys, policies};
+use crate::model::{Place, Project, Protocol, Service};
+pub(super) use ports::protocol_name;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use steersman_domain::{Container, PodSpec, ServiceSpec, Shared};
+use volumes::Volumes;
+
+/// All that the pods of a project are made from.
+pub(super) struct Surroundings<'a> {
+    pub(super) project: &'a Project,
+    pub(super) options: &'a Options,
+    pub(super) relations: Relations<'a>,
+    /// The manifests of the Secrets and ConfigMaps, by kind and name.
+    pub(super) files: BTreeMap<(&'a str, &'a str), String>,
+}
 
 /// The kind of the workload of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +43,9 @@ pub(super) enum Kind {
 
 /// The parts of a service's objects that depend on no other service's pod.
 pub(super) struct Pod<'a> {
+    surroundings: &'a Surroundings<'a>,
     pub(super) project: &'a Project,
+    pub(super) options: &'a Options,
     /// The name of the service in the file.
     pub(super) key: &'a str,
     pub(super) service: &'a Service,
@@ -34,9 +53,12 @@ pub(super) struct Pod<'a> {
     pub(super) name: String,
     pub(super) report: Report,
     pub(super) annotations: BTreeMap<String, String>,
-    /// The pod's `spec`. The container is added last.
-    pub(super) spec: Value,
-    container: Value,
+    /// The pod's `spec`. The container and the volumes are added last.
+    pub(super) spec: PodSpec,
+    container: Container,
+    volumes: Volumes,
+    /// The paths of the container's mounts.
+    mount_points: BTreeSet<String>,
     /// The claims of anonymous volumes, the Services, the policy and the Ingress.
     pub(super) objects: Vec<Object>,
     /// The content of the secrets and configs. Programs read those when they start.
@@ -49,27 +71,35 @@ pub(super) struct Pod<'a> {
     pub(super) host_path: Option<Place>,
     pub(super) devices: Vec<String>,
     pub(super) published: Vec<PublishedPort>,
-    /// The ports that are open to clients outside of the pod's networks, as a policy lists them.
-    public_ports: Vec<Value>,
+    /// The ports that are open to clients outside of the pod's networks.
+    public_ports: BTreeSet<(u16, Protocol)>,
+    /// The time in which its health check has to pass.
+    pub(super) healthy_within: Option<Duration>,
 }
 
 impl<'a> Pod<'a> {
-    /// Translates the service with this key. `file_objects` are the Secrets and ConfigMaps of the project.
-    pub(super) fn new(project: &'a Project, key: &'a str, file_objects: &[Object]) -> Self {
+    /// Translates the service with this key.
+    pub(super) fn new(surroundings: &'a Surroundings<'a>, key: &'a str) -> Self {
+        let Surroundings { project, options, .. } = *surroundings;
         let service = &project.services[key];
         let name = names::object_name(key);
         let mut report = Report::default();
         let mut annotations = other_keys::annotations(&service.labels, service.keys.of("labels"), &mut report);
         annotations.extend(other_keys::annotations(&service.annotations, service.keys.of("annotations"), &mut report));
+        let image = names::image_name(project, key).into();
         let mut pod = Pod {
+            surroundings,
             project,
+            options,
             key,
             service,
-            container: json!({"name": name, "image": names::image_name(project, key)}),
+            container: Container { name: name.as_str().into(), image, ..Container::default() },
+            volumes: Volumes::default(),
+            mount_points: BTreeSet::new(),
             name,
             report,
             annotations,
-            spec: json!({"enableServiceLinks": false, "automountServiceAccountToken": false}),
+            spec: PodSpec { enable_service_links: Some(false), ..PodSpec::default() },
             objects: Vec::new(),
             inputs: String::new(),
             claims: BTreeSet::new(),
@@ -78,24 +108,28 @@ impl<'a> Pod<'a> {
             host_path: None,
             devices: Vec::new(),
             published: Vec::new(),
-            public_ports: Vec::new(),
+            public_ports: BTreeSet::new(),
+            healthy_within: None,
         };
+        set_field(&mut pod.spec.extra, "automountServiceAccountToken", false);
+        pod.add_image();
         pod.add_process();
+        pod.add_health_check();
         pod.add_security();
         pod.add_resources();
-        pod.add_mounts(file_objects);
+        pod.add_mounts();
         pod.add_ports();
         pod.add_host();
         // The host name depends on the kind, which is known only now.
         pod.add_network();
         pod.objects.extend(policies::of_service(project, key, service, &pod.public_ports));
-        pod.spec["containers"] = Value::Array(vec![pod.container.take()]);
+        pod.spec.containers.push(Shared::new(std::mem::take(&mut pod.container)));
+        pod.spec.volumes = std::mem::take(&mut pod.volumes.list).into_iter().map(Shared::new).collect();
         pod
     }
 
     pub(super) fn kind(&self) -> Kind {
-        let mut dependents = self.project.services.values().filter_map(|other| other.depends_on.get(self.key));
-        let is_awaited = dependents.any(|dependency| dependency.condition == Condition::CompletedSuccessfully);
+        let is_awaited = self.surroundings.relations.awaited.contains(self.key);
         if is_awaited || self.service.deploy.mode.as_deref().is_some_and(|mode| mode.ends_with("-job")) {
             Kind::Job
         } else if self.is_exclusive {
@@ -114,8 +148,8 @@ impl<'a> Pod<'a> {
         self.replicas().is_some_and(|replicas| replicas > 1)
     }
 
-    pub(super) fn annotate(&mut self, key: &str, value: impl Into<String>) {
-        self.annotations.insert(key.to_owned(), value.into());
+    pub(super) fn annotate(&mut self, key: &str, value: &str) {
+        self.annotations.insert(key.to_owned(), value.to_owned());
     }
 
     /// Reports a key of the service itself.
@@ -134,18 +168,15 @@ impl<'a> Pod<'a> {
         self.host_path.get_or_insert_with(|| place.clone());
     }
 
-    /// Adds a Service that selects the pod.
-    fn add_service(&mut self, place: &Place, name: &str, mut manifest: Value) {
-        manifest["spec"]["selector"] = names::pod_labels(self.project, self.key);
-        self.objects.push(Object::new(place, "v1", "Service", name, manifest));
+    /// Returns a Service that selects the pod.
+    fn selecting_service(&self, place: &Place, name: &str, spec: ServiceSpec) -> Object {
+        let spec = ServiceSpec { selector: names::pod_labels(self.project, self.key), ..spec };
+        Object::new(place, &steersman_domain::Service { metadata: named(name), spec, ..Default::default() })
     }
 }
 
-/// Adds an item to a list, which may not exist yet, unless the list has that item.
-fn push(list: &mut Value, item: Value) {
-    match list {
-        Value::Array(items) if items.contains(&item) => {}
-        Value::Array(items) => items.push(item),
-        _ => *list = Value::Array(vec![item]),
-    }
+/// Returns items without their repeats.
+fn distinct<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    items.into_iter().filter(|item| seen.insert(item.clone())).collect()
 }

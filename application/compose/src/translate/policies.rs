@@ -3,12 +3,13 @@
 //! A pod has a label for each of its networks. The policy of a network admits the pods with that label, and policies
 //! add up. So two pods reach each other if they have a network in common.
 
+use super::pod::protocol_name;
 use super::report::Report;
 use super::{Object, names};
-use crate::model::{Network, Place, Project, Service};
+use crate::model::{Network, Project, Protocol, Service};
 use serde_json::{Value, json};
-
-const LABEL_PREFIX: &str = "network.steersman.io/";
+use std::collections::BTreeSet;
+use steersman_domain::compose::NETWORK_LABEL_PREFIX;
 
 /// Returns whether a project gets policies. One with a single plain network separates nothing and gets none, since a
 /// host without a router would not start its pods.
@@ -22,7 +23,7 @@ fn is_shared(network: &Network) -> bool {
 }
 
 fn label(network: &Network) -> String {
-    format!("{LABEL_PREFIX}{}", names::label_value(&network.name))
+    format!("{NETWORK_LABEL_PREFIX}{}", names::label_value(&network.name))
 }
 
 fn selector(network: &Network) -> Value {
@@ -42,10 +43,10 @@ fn networks_of<'a>(project: &'a Project, service: &Service) -> Vec<&'a Network> 
     service.networks.keys().filter_map(|key| project.networks.get(key)).collect()
 }
 
-fn policy(place: &Place, name: &str, spec: Value) -> Object {
-    let mut manifest = json!({});
-    manifest["spec"] = spec;
-    Object::new(place, "networking.k8s.io/v1", "NetworkPolicy", name, manifest)
+/// Returns the names of a service's networks that other projects can join.
+pub(super) fn shared_networks(project: &Project, service: &Service) -> Vec<String> {
+    let shared = networks_of(project, service).into_iter().filter(|network| is_shared(network));
+    shared.map(|network| names::label_value(&network.name)).collect()
 }
 
 /// Returns the keys of the labels that put the pods of a service into its networks.
@@ -61,15 +62,18 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
             let remedy = "remove it, and reach the services by `ports` or `network_mode: host`";
             report.warn(network.keys.of("driver"), format!("the driver {driver} has no effect: {remedy}"));
         }
-        if network.external {
-            let remedy = "connect to a service of another project by the name SERVICE.PROJECT";
-            report.warn(network.keys.of("external"), format!("the names in {key} do not cross projects: {remedy}"));
+        if network.external && network.name.ends_with("_default") {
+            let remedy = format!("give it `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
+            let message =
+                format!("a project shares only the networks that have a `name`: if this is another's, {remedy}");
+            report.warn(network.keys.of("external"), message);
         }
         if has_policies(project) {
             let ingress = json!([{"from": [peer(network)]}]);
             let spec = json!({"podSelector": selector(network), "policyTypes": ["Ingress"], "ingress": ingress});
-            let mut object = policy(&network.keys.place, &format!("network-{}", names::dns_label(key)), spec);
-            object.annotate(&network.labels, network.keys.of("labels"), report);
+            let name = format!("network-{}", names::dns_label(key));
+            let mut object = Object::of_networking(&network.keys.place, "NetworkPolicy", &name, &spec);
+            object.add_labels(&network.labels, network.keys.of("labels"), report);
             policies.push(object);
         }
     }
@@ -77,8 +81,12 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
 }
 
 /// Returns the policy that opens the public ports of a service, and keeps it inside its networks if all are internal.
-/// `public_ports` have the form of a policy's `ports`.
-pub(super) fn of_service(project: &Project, key: &str, service: &Service, public_ports: &[Value]) -> Option<Object> {
+pub(super) fn of_service(
+    project: &Project,
+    key: &str,
+    service: &Service,
+    public_ports: &BTreeSet<(u16, Protocol)>,
+) -> Option<Object> {
     let networks = networks_of(project, service);
     let mut spec = json!({"podSelector": {"matchLabels": names::pod_labels(project, key)}});
     let mut types = Vec::new();
@@ -87,7 +95,9 @@ pub(super) fn of_service(project: &Project, key: &str, service: &Service, public
     } else if has_policies(project) && !networks.is_empty() {
         if !public_ports.is_empty() {
             types.push("Ingress");
-            spec["ingress"] = json!([{"ports": public_ports}]);
+            let ports =
+                public_ports.iter().map(|(port, protocol)| json!({"port": port, "protocol": protocol_name(*protocol)}));
+            spec["ingress"] = json!([{"ports": ports.collect::<Value>()}]);
         }
         if networks.iter().all(|network| network.internal) {
             let peers: Vec<Value> = networks.into_iter().map(peer).collect();
@@ -103,5 +113,10 @@ pub(super) fn of_service(project: &Project, key: &str, service: &Service, public
         return None;
     }
     spec["policyTypes"] = json!(types);
-    Some(policy(&service.keys.place, &format!("service-{}", names::object_name(key)), spec))
+    Some(Object::of_networking(
+        &service.keys.place,
+        "NetworkPolicy",
+        &format!("service-{}", names::object_name(key)),
+        &spec,
+    ))
 }

@@ -1,13 +1,14 @@
 //! The top-level `volumes`, `secrets` and `configs`.
 
+use super::object::named;
 use super::report::Report;
-use super::{Object, names};
+use super::{NamedVolume, Object, names};
 use crate::Files;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::{ConfigMap, Map, PersistentVolumeClaim, Secret};
 
 /// The request of every claim. Docker's volumes have no size, and local volumes do not enforce theirs.
 const CLAIM_SIZE: &str = "1Gi";
@@ -61,8 +62,21 @@ fn is_bind_option(option: &str) -> bool {
 }
 
 pub(super) fn claim(place: &Place, name: &str) -> Object {
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}});
-    Object::new(place, "v1", "PersistentVolumeClaim", name, json!({"spec": spec}))
+    let mut claim = PersistentVolumeClaim { metadata: named(name), ..PersistentVolumeClaim::default() };
+    claim.spec.access_modes.push("ReadWriteOnce".into());
+    claim.spec.resources.requests.insert("storage", names::quantity(CLAIM_SIZE));
+    Object::new(place, &claim)
+}
+
+/// Returns the volumes whose claims are named by the key `name`.
+pub(super) fn named_volumes(project: &Project) -> Vec<NamedVolume> {
+    let mut found = Vec::new();
+    for (key, volume) in &project.volumes {
+        if let (Some(place), Backing::Claim(claim)) = (volume.keys.written.get("name"), Backing::of(key, volume)) {
+            found.push(NamedVolume { place: place.clone(), claim });
+        }
+    }
+    found
 }
 
 /// Returns the claims of the named volumes.
@@ -79,7 +93,7 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
             ),
             Backing::Claim(name) => {
                 let mut object = claim(place, &name);
-                object.annotate(&volume.labels, volume.keys.of("labels"), report);
+                object.add_labels(&volume.labels, volume.keys.of("labels"), report);
                 claims.push(object);
             }
             Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => report_mount_options(volume, report),
@@ -135,12 +149,19 @@ impl FileKind {
         }
     }
 
-    /// Returns the fields of an object that has one file.
-    fn fields(self, key: &str, content: &[u8]) -> Value {
+    /// Returns an object that has one file.
+    fn object(self, place: &Place, name: &str, key: &str, content: &[u8]) -> Object {
+        let metadata = named(name);
+        let file = |text: &str| Map::from_iter([(key, text.into())]);
+        let encoded = || file(&STANDARD.encode(content));
         match (self, std::str::from_utf8(content)) {
-            (FileKind::Secret, _) => json!({"data": {key: STANDARD.encode(content)}}),
-            (FileKind::Config, Ok(text)) => json!({"data": {key: text}}),
-            (FileKind::Config, Err(_)) => json!({"binaryData": {key: STANDARD.encode(content)}}),
+            (FileKind::Secret, _) => Object::new(place, &Secret { metadata, data: encoded(), ..Secret::default() }),
+            (FileKind::Config, Ok(text)) => {
+                Object::new(place, &ConfigMap { metadata, data: file(text), ..ConfigMap::default() })
+            }
+            (FileKind::Config, Err(_)) => {
+                Object::new(place, &ConfigMap { metadata, binary_data: encoded(), ..ConfigMap::default() })
+            }
         }
     }
 }
@@ -149,11 +170,9 @@ impl FileKind {
 pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Report) -> Vec<Object> {
     let mut objects = Vec::new();
     for kind in FileKind::ALL {
-        for (key, entry) in kind.entries(project) {
-            let mut mounts = project.services.values().flat_map(|service| kind.mounts(service));
-            if !mounts.any(|mount| mount.source == *key) {
-                continue;
-            }
+        let mounts = project.services.values().flat_map(|service| kind.mounts(service));
+        let mounted: BTreeSet<&String> = mounts.map(|mount| &mount.source).collect();
+        for (key, entry) in kind.entries(project).iter().filter(|(key, _)| mounted.contains(key)) {
             let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
             if entry.external {
                 let kind = kind.object_kind();
@@ -161,9 +180,8 @@ pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Re
                 report
                     .warn(entry.keys.of("external"), format!("Docker's secrets and configs are out of reach: {need}"));
             } else if let Some(content) = content(entry, files, report) {
-                let mut object =
-                    Object::new(&entry.keys.place, "v1", kind.object_kind(), &name, kind.fields(key, &content));
-                object.annotate(&entry.labels, entry.keys.of("labels"), report);
+                let mut object = kind.object(&entry.keys.place, &name, key, &content);
+                object.add_labels(&entry.labels, entry.keys.of("labels"), report);
                 objects.push(object);
             }
         }

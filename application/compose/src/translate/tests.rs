@@ -1,10 +1,12 @@
 //! Compose files and their objects. `tests/system/tests/processes/compose.rs` gives such objects to a cluster.
 
+mod editions;
 mod reports;
 mod storage;
 
 use super::*;
 use crate::{Input, load};
+use serde_json::{Value, json};
 use std::path::PathBuf;
 
 /// The project `shop`: its Compose file, and other files by their names.
@@ -62,7 +64,7 @@ fn a_service_is_a_deployment_with_a_name_in_the_dns() {
     let expected = json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": {"name": "web", "namespace": "shop", "labels": labels},
+        "metadata": {"name": "web", "namespace": "shop", "labels": labels, "annotations": {EDITION: "2"}},
         "spec": {
             "selector": {"matchLabels": labels},
             "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}},
@@ -73,7 +75,8 @@ fn a_service_is_a_deployment_with_a_name_in_the_dns() {
                         "steersman.io/aliases": "shop-web-1",
                         "steersman.io/anonymous-volumes": "true",
                         "steersman.io/health-check": "{}",
-                        "steersman.io/restart": "on-failure",
+                        "steersman.io/keep-containers": "true",
+                        "steersman.io/restart": "no",
                     },
                 },
                 "spec": {
@@ -198,6 +201,8 @@ fn keys_become_annotations() {
         ("healthcheck: {disable: true}", "health-check", Value::Null),
         ("healthcheck: {test: [NONE]}", "health-check", Value::Null),
         ("user: 'node:staff'", "user", json!("node:staff")),
+        ("extra_hosts: ['my_db:10.0.0.1']", "extra-hosts", json!("my_db=10.0.0.1")),
+        ("domainname: example.test", "domain-name", json!("example.test")),
         ("stop_signal: SIGINT", "stop-signal", json!("SIGINT")),
     ] {
         assert_eq!(objects(&web(keys)).annotation("web", annotation), &expected, "{keys}");
@@ -300,8 +305,8 @@ configs: {site: {content: 'listen 80'}}
     assert_ne!(secret.template("db"), before.template("db"));
     assert_eq!(secret.template("web"), before.template("web"));
 
-    let options =
-        Options { image_ids: BTreeMap::from([("web".to_owned(), "sha256:1".to_owned())]), ..Options::default() };
+    let image = ServiceImage { id: Some("sha256:1".to_owned()), ..ServiceImage::default() };
+    let options = Options { images: BTreeMap::from([("web".to_owned(), image)]), ..Options::default() };
     let built = translated(compose, &[("password.txt", "one")], &options).expect("translated");
     assert_eq!(built.template("db"), before.template("db"));
     assert_ne!(built.template("web"), before.template("web"));
@@ -346,7 +351,10 @@ fn a_single_network_gets_a_policy_only_if_it_is_named_or_internal() {
 #[test]
 fn the_extension_gives_a_host_name_with_https() {
     let shop = objects(&web("expose: ['8000']\n    x-steersman: {host: Shop.localhost}"));
-    assert_eq!(shop.get("Service", "web-http")["spec"]["ports"], json!([{"name": "http", "port": 8000}]));
+    assert_eq!(
+        shop.get("Service", "web-http")["spec"]["ports"],
+        json!([{"name": "http", "port": 8000, "protocol": "TCP"}])
+    );
     let ingress = &shop.get("Ingress", "web")["spec"];
     assert_eq!(ingress["tls"], json!([{"hosts": ["shop.localhost"]}]));
     assert_eq!(ingress["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"], "web-http");
@@ -355,4 +363,35 @@ fn the_extension_gives_a_host_name_with_https() {
 
     let public = objects(&web("x-steersman: {host: shop.example, port: '${PORT:-80}'}"));
     assert_eq!(public.get("Ingress", "web")["spec"]["tls"][0]["secretName"], "web-tls");
+}
+
+#[test]
+fn a_port_on_one_address_gets_a_number_that_stays() {
+    let port =
+        || objects(&web("ports: ['127.0.0.1::8080']")).template("web")["spec"]["containers"][0]["ports"][0].clone();
+    assert_eq!(port()["hostIP"], "127.0.0.1");
+    assert!((20_000..30_000).contains(&port()["hostPort"].as_u64().unwrap()));
+    assert_eq!(port(), port());
+}
+
+#[test]
+fn a_service_names_the_networks_that_other_projects_can_join() {
+    let shop =
+        objects(&format!("{}networks: {{own: {{}}, proxy: {{external: true}}}}\n", web("networks: [own, proxy]")));
+    assert_eq!(shop.get("Service", "web")["metadata"]["annotations"]["steersman.io/networks"], "proxy");
+    assert_eq!(shop.warnings, []);
+}
+
+#[test]
+fn a_one_off_container_is_a_job_without_the_names_and_ports_of_its_service() {
+    let compose = web("ports: ['8080:80']\n    volumes: [/cache]\n    stdin_open: true\n    restart: always");
+    let files = BTreeMap::from([(PathBuf::from("/shop/compose.yaml"), compose.into_bytes())]);
+    let mut project = load(&Input::new("/shop"), &files).unwrap();
+    project.services.insert("web-run-1".to_owned(), one_off(&project, "web"));
+    let mut shop = translate(&project, &Options::default(), &files).unwrap();
+    shop.objects.retain(|object| object.service() == Some("web-run-1"));
+    assert_eq!(shop.names(), ["Job/web-run-1"]);
+    let spec = &shop.template("web-run-1")["spec"];
+    assert_eq!(spec["volumes"], json!([{"name": "cache", "emptyDir": {}}]));
+    assert_eq!((&spec["restartPolicy"], &spec["containers"][0]["ports"]), (&json!("Never"), &Value::Null));
 }

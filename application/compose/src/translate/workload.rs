@@ -1,12 +1,24 @@
-//! The workloads of a project: their order, their nodes, and how their pods are restarted and replaced.
+//! The workloads of a project: their nodes, and how their pods are restarted and replaced.
 
+use super::object::{named, template_text};
 use super::pod::{Kind, Pod};
 use super::report::Report;
-use super::{Object, Options, names, policies};
-use crate::model::{Condition, Project, Restart, RestartCondition, Service, UpdateOrder};
-use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
-use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, RESTART};
+use super::{Edition, Object, names, policies};
+use crate::model::{Condition, Restart, RestartCondition, Service, UpdateOrder};
+use std::collections::BTreeMap;
+use steersman_domain::compose::{DEPENDS_ON, KEEP_CONTAINERS, RESTART};
+use steersman_domain::{
+    Deployment, DeploymentStrategy, IntOrString, Job, LabelSelector, PodTemplateSpec, RestartPolicy,
+    RollingUpdateDeployment, Shared, StatefulSet,
+};
+
+/// On a workload: the seconds after the start of a container at which it counts as unhealthy, unless it has been ready.
+/// A wait for the workload then fails.
+pub const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
+/// On a workload: the name of its service in the file, if that differs from its own.
+pub const SERVICE_KEY: &str = "steersman.io/service";
+/// On a workload: the `container_name` of its service.
+pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
 const CHECKSUM: &str = "steersman.io/checksum";
@@ -19,52 +31,33 @@ struct Earlier {
     template: String,
 }
 
-/// Returns the keys of the services, each after those that it depends on.
-pub(super) fn in_order_of_dependencies(project: &Project) -> Vec<&str> {
-    let mut ordered: Vec<&str> = Vec::new();
-    let mut done: BTreeSet<&str> = BTreeSet::new();
-    // The loader has refused circles, so each round adds a service.
-    for _ in 0..project.services.len() {
-        for (key, service) in &project.services {
-            if service.depends_on.keys().all(|other| done.contains(other.as_str())) && done.insert(key.as_str()) {
-                ordered.push(key.as_str());
-            }
-        }
-        if ordered.len() == project.services.len() {
-            break;
-        }
-    }
-    ordered
-}
-
 /// Returns the objects of all services. The pods are in the order of their dependencies.
-pub(super) fn objects(mut pods: Vec<Pod<'_>>, options: &Options, report: &mut Report) -> Vec<Object> {
+pub(super) fn objects(mut pods: Vec<Pod<'_>>, report: &mut Report) -> Vec<Object> {
     pin_sharers_of_claims(&mut pods);
     let mut earlier: BTreeMap<&str, Earlier> = BTreeMap::new();
     let mut objects = Vec::new();
     for mut pod in pods {
         if pod.is_pinned
-            && let Some(node) = &options.node
+            && let Some(node) = &pod.options.node
         {
-            pod.spec["nodeSelector"]["kubernetes.io/hostname"] = json!(node);
-        }
-        if let Some(id) = options.image_ids.get(pod.key) {
-            pod.annotate(IMAGE_ID, id);
+            pod.spec.node_selector.insert("kubernetes.io/hostname", node.into());
         }
         add_dependencies(&mut pod, &earlier, report);
         if !pod.inputs.is_empty() {
             let checksum = names::checksum(&pod.inputs);
-            pod.annotate(CHECKSUM, checksum);
+            pod.annotate(CHECKSUM, &checksum);
         }
-        let workload = workload(&mut pod, report);
+        let restart = restart(&pod, report);
+        let template = Shared::new(template(&mut pod, restart));
+        let workload = workload(&pod, &template, restart, report);
         let seen = Earlier {
             reference: format!("{}/{}", workload.kind().to_ascii_lowercase(), pod.name),
             has_pods: pod.replicas() != Some(0),
-            template: workload.manifest["spec"]["template"].to_string(),
+            template: template_text(&template),
         };
         earlier.insert(pod.key, seen);
         for mut object in pod.objects.into_iter().chain([workload]) {
-            object.manifest["metadata"]["labels"][names::SERVICE_LABEL] = json!(pod.name);
+            object.label(names::SERVICE_LABEL, &pod.name);
             objects.push(object);
         }
     }
@@ -73,13 +66,16 @@ pub(super) fn objects(mut pods: Vec<Pod<'_>>, options: &Options, report: &mut Re
 
 /// Pins the pods that share a claim with a pinned one. Otherwise one could bind the claim to another node.
 fn pin_sharers_of_claims(pods: &mut [Pod<'_>]) {
-    loop {
-        let pinned = pods.iter().filter(|pod| pod.is_pinned);
-        let claims: BTreeSet<String> = pinned.flat_map(|pod| pod.claims.iter().cloned()).collect();
-        match pods.iter_mut().find(|pod| !pod.is_pinned && !pod.claims.is_disjoint(&claims)) {
-            Some(pod) => pod.is_pinned = true,
-            None => return,
+    let mut users: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for (index, pod) in pods.iter().enumerate() {
+        for claim in &pod.claims {
+            users.entry(claim.clone()).or_default().push(index);
         }
+    }
+    let mut pinned: Vec<usize> = (0..pods.len()).filter(|index| pods[*index].is_pinned).collect();
+    while let Some(index) = pinned.pop() {
+        pods[index].is_pinned = true;
+        pinned.extend(pods[index].claims.iter().filter_map(|claim| users.remove(claim)).flatten());
     }
 }
 
@@ -104,87 +100,118 @@ fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, Earlier>, report
         }
     }
     if !awaited.is_empty() {
-        pod.annotate(DEPENDS_ON, awaited.join(","));
+        pod.annotate(DEPENDS_ON, &awaited.join(","));
     }
 }
 
-fn workload(pod: &mut Pod<'_>, report: &mut Report) -> Object {
-    let service = pod.service;
-    let deploy = &service.deploy;
-    let selector = json!({"matchLabels": names::pod_labels(pod.project, pod.key)});
-    let restart = restart(service, report);
-    let kind = pod.kind();
-    let mut spec = match kind {
-        Kind::Deployment => json!({"selector": selector, "strategy": strategy(service)}),
-        // Under the default policy, a pod that never gets ready would block the change that mends it.
-        Kind::StatefulSet => json!({"selector": selector, "serviceName": pod.name, "podManagementPolicy": "Parallel"}),
-        Kind::Job => job(pod, restart),
-    };
-    if kind != Kind::Job {
-        // Without the field, an apply keeps the number that `steer scale` or an autoscaler has set.
-        if let Some(replicas) = pod.replicas() {
-            spec["replicas"] = json!(replicas);
-        }
-        match restart {
-            Restart::Always | Restart::UnlessStopped => {}
-            Restart::No => pod.annotate(RESTART, "no"),
-            Restart::OnFailure { max_retries: None | Some(0) } => pod.annotate(RESTART, "on-failure"),
-            Restart::OnFailure { max_retries: Some(retries) } => pod.annotate(RESTART, format!("on-failure:{retries}")),
+/// Takes the template from a pod that is complete but for its restart policy.
+fn template(pod: &mut Pod<'_>, restart: Restart) -> PodTemplateSpec {
+    match (pod.kind(), restart) {
+        (Kind::Job, Restart::No) => pod.spec.restart_policy = RestartPolicy::Never,
+        (Kind::Job, _) => pod.spec.restart_policy = RestartPolicy::OnFailure,
+        (_, Restart::Always | Restart::UnlessStopped) => {}
+        (_, Restart::No) => pod.annotate(RESTART, "no"),
+        (_, Restart::OnFailure { max_retries: None | Some(0) }) => pod.annotate(RESTART, "on-failure"),
+        (_, Restart::OnFailure { max_retries: Some(retries) }) => {
+            pod.annotate(RESTART, &format!("on-failure:{retries}"))
         }
     }
-    report_deploy(service, kind, report);
+    if pod.options.edition == Edition::Second && pod.kind() != Kind::Job {
+        pod.annotate(KEEP_CONTAINERS, "true");
+    }
+    let mut template = PodTemplateSpec { spec: std::mem::take(&mut pod.spec), ..PodTemplateSpec::default() };
+    template.metadata.labels = names::pod_labels(pod.project, pod.key);
+    for label in policies::labels(pod.project, pod.service) {
+        template.metadata.labels.insert(label, "true".into());
+    }
+    template.metadata.annotations = pod.annotations.iter().map(|(key, value)| (key, value.into())).collect();
+    template
+}
 
-    let mut labels = names::pod_labels(pod.project, pod.key);
-    for label in policies::labels(pod.project, service) {
-        labels[label] = json!("true");
-    }
-    spec["template"] = json!({"metadata": {"labels": labels}, "spec": pod.spec});
-    if !pod.annotations.is_empty() {
-        spec["template"]["metadata"]["annotations"] = json!(pod.annotations);
-    }
-    let (api_version, kind) = match kind {
-        Kind::Deployment => ("apps/v1", "Deployment"),
-        Kind::StatefulSet => ("apps/v1", "StatefulSet"),
-        Kind::Job => ("batch/v1", "Job"),
+fn workload(pod: &Pod<'_>, template: &Shared<PodTemplateSpec>, restart: Restart, report: &mut Report) -> Object {
+    let service = pod.service;
+    let place = &service.keys.place;
+    let metadata = named(&pod.name);
+    let selector = LabelSelector { match_labels: names::pod_labels(pod.project, pod.key), ..LabelSelector::default() };
+    let template = Shared::clone(template);
+    // Without the field, an apply keeps the number that `steer scale` or an autoscaler has set.
+    let replicas = pod.replicas().map(count);
+    let mut object = match pod.kind() {
+        Kind::Deployment => {
+            let mut deployment = Deployment { metadata, ..Deployment::default() };
+            deployment.spec.replicas = replicas;
+            deployment.spec.selector = selector;
+            deployment.spec.template = template;
+            deployment.spec.strategy = strategy(service);
+            Object::new(place, &deployment)
+        }
+        Kind::StatefulSet => {
+            let mut set = StatefulSet { metadata, ..StatefulSet::default() };
+            set.spec.replicas = replicas;
+            set.spec.selector = selector;
+            set.spec.template = template;
+            set.spec.service_name = pod.name.as_str().into();
+            // Under the default policy, a pod that never gets ready would block the change that mends it.
+            set.spec.pod_management_policy = "Parallel".into();
+            Object::new(place, &set)
+        }
+        Kind::Job => {
+            let mut job = Job { metadata, ..Job::default() };
+            job.spec.completions = replicas;
+            job.spec.parallelism = replicas;
+            job.spec.template = template;
+            job.spec.backoff_limit = match restart {
+                Restart::No => Some(0),
+                Restart::OnFailure { max_retries: Some(retries @ 1..) } => Some(count(retries)),
+                Restart::OnFailure { .. } | Restart::Always | Restart::UnlessStopped => None,
+            };
+            Object::new(place, &job)
+        }
     };
-    let mut object = Object::new(&service.keys.place, api_version, kind, &pod.name, json!({"spec": spec}));
-    object.annotate(&deploy.labels, deploy.keys.of("labels"), report);
+    report_deploy(service, pod.kind(), report);
+    object.add_labels(&service.deploy.labels, service.deploy.keys.of("labels"), report);
+    if pod.key != pod.name {
+        object.annotate(SERVICE_KEY, pod.key);
+    }
+    if let Some(name) = &service.container_name {
+        object.annotate(CONTAINER_NAME, name);
+    }
+    if let (Edition::Second, Some(limit)) = (pod.options.edition, pod.healthy_within) {
+        object.annotate(HEALTHY_WITHIN, &limit.as_secs().to_string());
+    }
     object
 }
 
-fn strategy(service: &Service) -> Value {
-    let update = &service.deploy.update_config;
-    if update.order == Some(UpdateOrder::StopFirst) {
-        return json!({"type": "Recreate"});
-    }
-    let surge = match update.parallelism {
-        None => json!(1),
-        Some(0) => json!("100%"),
-        Some(pods) => json!(pods),
-    };
-    json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": 0}})
+fn count(number: u32) -> i32 {
+    i32::try_from(number).unwrap_or(i32::MAX)
 }
 
-/// Returns the `spec` of a Job without its template.
-fn job(pod: &mut Pod<'_>, restart: Restart) -> Value {
-    let mut spec = json!({});
-    pod.spec["restartPolicy"] = json!(if restart == Restart::No { "Never" } else { "OnFailure" });
-    match restart {
-        Restart::No => spec["backoffLimit"] = json!(0),
-        Restart::OnFailure { max_retries: Some(retries @ 1..) } => spec["backoffLimit"] = json!(retries),
-        Restart::OnFailure { .. } | Restart::Always | Restart::UnlessStopped => {}
+fn strategy(service: &Service) -> DeploymentStrategy {
+    let update = &service.deploy.update_config;
+    if update.order == Some(UpdateOrder::StopFirst) {
+        return DeploymentStrategy { kind: "Recreate".into(), ..DeploymentStrategy::default() };
     }
-    if let Some(replicas) = pod.replicas() {
-        spec["completions"] = json!(replicas);
-        spec["parallelism"] = json!(replicas);
-    }
-    spec
+    let surge = match update.parallelism {
+        None => IntOrString::Int(1),
+        Some(0) => IntOrString::Text("100%".into()),
+        Some(pods) => IntOrString::Int(count(pods)),
+    };
+    let rolling = RollingUpdateDeployment {
+        max_surge: Some(surge),
+        max_unavailable: Some(IntOrString::Int(0)),
+        ..RollingUpdateDeployment::default()
+    };
+    DeploymentStrategy { kind: "RollingUpdate".into(), rolling_update: Some(rolling), ..DeploymentStrategy::default() }
 }
 
 /// Returns the restart policy. As in Docker, `deploy.restart_policy` precedes `restart`.
-fn restart(service: &Service, report: &mut Report) -> Restart {
+fn restart(pod: &Pod<'_>, report: &mut Report) -> Restart {
+    let service = pod.service;
     let Some(policy) = &service.deploy.restart_policy else {
-        return service.restart.unwrap_or(Restart::OnFailure { max_retries: None });
+        return service.restart.unwrap_or(match pod.options.edition {
+            Edition::First => Restart::OnFailure { max_retries: None },
+            Edition::Second => Restart::No,
+        });
     };
     for (key, is_set) in [("delay", policy.delay.is_some()), ("window", policy.window.is_some())] {
         if is_set {

@@ -9,7 +9,7 @@ use super::probe_kills::Verdict;
 use crate::finding::{Finding, shortened};
 use crate::view::{Run, View, last_seen};
 use std::time::Duration;
-use steersman_domain::compose::RestartLimit;
+use steersman_domain::compose::{RestartLimit, STOPPED};
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, Key, Kind, Node, Pod, Resource as _, RestartPolicy};
 
@@ -32,7 +32,7 @@ const NOT_EXECUTABLE: i32 = 126;
 const COMMAND_NOT_FOUND: i32 = 127;
 
 /// The reasons for an end that the node has caused, and not the container.
-const ENDED_BY_NODE: &[&str] = &["Unknown", "ContainerStatusUnknown", "AgentStopped", "Replaced"];
+const ENDED_BY_NODE: &[&str] = &["Unknown", "ContainerStatusUnknown", "AgentStopped", "Replaced", STOPPED];
 
 /// The words by which programs report that they cannot change a user or an owner.
 const FAILED_USER_CHANGE: &[&str] =
@@ -183,7 +183,7 @@ impl View<'_> {
             container.pod.spec.restart_policy == RestartPolicy::Always && RestartLimit::of(container.pod).is_none();
         let must_stay = !container.is_init && container.spec.restarts_on(0).unwrap_or(pod_restarts);
         if let Some(end) = &status.state.terminated {
-            let is_failure = end.exit_code.0 != 0 || (must_stay && restarts > 0);
+            let is_failure = end.reason != STOPPED && (end.exit_code.0 != 0 || (must_stay && restarts > 0));
             return if is_failure { Some(Exit { end, run: Run::Current }) } else { None };
         }
         let end = status.last_state.terminated.as_ref()?;

@@ -4,7 +4,7 @@ use super::blame::controller_key;
 use crate::finding::named;
 use crate::near::{self, Candidate, NearMiss};
 use crate::view::{View, has_labels};
-use steersman_domain::{CronJob, DaemonSet, Deployment, Key, Kind, Map, Pod, Resource as _, StatefulSet, Str};
+use steersman_domain::{CronJob, DaemonSet, Deployment, Job, Key, Kind, Map, Pod, Resource as _, StatefulSet, Str};
 
 /// A selector that matches neither a pod nor the template of a workload.
 pub(super) struct Unmatched {
@@ -61,6 +61,12 @@ impl<'a> View<'a> {
         }
         for set in self.all::<DaemonSet>(namespace) {
             templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
+        }
+        for job in self.all::<Job>(namespace) {
+            // The Jobs of a CronJob have its labels.
+            if controller_key(&job.metadata).is_none() {
+                templates.push(Candidate { owner: job.key(), labels: &job.spec.template.metadata.labels });
+            }
         }
         for cron_job in self.all::<CronJob>(namespace) {
             let labels = &cron_job.spec.job_template.spec.template.metadata.labels;

@@ -7,9 +7,9 @@ use crate::supervision::catch_async;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::{image_reference, tcp_ports};
-use steersman_domain::Container;
-use steersman_domain::compose::CheckTimings;
+use steersman_domain::compose::{CheckTimings, ImagePin};
 use steersman_domain::ports::{ImageDetails, ImageError, ImageStore, Runtime};
+use steersman_domain::{Container, Pod};
 
 /// Shortest delay between the early checks of a container.
 const MIN_EARLY_DELAY: Duration = Duration::from_millis(100);
@@ -68,7 +68,7 @@ impl EarlyChecks {
 pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, container: &Container) -> ImageDetails {
     let Some(store) = runtime.images() else { return ImageDetails::default() };
     let mut health = loop {
-        let problem = match catch_async(Box::pin(inspect(&*store, container))).await {
+        let problem = match catch_async(Box::pin(inspect(&*store, &context.pod, container))).await {
             Ok(Ok(health)) => break health,
             Ok(Err(error)) => error.to_string(),
             Err(panic) => format!("the image store panicked: {panic}"),
@@ -85,9 +85,13 @@ pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, co
     health
 }
 
-async fn inspect(store: &dyn ImageStore, container: &Container) -> Result<ImageDetails, ImageError> {
-    let Ok(reference) = image_reference(container) else { return Ok(ImageDetails::default()) };
+async fn inspect(store: &dyn ImageStore, pod: &Pod, container: &Container) -> Result<ImageDetails, ImageError> {
+    let pinned = ImagePin::of(pod, container).map(|pin| pin.name);
+    for name in pinned.into_iter().chain(image_reference(container).ok()) {
+        if let Some(image) = store.find(&name).await? {
+            return store.details(&image).await;
+        }
+    }
     // The name may have been removed from the node while the container ran.
-    let Some(image) = store.find(&reference).await? else { return Ok(ImageDetails::default()) };
-    store.details(&image).await
+    Ok(ImageDetails::default())
 }

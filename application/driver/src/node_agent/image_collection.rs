@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::{image_reference, volume_image_reference};
+use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::ImageStore;
 
 /// Interval at which the images of the pods are marked as used. A store keeps an image for two minutes after a use.
@@ -30,6 +31,7 @@ async fn mark_as_used(shared: &Shared, store: &dyn ImageStore) {
     for (_, pod) in shared.registry.all().into_iter().filter(|(_, pod)| !pod.is_terminal()) {
         for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
             images.extend(image_reference(container).ok());
+            images.extend(ImagePin::of(&pod, container).map(|pin| pin.name));
             for (volume, source) in pod.spec.image_volumes(container) {
                 images.extend(volume_image_reference(volume, &source).ok());
             }

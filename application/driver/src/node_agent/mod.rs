@@ -40,6 +40,7 @@ mod registry;
 mod rounds;
 mod shared;
 mod shared_status;
+mod shutdown;
 mod source_watches;
 mod standby_state;
 mod standbys;
@@ -80,7 +81,6 @@ use std::time::Duration;
 use steersman_application::client::Client;
 use steersman_application::eviction::EvictionSettings;
 pub use steersman_application::pod::config::expand;
-use steersman_application::pod::{Observation, deletion_grace, grace};
 use steersman_application::pod_certificates::KeyGenerator;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::Uid;
@@ -162,7 +162,7 @@ impl std::fmt::Debug for Agent {
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout of the last writes when the agent stops.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after the longest grace period at which a stopping agent gives up on a runtime that hangs.
+/// Time after the grace periods at which a stopping agent gives up on a runtime that hangs.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
 impl Agent {
@@ -319,8 +319,7 @@ impl Agent {
         };
         drop(evictions);
         if request != Stop::LeavePods {
-            let longest_grace = shared.registry.all().iter().map(|(_, pod)| grace(pod).max(deletion_grace(pod))).max();
-            let limit = longest_grace.unwrap_or_default().saturating_add(STOP_MARGIN);
+            let limit = shutdown::longest_stop(&shared.registry).saturating_add(STOP_MARGIN);
             tokio::select! {
                 biased;
                 () = self.panic_monitor.panicked() => return Ended::Panicked,
@@ -340,24 +339,31 @@ impl Agent {
         Ended::Asked
     }
 
-    /// Stops all pods in parallel, each within its grace period. [`Stop::KillPods`] and
+    /// Stops all pods, each within its grace period and before those that it depends on. [`Stop::KillPods`] and
     /// [`Stop::LeavePods`] cut this short.
     async fn stop_pods(&self, request: Stop, stop: &mut watch::Receiver<Stop>) {
         let events = pods::route_runtime_events(&self.shared).await;
-        self.request_pod_stop(request);
+        let registry = &self.shared.registry;
+        if request == Stop::KillPods {
+            shutdown::kill_all(registry);
+        }
+        let stopped = async {
+            shutdown::stop_in_order(registry).await;
+            registry.wait_until_empty().await;
+        };
         let cut_short = async {
             loop {
                 let Ok(()) = stop.changed().await else { return };
                 match *stop.borrow_and_update() {
                     Stop::LeavePods => return,
-                    Stop::KillPods => self.request_pod_stop(Stop::KillPods),
+                    Stop::KillPods => shutdown::kill_all(registry),
                     Stop::StopPods | Stop::Run => {}
                 }
             }
         };
         tokio::select! {
             biased;
-            () = self.shared.registry.wait_until_empty() => {}
+            () = stopped => {}
             () = cut_short => {}
             () = self.writes_abandoned() => tracing::warn!("API unreachable: the next start will report that the pods have \
                 stopped"),
@@ -372,13 +378,6 @@ impl Agent {
         while idle < FINAL_WRITE_TIMEOUT {
             self.shared.clock.sleep(POLL_INTERVAL).await;
             idle = if self.shared.registry.is_idle() { idle + POLL_INTERVAL } else { Duration::ZERO };
-        }
-    }
-
-    fn request_pod_stop(&self, request: Stop) {
-        for (inbox, pod) in self.shared.registry.all() {
-            let grace = if request == Stop::KillPods { Duration::ZERO } else { grace(&pod) };
-            inbox.push(Observation::StopRequested { grace });
         }
     }
 }

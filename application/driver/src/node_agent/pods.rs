@@ -2,6 +2,7 @@
 //! and routes runtime events to the workers.
 
 use super::csi::{CsiNode, registration};
+use super::effects::discard_kept_files;
 use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::registry::PodView;
@@ -198,7 +199,7 @@ async fn adopt_pods(shared: &Arc<Shared>, mut sandboxes: SandboxesByPod) -> (Rev
 }
 
 /// Removes the sandboxes of deleted pods until none is left. Their processes would otherwise run
-/// unnoticed. The CSI volumes of a deleted pod are released once it has no sandbox.
+/// unnoticed. The CSI volumes of a deleted pod are released once it has no sandbox, and its kept files are removed.
 async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
     let mut backoff = RETRY.first;
     loop {
@@ -218,10 +219,17 @@ async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
             csi.release(|pod| shared.registry.inbox(pod).is_none() && !orphans.contains_key(pod));
         }
         if orphans.is_empty() {
-            return;
+            break;
         }
         shared.clock.sleep(backoff).await;
         backoff = RETRY.after(backoff);
+    }
+    for runtime in shared.runtimes.values() {
+        for pod in runtime.pods_with_kept_files().await {
+            if shared.registry.inbox(&pod).is_none() && !shared.registry.has_terminated(&pod) {
+                discard_kept_files(&shared, &pod).await;
+            }
+        }
     }
 }
 

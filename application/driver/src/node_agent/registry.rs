@@ -19,6 +19,13 @@ pub(super) struct PodView {
     pub(super) handler: Option<&'static str>,
 }
 
+impl PodView {
+    pub(super) fn has_running_container(&self) -> bool {
+        let mut containers = self.status.init_container_statuses.iter().chain(&self.status.container_statuses);
+        containers.any(|container| container.state.running.is_some())
+    }
+}
+
 struct Entry {
     inbox: Arc<Inbox>,
     view: PodView,
@@ -140,12 +147,12 @@ impl Registry {
 
     /// Returns whether no container is known to run.
     pub(super) fn is_idle(&self) -> bool {
-        let runs = |entry: &Entry| {
-            let status = &entry.view.status;
-            let all = status.init_container_statuses.iter().chain(&status.container_statuses);
-            all.into_iter().any(|container| container.state.running.is_some())
-        };
-        !self.lock().entries.values().any(runs)
+        !self.lock().entries.values().any(|entry| entry.view.has_running_container())
+    }
+
+    /// Returns a future that ends with the next change of a pod after this call.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> {
+        self.changed.notified()
     }
 
     /// Removes a pod whose worker is done. The worker calls it last.

@@ -1,6 +1,6 @@
 //! The namespace controller. Active namespaces get the service account `default`. In terminating
-//! ones it deletes all pods first, with their grace periods, then everything else, and finally
-//! removes the finalizer. Source of the rules: Kubernetes
+//! ones it deletes all pods first, with their grace periods and each before those that it depends on, then everything
+//! else, and finally removes the finalizer. Source of the rules: Kubernetes
 //! `pkg/controller/namespace/deletion/namespaced_resources_deleter.go` (with ordered deletion) and
 //! `pkg/controller/serviceaccount/serviceaccounts_controller.go`.
 
@@ -10,9 +10,10 @@ use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use steersman_domain::compose::{PROJECT_LABEL, first_to_stop};
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
-use steersman_domain::{Condition, Key, Kind, Namespace, Object, Resource, ServiceAccount, Str, Time};
+use steersman_domain::{Condition, Key, Kind, Namespace, Object, ObjectMeta, Resource, ServiceAccount, Str, Time, Uid};
 
 /// The finalizer in the spec while the namespace has content.
 const FINALIZER: &str = "kubernetes";
@@ -128,7 +129,9 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
     let kinds = content_kinds().filter(|kind| !has_pods || *kind == Kind::Pod);
     let typed = kinds.flat_map(|kind| snapshot.objects_in(kind, name));
     let to_delete = typed.chain(dynamic.into_iter().filter(|_| !has_pods));
-    let to_delete = to_delete.filter(|o| !o.meta().is_deleting()).take(MAX_DELETES_PER_PASS);
+    let needed = if has_pods { needed_pods(snapshot, name) } else { BTreeSet::new() };
+    let is_due = |object: &&Object| !object.meta().is_deleting() && !needed.contains(&object.meta().uid);
+    let to_delete = to_delete.filter(is_due).take(MAX_DELETES_PER_PASS);
     outcome.writes.extend(to_delete.map(delete));
     let mut updated = (**namespace).clone();
     let mut changed = false;
@@ -142,6 +145,19 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
         outcome.why.push(format!("namespace {name} waits for the deletion of {} objects", content.total));
     }
     outcome
+}
+
+/// Returns the pods on which others still depend. Only the namespace of a Compose project is searched for them: this
+/// runs after each deletion, and would otherwise make the end of a large namespace slow.
+fn needed_pods<'a>(snapshot: &'a Snapshot, namespace: &str) -> BTreeSet<&'a Uid> {
+    if !snapshot.objects_in(Kind::Service, namespace).any(|service| service.meta().labels.contains_key(PROJECT_LABEL)) {
+        return BTreeSet::new();
+    }
+    let pods = snapshot.objects_in(Kind::Pod, namespace);
+    let is_running = |object: &&Object| matches!(object, Object::Pod(pod) if !pod.is_terminal());
+    let running: Vec<&ObjectMeta> = pods.filter(is_running).map(Object::meta).collect();
+    let needed = running.iter().zip(first_to_stop(&running)).filter(|(_, is_first)| !is_first);
+    needed.map(|(pod, _)| &pod.uid).collect()
 }
 
 fn conditions(content: &Content, now: Time) -> [Condition; 5] {

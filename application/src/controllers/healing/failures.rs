@@ -6,6 +6,7 @@ use crate::pod::{BACKOFF_RESET_AFTER, INTERRUPTED, REPLACED, STATUS_UNKNOWN};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use steersman_domain::compose::STOPPED;
 use steersman_domain::healing::{HealingEvent, HealingKind};
 use steersman_domain::ports::Failure;
 use steersman_domain::{ContainerStateTerminated, ContainerStatus, Event, Key, Pod, Resource, Str, Time, Uid};
@@ -58,7 +59,7 @@ impl<'a> Terminations<'a> {
 
     /// Returns whether the container itself has ended the last time, in a way after which the pod restarts it.
     fn last_is_failure(&self, pod: &Pod, container: &str) -> bool {
-        let is_own_exit = ![INTERRUPTED, REPLACED, STATUS_UNKNOWN].contains(&self.last.reason.as_str());
+        let is_own_exit = ![INTERRUPTED, REPLACED, STATUS_UNKNOWN, STOPPED].contains(&self.last.reason.as_str());
         let code = self.last.exit_code.0;
         let spec = pod.spec.containers.iter().find(|spec| spec.name == container);
         let by_own_policy = spec.and_then(|spec| spec.restarts_on(code));

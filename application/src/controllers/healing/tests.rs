@@ -99,14 +99,16 @@ fn kinds(outcomes: &[Outcome]) -> Vec<HealingKind> {
 }
 
 #[test]
-fn a_container_that_made_way_for_a_new_image_has_not_failed() {
-    let mut cluster = cluster(&["n1"]);
-    cluster.put(pod("web", "ReplicaSet"));
-    crash(&mut cluster, "web", 1, 1);
-    cluster.edit::<Pod>("ns", "web", |pod| {
-        pod.status.container_statuses[0].last_state.terminated.as_mut().expect("it ended").reason = "Replaced".into();
-    });
-    assert_eq!(controller().reconcile(&cluster.snapshot, &key("web"), cluster.now), Outcome::default());
+fn a_container_that_was_stopped_or_made_way_for_a_new_image_has_not_failed() {
+    for reason in ["Replaced", "Stopped"] {
+        let mut cluster = cluster(&["n1"]);
+        cluster.put(pod("web", "ReplicaSet"));
+        crash(&mut cluster, "web", 1, 1);
+        cluster.edit::<Pod>("ns", "web", |pod| {
+            pod.status.container_statuses[0].last_state.terminated.as_mut().expect("it ended").reason = reason.into();
+        });
+        assert_eq!(controller().reconcile(&cluster.snapshot, &key("web"), cluster.now), Outcome::default());
+    }
 }
 
 #[test]

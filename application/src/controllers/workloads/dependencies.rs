@@ -12,7 +12,7 @@ use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::compose::{
-    Awaited, DEPENDENCIES_MET, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items,
+    Awaited, DEPENDENCIES_MET, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, STOPPED, WAITING_FOR_DEPENDENCY, items,
 };
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
@@ -184,12 +184,15 @@ fn check_pods<'a>(pods: impl Iterator<Item = &'a Arc<Pod>>, awaited: Awaited) ->
     Err(unmet)
 }
 
-/// Returns whether a container has started since its node last stopped it. It may have ended by itself since.
+/// Returns whether a container has started since its node or a user last stopped it. It may have ended by itself since.
 fn has_started(container: &ContainerStatus) -> bool {
     let state = &container.state;
     state.running.is_some()
         || state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff")
-        || state.terminated.as_ref().is_some_and(|end| end.reason != INTERRUPTED && end.reason != STATUS_UNKNOWN)
+        || state
+            .terminated
+            .as_ref()
+            .is_some_and(|end| ![INTERRUPTED, STATUS_UNKNOWN, STOPPED].contains(&end.reason.as_str()))
 }
 
 #[cfg(test)]

@@ -38,8 +38,15 @@ pub fn dns_settings(pod: &Pod, dns: Option<&str>) -> DnsSettings {
         first,
         host,
         last: pod_resolver(pod),
-        full_name: pod.full_name().unwrap_or_default().into(),
+        full_name: full_name(pod).unwrap_or_default().into(),
         hosts: hosts(pod),
+    }
+}
+
+fn full_name(pod: &Pod) -> Option<String> {
+    match pod.metadata.annotations.get(compose::DOMAIN_NAME) {
+        Some(domain) if compose::is_host_name(domain) => Some(format!("{}.{domain}", pod.hostname())),
+        Some(_) | None => pod.full_name(),
     }
 }
 
@@ -47,6 +54,11 @@ pub fn dns_settings(pod: &Pod, dns: Option<&str>) -> DnsSettings {
 /// program can then listen on them, which it could not at the address that the DNS has for them.
 fn hosts(pod: &Pod) -> Vec<(Str, Vec<Str>)> {
     let mut hosts: Vec<_> = pod.spec.host_aliases.iter().map(|a| (a.ip.clone(), a.hostnames.clone())).collect();
+    for (name, address) in
+        compose::items(&pod.metadata, compose::EXTRA_HOSTS).into_iter().filter_map(compose::extra_host)
+    {
+        hosts.push((address.to_string().into(), vec![name.into()]));
+    }
     let aliases = compose::items(&pod.metadata, compose::ALIASES);
     if !aliases.is_empty() {
         hosts.push((Str::default(), aliases.into_iter().map(Str::from).collect()));

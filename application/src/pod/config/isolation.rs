@@ -33,6 +33,7 @@ pub fn with_image(
     options.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
     options.filled_volumes = filled_volumes(pod);
     options.has_anonymous_volumes = compose::has_anonymous_volumes(pod);
+    options.keeps_files = compose::keeps_containers(pod);
     options.image_user = pod.metadata.annotations.get(compose::USER).cloned();
     options.target_container = container.target_container();
     options.is_unconfined = match pod.spec.seccomp_type(container).as_str() {

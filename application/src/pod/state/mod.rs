@@ -15,6 +15,7 @@ use super::roles::{Role, all_containers, find_container};
 use super::step::{Progress, TerminationCause};
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use steersman_domain::compose::{is_stopped, keeps_containers};
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{Map, Pod, Str, Time};
 
@@ -183,8 +184,8 @@ impl PodRuntimeState {
             let Some(run) = self.containers.get_mut(&container.name) else { continue };
             if can_start_over {
                 run.start_over(role);
-                // `docker compose up` starts the containers that have ended, too.
-                if stays_ended(pod, role, run) {
+                // A new sandbox has a new container, unless the pod keeps the one that has ended.
+                if stays_ended(pod, role, run) && !keeps_containers(pod) && !is_stopped(pod) {
                     run.schedule_restart();
                 }
             } else if role == Role::Main && matches!(run.phase, ContainerPhase::Waiting { .. }) {

@@ -11,6 +11,7 @@ use crate::pod::roles::find_container;
 use crate::pod::step::{Progress, Step, TerminationCause};
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use steersman_domain::compose::{STOPPED, is_stopped};
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, Str, Time};
 
@@ -314,10 +315,14 @@ impl PodRuntimeState {
             end.reason = INTERRUPTED.into();
         } else if is_replaced {
             end.reason = REPLACED.into();
+        } else if is_stopped(pod) {
+            end.reason = STOPPED.into();
         }
         self.deadlines.after_exit(&record.name, run.record_exit(end));
-        if is_replaced {
+        if is_replaced || is_stopped(pod) {
             run.crashes = 0;
+        }
+        if is_replaced {
             run.schedule_restart();
         }
     }

@@ -2,7 +2,9 @@
 
 use super::machine::Machine;
 use crate::pod::{Observation, PodRuntimeState};
-use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, RESTART, WAITING_FOR_DEPENDENCY};
+use steersman_domain::compose::{
+    DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART, RUN, STOPPED, WAITING_FOR_DEPENDENCY,
+};
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, PodPhase, ProbeKind};
 
@@ -75,4 +77,46 @@ fn the_check_of_the_image_decides_readiness() {
     assert!(!is_ready(&mut machine));
     machine.observe(Observation::Health { container: "a".into(), attempt: 0, probe: ProbeKind::Readiness, well: true });
     assert!(is_ready(&mut machine));
+}
+
+#[test]
+fn a_kept_container_stays_ended_when_its_pod_starts_over() {
+    let mut machine = machine(RESTART, "no");
+    machine.pod.metadata.annotations.insert(KEEP_CONTAINERS, "true".into());
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    machine.exited("a", 0, 1);
+    machine.pod.status = machine.status().clone();
+    machine.state = PodRuntimeState::restore(&machine.pod, None, machine.now);
+    assert!(machine.sandbox_ready().is_empty());
+}
+
+#[test]
+fn a_stopped_container_stays_in_its_pod_until_a_start_is_requested() {
+    let mut machine = machine(RESTART, "on-failure:1");
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    machine.pod.metadata.annotations.insert(RUN, "stop".into());
+    assert_eq!(machine.steps(), ["stop a 30"]);
+    assert!(machine.exited("a", 0, 143).is_empty());
+    assert_eq!(machine.status().container_statuses[0].state.terminated.as_ref().unwrap().reason, STOPPED);
+
+    machine.pod.status = machine.status().clone();
+    machine.state = PodRuntimeState::restore(&machine.pod, None, machine.now);
+    assert!(machine.sandbox_ready().is_empty(), "a restart of the node starts nothing");
+
+    machine.pod.metadata.annotations.insert(RUN, "start:1".into());
+    assert_eq!(machine.steps(), ["start a 1"]);
+    machine.started("a", 1);
+    assert_eq!(machine.exited("a", 1, 1), ["start a 2"], "the limit counts from the start by hand");
+    machine.started("a", 2);
+    assert!(machine.exited("a", 2, 1).is_empty());
+}
+
+#[test]
+fn a_requested_start_waits_for_no_dependency() {
+    let mut machine = machine(DEPENDS_ON, "job/x=completed");
+    assert!(machine.sandbox_ready().is_empty());
+    machine.pod.metadata.annotations.insert(RUN, "start:0".into());
+    assert_eq!(machine.steps(), ["start a 0"]);
 }

@@ -16,8 +16,8 @@ use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
-    past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, delete, describe, events, exec, get, kubeconfig, logs,
+    message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::mcp;
 
@@ -63,6 +63,8 @@ pub(crate) enum Command {
     Cluster(cluster::Cluster),
     /// Create or update objects from manifests or Compose files
     Apply(Box<apply::Apply>),
+    /// Run the Compose project of this folder, with the verbs of `docker compose`
+    Compose(Box<compose::Compose>),
     /// Print the manifests for a Compose file
     Convert(convert::Convert),
     /// Show objects
@@ -206,6 +208,11 @@ mod tests {
             "up --leave-pods --strict",
             "up --profile debug --env-file prod.env",
             "apply -f . --profile debug --profile tools",
+            "compose -f a.yaml -p shop --profile debug up -d --build --scale web=2 web",
+            "compose exec -it -u 0 db psql -U shop",
+            "compose run --rm -e A=1 web ls -l",
+            "compose logs -f --tail 10 web",
+            "compose down -v --rmi local",
             "convert",
             "convert -f compose.yaml -f compose.prod.yaml -n shop",
             "down --data-dir d --grace 0s",

@@ -1,7 +1,15 @@
 //! Commands that users know from other tools. For these, clap would suggest a command with similar
 //! letters and another purpose, such as `secrets` for `create`.
 
+use crate::cli::Cli;
+use clap::Parser as _;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::OsString;
+use std::path::Path;
+use steersman_cli::commands::compose::{way_for_flag, way_for_verb};
+use steersman_cli::local::shell_quote;
+use steersman_cli::out;
+use steersman_cli::sources::compose_files;
 
 /// The commands of kubectl that `steer` lacks.
 const KUBECTL_COMMANDS: [&str; 37] = [
@@ -55,9 +63,62 @@ const OTHER_COMMANDS: [(&str, &str); 4] = [
     ("stop", "`steer down` stops a cluster that runs in the background"),
 ];
 
+fn parse_error(args: &[&str]) -> Option<clap::Error> {
+    Cli::try_parse_from(["steer"].iter().chain(args)).err()
+}
+
+/// Returns the line of `steer compose` that the arguments stand for, if there is one.
+fn as_compose(args: &[&str]) -> Option<String> {
+    let mut words = [&["compose"], args].concat();
+    // Docker takes the name of the project before the verb.
+    if let ["compose", "up" | "down", "-p", _, ..] = words[..] {
+        words[1..4].rotate_left(1);
+    }
+    let quoted: Vec<String> = words.iter().map(|word| shell_quote(word)).collect();
+    parse_error(&words).is_none().then(|| format!("steer {}", quoted.join(" ")))
+}
+
+/// Names `steer compose` to a user who has named a service where a pod was expected.
+pub(crate) fn note_compose(args: &[OsString]) {
+    let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
+    if !compose_files(Path::new(".")).is_empty()
+        && let Some(line) = as_compose(&args)
+    {
+        out::eprintln(format!("note: for a service of this folder's project, write `{line}`"));
+    }
+}
+
+/// Returns the nearest way for a verb or a flag that only Docker Compose has.
+fn explain_compose(args: &[&str]) -> Option<String> {
+    let error = parse_error(args)?;
+    let unknown = |kind| match error.get(kind) {
+        Some(ContextValue::String(word)) => Some(word.as_str()),
+        _ => None,
+    };
+    let (word, way) = match error.kind() {
+        ErrorKind::InvalidSubcommand => {
+            unknown(ContextKind::InvalidSubcommand).map(|verb| (verb, way_for_verb(verb)))?
+        }
+        ErrorKind::UnknownArgument => unknown(ContextKind::InvalidArg).map(|flag| (flag, way_for_flag(flag)))?,
+        ErrorKind::InvalidValue => unknown(ContextKind::InvalidValue)
+            .map(|value| (value, value.contains("{{").then_some("use --format json in place of a template")))?,
+        _ => return None,
+    };
+    Some(format!("steer compose has no `{word}`: {}", way?))
+}
+
 /// Returns the error message for arguments that begin with the command of another tool.
 pub(crate) fn explain(args: &[OsString]) -> Option<String> {
     let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
+    if let ["compose", ..] = args[..] {
+        return explain_compose(&args);
+    }
+    if !compose_files(Path::new(".")).is_empty()
+        && parse_error(&args).is_some_and(|error| error.use_stderr())
+        && let Some(line) = as_compose(&args)
+    {
+        return Some(format!("that is a command for the project of this folder: write `{line}`"));
+    }
     let is_called = |command: &str| args.starts_with(&command.split(' ').collect::<Vec<_>>());
     if let Some((command, advice)) = OTHER_COMMANDS.into_iter().find(|(command, _)| is_called(command)) {
         return Some(format!("steer has no command `{command}`: {advice}"));
@@ -73,9 +134,23 @@ pub(crate) fn explain(args: &[OsString]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Cli;
-    use clap::Parser as _;
-    use clap::error::ErrorKind;
+
+    #[test]
+    fn the_habits_of_compose_users_get_their_line() {
+        for (typed, expected) in [
+            ("up -d", "up -d"),
+            ("up -p x", "-p x up"),
+            ("run --rm web true", "run --rm web true"),
+            ("exec db -- id", "exec db -- id"),
+            ("down -v", "down -v"),
+            ("scale web=2", "scale web=2"),
+        ] {
+            let args: Vec<&str> = typed.split(' ').collect();
+            assert_eq!(as_compose(&args), Some(format!("steer compose {expected}")));
+        }
+        assert!(explain_compose(&["compose", "top"]).unwrap().contains("`steer top pods"));
+        assert!(explain_compose(&["compose", "up", "--no-start"]).unwrap().contains("`steer compose stop`"));
+    }
 
     #[test]
     fn no_command_of_steer_is_hidden() {

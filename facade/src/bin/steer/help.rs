@@ -10,6 +10,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
         "Deploy",
         &[
             "apply -f app.yaml --wait",
+            "compose up -d",
             "convert -f compose.yaml",
             "get pods -o wide",
             "describe deploy/web",

@@ -30,8 +30,8 @@ use std::path::Path;
 use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, convert, delete, describe, events, exec, get, kubeconfig, logs, message, node,
-    past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, delete, describe, events, exec, get, kubeconfig, logs,
+    message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
 use steersman_cli::{client, mcp, out};
@@ -75,7 +75,12 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(2));
     }
     let (cli, start) = config::command_line::<Cli>(&line, help::arrange)?;
-    run(cli.command, start)
+    let names_pod = matches!(cli.command, Command::Logs(_) | Command::Exec(_));
+    let result = run(cli.command, start);
+    if names_pod && result.as_ref().is_err_and(|error| client::has_status(error, 404)) {
+        foreign_commands::note_compose(line.get(1..).unwrap_or_default());
+    }
+    result
 }
 
 /// Checks a command line and its settings without running it.
@@ -129,6 +134,10 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Apply(apply) => {
             let images = NodeStore::OfCluster(apply.client().clone());
             run_client(apply::run(*apply, &images))
+        }
+        Command::Compose(args) => {
+            let images = NodeStore::OfCluster(args.client().clone());
+            return run_client(compose::run(*args, &images));
         }
         Command::Convert(args) => convert::run(&args),
         Command::Get(get) => run_client(get::run(*get)),

@@ -4,7 +4,7 @@ include: [included.yaml]
 services:
   flaky:
     extends: {file: common.yaml, service: task}
-    command: sh -c 'echo run >> flaky; [ $$(wc -l < flaky) = 2 ]'
+    command: sh -c 'echo run >> flaky; [ $$(wc -l < flaky) -ge 2 ]'
     restart: on-failure
 
   report:

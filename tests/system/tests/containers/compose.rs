@@ -1,11 +1,14 @@
 //! A small application from its Compose file. `cargo xtask compose-applications` runs larger ones.
 
+mod days;
+mod project;
+
 use crate::image::Layer;
 use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until};
 use serde_json::json;
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 use steersman_domain::compose::ANONYMOUS_VOLUMES;
 use steersman_tests::kubectl::Kubectl;
@@ -64,7 +67,12 @@ pub(crate) fn check_application(up: &SteerUp) {
         apply.env_clear().env("HOME", folder.path()).env("KUBECONFIG", up.kubeconfig()).env("PORT", port.to_string());
         let applied = apply.output().unwrap();
         assert!(applied.status.success(), "{applied:?}");
-        has(&String::from_utf8_lossy(&applied.stderr), "the files of my-web in its image's VOLUME /state. Add a named");
+        // The apply knows the image only from the store of its own user's node.
+        if up.data().path().metadata().unwrap().uid() == 0 {
+            has(&k.ok(&["get", "persistentvolumeclaims", "--output", "name"]), "my-web-image-state");
+        } else {
+            has(&String::from_utf8_lossy(&applied.stderr), "the files of my-web in its image's VOLUME /state");
+        }
     }
 
     let ports_bound = r#"jsonpath={.items[*].status.conditions[?(@.type=="PortsBound")].reason}"#;
@@ -76,9 +84,8 @@ pub(crate) fn check_application(up: &SteerUp) {
     for name in ["my_web", "web_1", "web.internal"] {
         shell_until(&k, "service/front", &format!("wget -qO- {name}:81"), "from the image");
     }
-    // The first line of `ping` has the form "PING my_web (ADDRESS): 56 data bytes".
-    let address = shell(&k, "service/front", "ping -c1 my_web | head -1 | tr '()' '  ' | awk '{print $3}'");
-    has(&address, "127.");
+    let address = shell(&k, "service/front", "nslookup -type=a my_web. | awk '/^Address: 127/ { print $2 }'");
+    shell(&k, "service/front", &format!("ping -c1 {address}"));
     k.ok(&["delete", "pods", "--all", "--wait=false"]);
     shell_until(&k, "service/front", &format!("wget -qO- {address}:81/starts"), "start\nstart");
     check_volume_of_image(&k);

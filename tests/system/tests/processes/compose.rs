@@ -105,7 +105,18 @@ fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
     assert_eq!(user.changes("apply -f compose.yaml"), [""; 0], "an inactive service stays");
 
     user.write("converted.txt", &String::from_utf8(user.run("convert").stdout).expect("UTF-8"));
-    assert_eq!(user.changes("apply -f converted.txt"), [""; 0], "the manifests are those of the apply");
+    let specs = || {
+        ["statefulset db", "job migrate", "deployment web"].map(|workload| {
+            let printed = user.run(&format!("get {workload} -n shop -o json")).stdout;
+            serde_json::from_slice::<serde_json::Value>(&printed).expect("JSON")["spec"].take()
+        })
+    };
+    let before = specs();
+    let with_notes =
+        ["statefulset.apps/db", "job.batch/migrate", "deployment.apps/web"].map(|it| format!("{it} configured"));
+    assert_eq!(user.changes("apply -f converted.txt"), with_notes, "only an apply notes its files on the workloads");
+    assert_eq!(specs(), before);
+    assert_eq!(user.changes("apply -f ."), with_notes);
 
     user.write(".env", "GREETING=hi\r\n");
     assert_eq!(user.changes("apply -f ."), ["deployment.apps/web configured"]);
@@ -241,4 +252,25 @@ fn a_start_in_the_background_shows_what_the_cluster_refuses() {
     let strict = user.run("up --detach --strict -f .");
     let output = String::from_utf8_lossy(&[strict.stdout, strict.stderr].concat()).into_owned();
     assert!(strict.status.code() == Some(1) && output.contains("No_Name"), "{output}");
+}
+
+#[test]
+fn a_second_file_and_a_second_project_take_nothing_from_the_first() {
+    let volume = "volumes: {data: {name: certs}}\n";
+    let user = User::new(&format!("name: my_app\nservices: {{db: {{image: 'db:1', volumes: ['data:/d']}}}}\n{volume}"));
+    user.up("--detach");
+    assert!(user.up("--detach").contains("statefulset.apps/db unchanged"), "the cluster that runs takes the project");
+
+    user.write("other.yml", "name: my_app\nservices: {web: {image: 'web:1'}}\n");
+    assert_eq!(user.changes("apply -f other.yml"), ["service/web created", "deployment.apps/web created"]);
+
+    let services = "services: {cache: {image: 'cache:1', volumes: ['data:/d']}}\n";
+    user.write("other.yml", &format!("name: my-app\n{services}{volume}"));
+    let refused = user.run("apply -f other.yml");
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && message.contains("the project my_app"), "{message}");
+
+    user.write("other.yml", &format!("name: blog\n{services}{volume}"));
+    assert!(user.ok("apply -f other.yml").contains("the volume certs is not the one that the namespace my-app has"));
+    user.ok("down");
 }

@@ -1,4 +1,4 @@
-//! The images of the services with `build`. Every apply builds them: the builder's cache knows best what has changed.
+//! The images of the services with `build`. `steer apply` builds them all: the builder's cache knows best what has changed.
 
 use super::builder::{Builder, dockerfile};
 use super::node_images::NodeImages;
@@ -8,24 +8,88 @@ use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::path::Path;
 use steersman_compose::image_name;
-use steersman_compose::model::{Build, Project};
+use steersman_compose::model::{Build, Project, Service};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
 
-/// Builds and loads the images of a project, and records their IDs in its options.
+/// The images that a command builds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Builds {
+    All,
+    /// Those that the node lacks, and those with `pull_policy: build`.
+    Missing,
+    None,
+}
+
+/// Builds and loads the images of some services, and records them in the project.
 ///
 /// # Errors
 /// When a build or a load fails, or a service needs a builder and none is installed.
-pub(super) async fn build_images(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<()> {
-    for service in build_order(&compose.project) {
-        if let Some(image) = build_image(&compose.project, &service, images).await? {
-            record(compose, &image);
-        }
+pub(crate) async fn build_images(
+    compose: &mut Compose,
+    images: &dyn NodeImages,
+    builds: Builds,
+    services: &BTreeSet<String>,
+) -> anyhow::Result<()> {
+    let mut needed = BTreeSet::new();
+    for service in services {
+        needed.insert(image_name(&compose.project, service));
+    }
+    for service in with_bases(&compose.project, |key| needed.contains(&image_name(&compose.project, key))) {
+        let name = reference(&compose.project, &service)?;
+        let is_demanded = compose.project.services[&service].pull_policy.as_deref() == Some("build");
+        let image = match builds {
+            Builds::None => earlier_result(&name, images).await,
+            Builds::Missing if !is_demanded && images.find(&name).await?.is_some() => {
+                earlier_result(&name, images).await
+            }
+            Builds::All | Builds::Missing => build_image(&compose.project, &service, images).await?,
+        };
+        compose.built.extend(image.map(|image| (name, image)));
     }
     Ok(())
 }
 
-/// Records the IDs of earlier builds, for a dry run.
+/// Builds and loads the images of some services, for a command that does nothing else.
+///
+/// # Errors
+/// When a build or a load fails, or no builder is installed.
+pub(crate) async fn build_services(
+    project: &Project,
+    services: &BTreeSet<String>,
+    images: &dyn NodeImages,
+) -> anyhow::Result<()> {
+    let order = with_bases(project, |key| services.contains(key));
+    if order.is_empty() {
+        out::eprintln("Warning: no service to build");
+        return Ok(());
+    }
+    ensure!(Builder::find()?.is_some(), "no builder is installed: install docker, podman or buildah");
+    for service in order {
+        build_image(project, &service, images).await?;
+    }
+    Ok(())
+}
+
+/// Returns the services to build that `is_wanted` selects, and those whose images they start from, in order.
+fn with_bases(project: &Project, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut order = build_order(project);
+    let mut wanted: BTreeSet<String> = order.iter().filter(|key| is_wanted(key)).cloned().collect();
+    for key in order.iter().rev() {
+        if wanted.contains(key) {
+            wanted.extend(bases(&project.services[key]).map(str::to_owned));
+        }
+    }
+    order.retain(|key| wanted.contains(key));
+    order
+}
+
+fn bases(service: &Service) -> impl Iterator<Item = &str> {
+    let contexts = service.build.iter().flat_map(|build| build.additional_contexts.values());
+    contexts.filter_map(|context| context.strip_prefix("service:"))
+}
+
+/// Records the images of earlier builds, for a dry run.
 pub(crate) async fn find_images(sources: &mut Sources, images: &dyn NodeImages) {
     let Some(compose) = &mut sources.compose else { return };
     for service in build_order(&compose.project) {
@@ -33,7 +97,7 @@ pub(crate) async fn find_images(sources: &mut Sources, images: &dyn NodeImages) 
         if let Ok(name) = reference(&compose.project, &service)
             && let Some(image) = earlier_result(&name, images).await
         {
-            record(compose, &image);
+            compose.built.insert(name, image);
         }
     }
 }
@@ -44,12 +108,6 @@ async fn earlier_result(name: &ImageReference, images: &dyn NodeImages) -> Optio
     images.find(name).await.ok().flatten().filter(|image| image.is_loaded)
 }
 
-fn record(compose: &mut Compose, image: &Image) {
-    for service in services_with(&compose.project, image) {
-        compose.options.image_ids.insert(service, image.id.to_string());
-    }
-}
-
 /// Returns the services that run an image. A worker often names the image that another service builds.
 pub(super) fn services_with(project: &Project, image: &Image) -> Vec<String> {
     let mut services: Vec<String> = project.services.keys().cloned().collect();
@@ -58,7 +116,7 @@ pub(super) fn services_with(project: &Project, image: &Image) -> Vec<String> {
 }
 
 /// Returns the name of a service's image.
-pub(super) fn reference(project: &Project, service: &str) -> anyhow::Result<ImageReference> {
+pub(crate) fn reference(project: &Project, service: &str) -> anyhow::Result<ImageReference> {
     let place = project.services[service].keys.of("image");
     image_name(project, service).parse::<ImageReference>().with_context(|| place.to_string())
 }
@@ -85,9 +143,7 @@ fn visit<'a>(project: &'a Project, name: &'a str, seen: &mut BTreeSet<&'a str>, 
     if !seen.insert(name) {
         return;
     }
-    let contexts = service.build.iter().flat_map(|build| build.additional_contexts.values());
-    let bases = contexts.filter_map(|context| context.strip_prefix("service:"));
-    for earlier in bases.chain(service.depends_on.keys().map(String::as_str)) {
+    for earlier in bases(service).chain(service.depends_on.keys().map(String::as_str)) {
         visit(project, earlier, seen, order);
     }
     if build_of(project, name).is_some() {
@@ -165,7 +221,7 @@ fn warn_of_fallback(project: &Project, service: &str, earlier: Option<&Image>, d
 }
 
 /// Pipes the result of a build into the store, so that it needs no space in between.
-async fn load(
+pub(super) async fn load(
     builder: &Builder,
     written_name: &str,
     id: &str,

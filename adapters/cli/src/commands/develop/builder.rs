@@ -19,6 +19,9 @@ const DOCKERFILES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
 /// The remedy for the most common failure of podman and buildah, which have no default registry on Debian.
 const SHORT_NAMES: &str = "If a short name does not resolve, write the registry in FROM, as in docker.io/library/nginx";
 
+/// The wait for a builder to name an image. The registry is asked after that.
+const INSPECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// An installed builder.
 #[derive(Debug)]
 pub(super) struct Builder {
@@ -73,6 +76,19 @@ impl Builder {
         }
         let id = std::fs::read_to_string(&id_file).with_context(|| format!("{name} has not named its result"))?;
         Ok(id.trim().to_owned())
+    }
+
+    /// Returns the ID of an image in the builder's own store. A builder whose engine does not run has none.
+    pub(super) async fn image_id(&self, name: &str) -> Option<String> {
+        let mut command = self.command();
+        match self.name {
+            "buildah" => command.args(["inspect", "--type=image", "--format={{.FromImageID}}", name]),
+            _ => command.args(["image", "inspect", "--format={{.Id}}", name]),
+        };
+        let mut command = tokio::process::Command::from(command);
+        let output = tokio::time::timeout(INSPECT_TIMEOUT, command.kill_on_drop(true).output()).await.ok()?.ok()?;
+        let id = format!("sha256:{}", std::str::from_utf8(&output.stdout).ok()?.trim().trim_start_matches("sha256:"));
+        (output.status.success() && steersman_domain::is_digest(&id)).then_some(id)
     }
 
     /// Returns the command that writes the result of a build to its standard output, as an archive.

@@ -1,19 +1,14 @@
 //! The containers of a service, and commands in them.
 
 use super::changes::Changes;
-use crate::client::{Api, ApiRequest, ChannelReceiver};
-use crate::commands::exec::{RESULT, STDERR, STDIN, STDOUT, exit_code};
+use crate::client::{Api, ApiRequest};
+use crate::commands::exec::{Tail, run_captured};
 use anyhow::{Context as _, ensure};
-use std::process::ExitCode;
 use std::time::Duration;
 use steersman_compose::model::Project;
 use steersman_compose::{object_name, pod_selector};
 use steersman_domain::Pod;
 
-/// Size of a message with input, as in `steer exec`.
-const CHUNK_BYTES: usize = 32 * 1024;
-/// The end of a command's output that is kept.
-const MAX_OUTPUT_BYTES: usize = 16 * 1024;
 /// Paths for one `rm`. They are part of a URL, whose length servers limit.
 const MAX_REMOVED_PATHS: usize = 20;
 /// Time limit of a copy, so that a node that is gone does not stop the watch.
@@ -23,8 +18,8 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Container {
     /// The path of the pod in the API.
-    pod: String,
-    name: String,
+    path: String,
+    pod: Pod,
     /// The ID of the current run, which a restart changes. It is `None` while the container does not run.
     pub(super) id: Option<String>,
 }
@@ -41,7 +36,7 @@ impl Container {
                 let mut statuses = pod.status.container_statuses.iter();
                 let running = statuses.find(|status| status.name.as_str() == name && status.state.running.is_some());
                 let id = running.map(|status| status.container_id.to_string());
-                containers.push(Container { pod: format!("{path}/{}", pod.metadata.name), name: name.clone(), id });
+                containers.push(Container { path: format!("{path}/{}", pod.metadata.name), pod, id });
             }
         }
         Ok(containers)
@@ -66,44 +61,10 @@ impl Container {
 
     /// Runs a command, and returns the end of its output. The error of a failed command has that output too.
     pub(super) async fn run(&self, api: &Api, command: Vec<String>, input: &[u8]) -> anyhow::Result<String> {
-        let call = ApiRequest::get(format!("{}/exec", self.pod))
-            .query("container", self.name.as_str())
-            .query("stdin", "true")
-            .query("stdout", "true")
-            .query("stderr", "true")
-            .queries("command", command);
-        let (mut sender, receiver) = api.channels(&call, "v5.channel.k8s.io").await?;
-        let sending = async {
-            for chunk in input.chunks(CHUNK_BYTES) {
-                sender.send(STDIN, chunk).await;
-            }
-            sender.end(STDIN).await;
-            // The result decides, also that of a command which has ended before it has read its input.
-            std::future::pending::<anyhow::Result<String>>().await
-        };
-        tokio::select! {
-            biased;
-            output = read_output(receiver) => output,
-            never = sending => never,
-        }
-    }
-}
-
-async fn read_output(mut receiver: ChannelReceiver) -> anyhow::Result<String> {
-    let mut output = Vec::new();
-    loop {
-        match receiver.next().await?.context("the server closed the connection before the command ended")? {
-            (STDOUT | STDERR, data) => {
-                output.extend_from_slice(&data);
-                output.drain(..output.len().saturating_sub(MAX_OUTPUT_BYTES));
-            }
-            (RESULT, data) => {
-                let text = String::from_utf8_lossy(&output).trim_end().to_owned();
-                let code = exit_code(&serde_json::from_slice(&data)?)?;
-                ensure!(code == ExitCode::SUCCESS, "the command has failed: {text}");
-                return Ok(text);
-            }
-            _ => {}
-        }
+        let mut output = Tail::default();
+        let ended = run_captured(api, &self.path, &self.pod, command, input, &mut output).await?;
+        let text = format!("{}\n{}", output.text(), ended.errors).trim().to_owned();
+        ensure!(ended.code == 0, "the command has failed: {text}");
+        Ok(text)
     }
 }

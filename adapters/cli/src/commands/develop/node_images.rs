@@ -1,4 +1,4 @@
-//! The image store that receives the results of builds: that of the cluster's node on this machine.
+//! The image store that receives the results of builds and pulls: that of the cluster's node on this machine.
 
 use crate::client::{Api, ClientFlags};
 use crate::local;
@@ -9,13 +9,31 @@ use serde::Deserialize;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use steersman_domain::ImageReference;
-use steersman_domain::ports::Image;
+use steersman_domain::ports::{Image, ImageDetails};
 
 /// The images of a node on this machine. The binary implements this trait, since the client has no code of nodes.
 #[async_trait::async_trait]
 pub trait NodeImages: Send + Sync {
+    /// Returns whether this machine has such a node, and this user may change its images.
+    fn is_available(&self) -> bool;
+
     /// Returns an image if the node has it.
     async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>>;
+
+    /// Returns the settings of an image that the node has.
+    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails>;
+
+    /// Returns the names of all images.
+    async fn names(&self) -> anyhow::Result<Vec<ImageReference>>;
+
+    /// Fetches the image that a name stands for in its registry.
+    async fn pull(&self, name: &ImageReference) -> anyhow::Result<Image>;
+
+    /// Gives an image a further name, if `name` still stands for this ID.
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()>;
+
+    /// Removes a name, and returns whether it existed.
+    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool>;
 
     /// Adds the only image of an archive under a name.
     async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image>;

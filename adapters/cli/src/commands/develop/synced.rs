@@ -1,7 +1,7 @@
 //! The files that were synced to one service.
 //!
-//! A container loses its files when it restarts, which Docker's do not. So the changes are added to the image as a
-//! layer whenever a new container needs them: for `sync+restart`, after a crash, and if a copy fails.
+//! A new pod has only the files of its image, and a container that has ended takes no copy. So the changes are added to
+//! the image as a layer whenever a new container needs them: for `sync+restart`, after a crash, and if a copy fails.
 
 use super::build::reference;
 use super::changes::Changes;
@@ -134,7 +134,7 @@ impl Synced {
         let base = reference(deployed.written, &self.service)?;
         let image = deployed.images.add_layer(&base, self.for_image.layer()?, &synced).await;
         let image = image.with_context(|| format!("cannot add the synced files to the image {base}"))?;
-        deployed.compose.options.image_ids.insert(self.service.clone(), image.id.to_string());
+        deployed.compose.built.insert(synced, image);
         if let Some(service) = deployed.compose.project.services.get_mut(&self.service) {
             service.image = Some(name);
             service.pull_policy = None;

@@ -1,6 +1,6 @@
 //! The loop of `--watch`: it waits for changed files, and brings them to their services.
 
-use super::build::{build_image, build_images, build_order, services_with};
+use super::build::{Builds, build_image, build_images, build_order, reference, services_with};
 use super::node_images::NodeImages;
 use super::plan::{Plan, hiding_mount};
 use super::rules::Rule;
@@ -37,8 +37,6 @@ pub struct Watcher {
     trees: Vec<Tree>,
     /// The files from which the project was read.
     definition: Tree,
-    /// The ID of the last build, by service.
-    built: BTreeMap<String, String>,
     synced: BTreeMap<String, Synced>,
     /// The time of the start, from which logs are shown.
     pub(crate) since: String,
@@ -56,19 +54,23 @@ pub fn prepare<'a>(
     Box::pin(async move {
         match &mut sources.compose {
             Some(compose) if is_watching => Watcher::start(compose, images).await.map(Some),
-            Some(compose) => build_images(compose, images).await.map(|()| None),
+            Some(compose) => build_all(compose, images).await.map(|()| None),
             None if is_watching => Err(anyhow!("--watch needs a Compose file: name one with -f")),
             None => Ok(None),
         }
     })
 }
 
+async fn build_all(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<()> {
+    let services = compose.project.services.keys().cloned().collect();
+    build_images(compose, images, Builds::All, &services).await
+}
+
 impl Watcher {
-    async fn start(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<Self> {
+    pub(crate) async fn start(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<Self> {
         // The first look precedes the builds, so that a file which is saved during a build counts as changed.
         let mut watcher = Watcher::new(&compose.project).await?;
-        build_images(compose, images).await?;
-        watcher.built.clone_from(&compose.options.image_ids);
+        build_all(compose, images).await?;
         let services: Vec<String> = watcher.synced.keys().cloned().collect();
         for service in services {
             watcher.reset(&service, Plan::default(), compose, images).await?;
@@ -97,7 +99,6 @@ impl Watcher {
             project: project.clone(),
             trees: read_trees(&rules).await?,
             definition: Tree::of_files(&project.files),
-            built: BTreeMap::new(),
             synced: rules.iter().map(|rule| (rule.service.clone(), Synced::new(&rule.service))).collect(),
             rules,
             since: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
@@ -207,12 +208,13 @@ impl Watcher {
             out::eprintln(format!("{service}: rebuilding: {}", plan.describe(&self.project.directory)));
             let built = build_image(&self.project, &service, images).await;
             let Ok(Some(image)) = built.inspect_err(errors::print_once) else { continue };
+            let Ok(name) = reference(&self.project, &service) else { continue };
+            if compose.built.insert(name, image.clone()).is_some_and(|earlier| earlier.id == image.id) {
+                continue;
+            }
             for user in services_with(&self.project, &image) {
-                if self.built.insert(user.clone(), image.id.to_string()).as_deref() != Some(image.id.as_str()) {
-                    compose.options.image_ids.insert(user.clone(), image.id.to_string());
-                    compose.project.services.insert(user.clone(), self.project.services[&user].clone());
-                    rebuilt.insert(user);
-                }
+                compose.project.services.insert(user.clone(), self.project.services[&user].clone());
+                rebuilt.insert(user);
             }
         }
         rebuilt

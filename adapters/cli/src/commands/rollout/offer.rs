@@ -6,6 +6,7 @@ use crate::out;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
+use steersman_domain::compose::{IMAGE_ID, PROJECT_LABEL};
 use steersman_domain::ports::Image;
 use steersman_domain::{Container, ImageReference, Pod};
 
@@ -63,6 +64,12 @@ fn is_outdated(pod: &Pod, container: &Container, loaded: &[Image]) -> bool {
 /// Returns the command that replaces a pod, if its workload has rollouts.
 fn restart_command(pod: &Pod, kubeconfig: &Path) -> Option<String> {
     let owner = pod.metadata.controller()?;
+    // Such a pod names its image by its ID, which only an apply changes.
+    if pod.metadata.annotations.contains_key(IMAGE_ID)
+        && let Some(project) = pod.metadata.labels.get(PROJECT_LABEL)
+    {
+        return Some(format!("steer compose up -d    # in the folder of {project}"));
+    }
     let namespace = shell_quote(&pod.metadata.namespace);
     match owner.kind.as_str() {
         "ReplicaSet" => {
@@ -71,9 +78,8 @@ fn restart_command(pod: &Pod, kubeconfig: &Path) -> Option<String> {
             Some(local::on_cluster(kubeconfig, &format!("steer rollout restart deployment/{name} -n {namespace}")))
         }
         "StatefulSet" | "DaemonSet" => {
-            let file = shell_quote(&kubeconfig.display().to_string());
             let workload = shell_quote(&format!("{}/{}", owner.kind.to_lowercase(), owner.name));
-            Some(format!("kubectl --kubeconfig {file} rollout restart {workload} -n {namespace}"))
+            Some(local::on_cluster(kubeconfig, &format!("steer rollout restart {workload} -n {namespace}")))
         }
         _ => None,
     }
@@ -122,7 +128,7 @@ mod tests {
         let expected = "export KUBECONFIG='/my data/kubeconfig'; steer rollout restart deployment/web -n shop";
         assert_eq!(restart_command(&pod, kubeconfig).as_deref(), Some(expected));
         pod.metadata.owner_references[0].kind = "StatefulSet".into();
-        let expected = "kubectl --kubeconfig '/my data/kubeconfig' rollout restart statefulset/web-7d9f -n shop";
+        let expected = "export KUBECONFIG='/my data/kubeconfig'; steer rollout restart statefulset/web-7d9f -n shop";
         assert_eq!(restart_command(&pod, kubeconfig).as_deref(), Some(expected));
         pod.metadata.owner_references[0].kind = "Job".into();
         assert_eq!(restart_command(&pod, kubeconfig), None);

@@ -1,7 +1,7 @@
 //! `steer rollout status`: shows with kubectl's messages what a rollout waits for, until it
 //! completes.
 
-use super::{Deployment, DeploymentArgs, deployments};
+use super::{Workload, WorkloadArgs, workloads};
 use crate::client::{Api, ApiRequest, has_status};
 use crate::commands::logs::selector_of;
 use crate::diagnosis::Reporter;
@@ -12,14 +12,14 @@ use clap::Args;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_domain::{Key, Kind};
+use steersman_domain::Key;
 use tokio::time::Instant;
 
 /// The arguments of `rollout status`.
 #[derive(Debug, Args)]
 pub struct Status {
     #[command(flatten)]
-    which: DeploymentArgs,
+    which: WorkloadArgs,
     /// Watch until the rollout completes
     #[arg(short, long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     watch: bool,
@@ -44,16 +44,16 @@ pub(super) async fn run(status: Status) -> anyhow::Result<()> {
 
 async fn follow(status: &Status) -> anyhow::Result<()> {
     let api = Api::new(&status.which.target.client)?;
-    for deployment in deployments(&status.which, &api).await? {
-        let mut object = deployment.object.clone();
-        let list = deployment.resource.path(Some(&deployment.namespace), None);
-        let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", deployment.name));
+    for workload in workloads(&status.which, &api).await? {
+        let mut object = workload.object.clone();
+        let list = workload.resource.path(Some(&workload.namespace), None);
+        let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", workload.name));
         let mut printed = String::new();
         let mut printed_ports = BTreeSet::new();
         let mut reporter = Reporter::default();
-        let own = [Key::new(Kind::Deployment, &deployment.namespace, &deployment.name)];
+        let own = [Key::new(workload.kind, &workload.namespace, &workload.name)];
         'relist: loop {
-            if report(&api, &object, status, &mut printed, &mut reporter).await? {
+            if report(&api, &own, &object, status, &mut printed, &mut reporter).await? {
                 break;
             }
             let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
@@ -66,7 +66,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                         tokio::select! {
                             biased;
                             changed = &mut next => break changed,
-                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &deployment, &mut printed_ports).await?,
+                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &workload, &mut printed_ports).await?,
                         }
                         if reporter.due <= Instant::now() {
                             reporter.print(&api, &own).await;
@@ -76,7 +76,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                 match next {
                     Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
                     Ok((_, changed)) => {
-                        if report(&api, &changed, status, &mut printed, &mut reporter).await? {
+                        if report(&api, &own, &changed, status, &mut printed, &mut reporter).await? {
                             break 'relist;
                         }
                     }
@@ -85,7 +85,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                     Err(error) => return Err(error),
                 }
             }
-            object = api.json(ApiRequest::get(deployment.path.clone())).await?;
+            object = api.json(ApiRequest::get(workload.path.clone())).await?;
         }
     }
     Ok(())
@@ -94,6 +94,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
 /// Reports the progress, and the causes if the rollout has failed. Returns whether the wait is over.
 async fn report(
     api: &Api,
+    own: &[Key],
     object: &Value,
     status: &Status,
     printed: &mut String,
@@ -101,9 +102,7 @@ async fn report(
 ) -> anyhow::Result<bool> {
     let result = report_progress(object, status, printed);
     if result.is_err() {
-        let [namespace, name] =
-            ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
-        reporter.print(api, &[Key::new(Kind::Deployment, namespace, name)]).await;
+        reporter.print(api, own).await;
     }
     result
 }
@@ -112,9 +111,9 @@ async fn report(
 const CLOSED_PORT_DELAY: Duration = Duration::from_secs(2);
 
 /// Prints each closed port that keeps pods from becoming ready, once.
-async fn print_closed_ports(api: &Api, deployment: &Deployment, printed: &mut BTreeSet<String>) -> anyhow::Result<()> {
-    let Ok(selector) = selector_of(&deployment.resource, &deployment.object) else { return Ok(()) };
-    let pods = format!("/api/v1/namespaces/{}/pods", deployment.namespace);
+async fn print_closed_ports(api: &Api, workload: &Workload, printed: &mut BTreeSet<String>) -> anyhow::Result<()> {
+    let Ok(selector) = selector_of(&workload.resource, &workload.object) else { return Ok(()) };
+    let pods = format!("/api/v1/namespaces/{}/pods", workload.namespace);
     for line in api.list(&ApiRequest::get(pods).query("labelSelector", selector)).await?.iter().filter_map(closed_port)
     {
         if printed.insert(line.clone()) {

@@ -13,6 +13,7 @@ use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use steersman_domain::compose::STOP_SIGNAL;
 use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
 use steersman_domain::{Map, Str};
@@ -37,15 +38,14 @@ async fn image_id(images: &LocalImages, spec: &ContainerSpec, options: &StartOpt
 }
 
 pub(super) async fn prepare(
-    inner: &Inner,
+    inner: &Arc<Inner>,
     images: &LocalImages,
     pod: &Pod,
     spec: &ContainerSpec,
     options: &StartOptions,
 ) -> Result<Launch, RuntimeError> {
-    let contents = images
-        .contents(&image_id(images, spec, options).await?)
-        .map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+    let image_id = image_id(images, spec, options).await?;
+    let contents = images.contents(&image_id).map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
     let config = &contents.config;
     let layers = &contents.layers;
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
@@ -103,6 +103,7 @@ pub(super) async fn prepare(
         image: Some(ImageRoot {
             stop_signal: stop_signal(&pod.sandbox.spec.annotations, config.stop_signal.as_deref())?,
             layers: contents.layers,
+            kept: if options.keeps_files { Some(kept_root(inner, pod, spec, image_id).await?) } else { None },
             volumes,
             memory_volumes,
             image_volumes,
@@ -113,6 +114,20 @@ pub(super) async fn prepare(
             target_container: options.target_container.clone(),
         }),
     })
+}
+
+async fn kept_root(
+    inner: &Arc<Inner>,
+    pod: &Pod,
+    spec: &ContainerSpec,
+    image_id: Str,
+) -> Result<PathBuf, RuntimeError> {
+    let inner = Arc::clone(inner);
+    let dir = pod.dir.clone();
+    let name = spec.name.clone();
+    let created = tokio::task::spawn_blocking(move || inner.kept_root(&dir, &name, &image_id)).await;
+    let created = created.map_err(std::io::Error::other).flatten();
+    created.map_err(|error| RuntimeError::Unavailable(format!("the files of the container: {error}")))
 }
 
 /// Adds a mount for each `VOLUME` of the image if the pod asks for that. Returns those that no mount covers.
@@ -126,7 +141,7 @@ fn declared_volumes(
     let mut volumes: Vec<_> = config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).collect();
     volumes.retain(|path| !mounts.iter().any(|mount| path.starts_with(&mount.target)));
     // The shim of an earlier release would not fill them, and so hide the files of the image.
-    if options.has_anonymous_volumes && mounts_images(pod) {
+    if options.has_anonymous_volumes && !options.keeps_files && mounts_images(pod) {
         let anonymous = anonymous_volumes::take(&pod.dir, &spec.name, &mut volumes);
         mounts.extend(anonymous.map_err(|error| RuntimeError::Unavailable(format!("anonymous volumes: {error}")))?);
     }

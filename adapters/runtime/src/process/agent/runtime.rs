@@ -4,7 +4,7 @@ use super::pod::unexpected;
 use super::{ProcessRuntime, block_volumes, devices, image_launch, launch, logs, network, nfs, streams, volumes};
 use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
-use crate::process::{cgroup, disk_usage, headroom, usage};
+use crate::process::{cgroup, disk_usage, headroom, layout, usage};
 use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -312,6 +312,18 @@ impl Runtime for ProcessRuntime {
 
     async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
         self.inner.reset_sandbox(pod).await
+    }
+
+    async fn pods_with_kept_files(&self) -> Vec<Uid> {
+        let inner = self.inner.clone();
+        tokio::task::spawn_blocking(move || inner.pods_with_kept_files()).await.unwrap_or_default()
+    }
+
+    async fn discard_kept_files(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        let dir = layout::kept_dir(&self.inner.pod_dir(pod)?);
+        let inner = self.inner.clone();
+        let removed = tokio::task::spawn_blocking(move || inner.remove_tree(&dir)).await;
+        removed.map_err(std::io::Error::other).flatten().map_err(|error| RuntimeError::Unavailable(error.to_string()))
     }
 
     async fn events(&self) -> Box<dyn RuntimeEvents> {

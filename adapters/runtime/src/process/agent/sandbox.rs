@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use steersman_domain::compose::KEEP_CONTAINERS;
 use steersman_domain::ports::{RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{Backoff, Uid};
 use tokio::sync::OwnedMutexGuard;
@@ -93,7 +94,7 @@ impl Inner {
         }
         self.stop_pod(&pod, "its shim was lost").await?;
         let old_ip = pod.sandbox.ip;
-        let ip = self.address(isolation.as_ref(), Some(old_ip))?;
+        let ip = self.address(spec, isolation.as_ref(), Some(old_ip))?;
         let sandbox = self.sandbox_file(spec, ip, isolation);
         let inner = self.clone();
         // Waits for the disk without a lock that other pods need.
@@ -168,7 +169,7 @@ impl Inner {
         if let Some(pod) = pods.get(&spec.uid) {
             return Ok(pod.clone());
         }
-        let ip = self.address(isolation.as_ref(), None)?;
+        let ip = self.address(spec, isolation.as_ref(), None)?;
         let pod = Arc::new(Pod::new(self.sandbox_file(spec, ip, isolation), dir));
         pods.insert(spec.uid.clone(), pod.clone());
         Ok(pod)
@@ -176,11 +177,26 @@ impl Inner {
 
     /// Returns the address of a pod. It keeps the one from `before`, unless its node has another
     /// range now or another cluster has taken the address meanwhile.
-    fn address(&self, isolation: Option<&Isolation>, before: Option<Ipv4Addr>) -> Result<Ipv4Addr, RuntimeError> {
+    fn address(
+        &self,
+        spec: &SandboxSpec,
+        isolation: Option<&Isolation>,
+        before: Option<Ipv4Addr>,
+    ) -> Result<Ipv4Addr, RuntimeError> {
         let options = isolation.map(|isolation| &isolation.options);
         let subnet = options.and_then(|options| options.pod_range).unwrap_or(self.config.pod_subnet);
-        let kept = || before.filter(|ip| ip.octets()[..3] == subnet.octets()[..3] && !claim::is_claimed(*ip));
-        options.and_then(|options| options.host_network).or_else(kept).map_or_else(|| self.allocate(subnet), Ok)
+        let is_usable = |ip: Ipv4Addr| ip.octets()[..3] == subnet.octets()[..3] && !claim::is_claimed(ip);
+        let kept = || before.filter(|ip| is_usable(*ip));
+        let inherited = || self.addresses.lock().inherit(&heir(spec)?, is_usable);
+        let known = options.and_then(|options| options.host_network).or_else(kept).or_else(inherited);
+        known.map_or_else(|| self.allocate(subnet), Ok)
+    }
+
+    fn free_address(&self, pod: &Pod) {
+        match heir(&pod.sandbox.spec) {
+            Some(name) => self.addresses.lock().leave_to(name, pod.sandbox.ip),
+            None => self.addresses.lock().free(pod.sandbox.ip),
+        }
     }
 
     fn allocate(&self, subnet: Ipv4Addr) -> Result<Ipv4Addr, RuntimeError> {
@@ -246,7 +262,7 @@ impl Inner {
         removed.map_err(|e| RuntimeError::Unavailable(format!("pod directory {}: {e}", pod.dir.display())))?;
         self.pods.lock().remove(uid);
         if !pod.released.load(Ordering::Acquire) {
-            self.addresses.lock().free(pod.sandbox.ip);
+            self.free_address(&pod);
         }
         Ok(())
     }
@@ -304,7 +320,7 @@ impl Inner {
         let released = released.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?;
         released.map_err(|e| RuntimeError::Unavailable(format!("pod directory {}: {e}", pod.dir.display())))?;
         pod.released.store(true, Ordering::Release);
-        self.addresses.lock().free(pod.sandbox.ip);
+        self.free_address(&pod);
         Ok(())
     }
 }
@@ -339,4 +355,11 @@ fn write_pod(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
     }
     lookup::write(dir, sandbox)?;
     record::write_json(&dir.join(layout::SANDBOX), sandbox, true)
+}
+
+/// Returns the name under which a pod passes on its address. Docker gives a new container that of the one which it
+/// replaces, and programs that resolve a name only once rely on that.
+fn heir(spec: &SandboxSpec) -> Option<String> {
+    let is_docker_like = spec.annotations.get(KEEP_CONTAINERS).is_some_and(|value| value == "true");
+    is_docker_like.then(|| format!("{}/{}", spec.namespace, spec.name))
 }

@@ -25,11 +25,15 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::Backoff;
+use steersman_domain::compose::AWAIT_ATTACH;
 use steersman_domain::ports::ExitRecord;
 use steersman_files::rotate_in_place;
 
 /// Size at which the shim's own log is rotated.
 const MAX_SHIM_LOG_BYTES: u64 = 1 << 20;
+
+/// The time for which a container waits for the client that has asked for all its output.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval between checks whether a killed process tree is gone.
 const CHECKS: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
@@ -134,7 +138,9 @@ impl Shim {
             self.add_binds(binds);
         }
         let written = record::write_json(&dir.join(layout::CONTAINER), &state, false);
+        let awaits_client = self.sandbox.spec.annotations.get(AWAIT_ATTACH).is_some_and(|value| value == "true");
         let running = Running {
+            awaits_client_until: (awaits_client && written.is_ok()).then(|| Instant::now() + ATTACH_TIMEOUT),
             launch,
             group,
             _layers: layers,
@@ -255,6 +261,10 @@ impl Shim {
         let Some(running) = &mut container.running else { return };
         let main = container.state.pid;
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+        if running.awaits_client_until.is_some_and(|until| until > now) {
+            return;
+        }
+        running.awaits_client_until = None;
         if running.main_exit.is_none() {
             if due(running.deadline) {
                 tree::kill(&running.group, main, &mains);

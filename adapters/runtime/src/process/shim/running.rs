@@ -35,6 +35,8 @@ pub(super) struct Running {
     pub(super) pipes: [Option<OwnedFd>; 2],
     /// Standard input or the terminal, for attached clients.
     pub(super) input: Option<OwnedFd>,
+    /// The time until which its output and its end wait for a client to attach.
+    pub(super) awaits_client_until: Option<Instant>,
     pub(super) waiters: Vec<ResponseTarget>,
     /// Time at which all processes are killed.
     pub(super) deadline: Option<Instant>,
@@ -56,7 +58,8 @@ pub(super) struct MainExit {
 
 impl Container {
     pub(super) fn outputs(&self) -> impl Iterator<Item = (Stream, BorrowedFd<'_>)> {
-        let pipes = self.running.iter().flat_map(|r| [Stream::Out, Stream::Err].into_iter().zip(&r.pipes));
+        let running = self.running.iter().filter(|running| running.awaits_client_until.is_none());
+        let pipes = running.flat_map(|r| [Stream::Out, Stream::Err].into_iter().zip(&r.pipes));
         pipes.filter_map(|(stream, pipe)| Some((stream, pipe.as_ref()?.as_fd())))
     }
 
@@ -71,6 +74,7 @@ impl Container {
     /// Moves the time of the kill forward.
     pub(super) fn advance_deadline(&mut self, at: Instant) {
         if let Some(running) = &mut self.running {
+            running.awaits_client_until = None;
             running.deadline = Some(running.deadline.map_or(at, |current| current.min(at)));
         }
     }
@@ -78,7 +82,8 @@ impl Container {
     /// Returns the time of the next check, if there is no event before.
     pub(super) fn next_check(&self) -> Option<Instant> {
         let running = self.running.as_ref()?;
-        running.main_exit.as_ref().map(|main_exit| main_exit.next_check).or(running.deadline)
+        let after_exit = running.main_exit.as_ref().map(|main_exit| main_exit.next_check);
+        running.awaits_client_until.or(after_exit).or(running.deadline)
     }
 }
 

@@ -66,6 +66,7 @@ impl Shim {
         };
         let (out, out_copy) = pipe()?;
         let (err, err_copy) = pipe()?;
+        running.awaits_client_until = None;
         let spec = running.launch.stdio;
         let accepts_data = stdio.stdin && spec.stdin;
         let is_last_input = accepts_data && spec.stdin_once && !spec.tty;

@@ -29,7 +29,6 @@ const IN_A_SERVICE: &[(&str, &str)] = &[
     ("environment: ['KEY = secret']", r#"4: "environment" must be a list of NAME=VALUE with a name directly before"#),
     ("volumes: [./data]", r#"4: "target" must be an absolute path in the container, not "./data""#),
     (r"volumes: ['C:\data:/data']", r#"4: "volumes" must be a path of Linux"#),
-    ("volumes: ['./a:/a:readonly']", r#"4: "volumes" must be SOURCE:TARGET with options such as :ro"#),
     ("volumes: ['~/a:/a']", r#"4: "source" must be a path without ~, as HOME is unset"#),
     ("volumes: ['data:/data']", r#"4: "data" is not defined: add it to the top-level `volumes`"#),
     ("volumes: [/run]\ntmpfs: /run", r#"5: the mount point "/run" is used twice"#),

@@ -1,6 +1,7 @@
 //! The extension `x-steersman`, which gives a service a host name with HTTPS.
 
-use super::{Pod, push};
+use super::Pod;
+use super::ports::declared_port;
 use crate::model::{Protocol, Service};
 use crate::translate::Object;
 use crate::translate::other_keys::EXTENSION;
@@ -9,6 +10,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use steersman_domain::names::subdomain;
+use steersman_domain::{ServicePort, ServiceSpec, Str};
 
 const EXAMPLE: &str = "write `x-steersman: {host: shop.localhost, port: 8000}`";
 
@@ -82,16 +84,15 @@ impl Pod<'_> {
         // With the port declared, a new pod is ready only when it listens, so that a rollout loses no request.
         let published = service.ports.iter().find(|other| other.target == port && other.protocol == Protocol::Tcp);
         if published.is_none() {
-            push(&mut self.container["ports"], json!({"containerPort": port}));
+            self.container.ports.push(declared_port(port, Protocol::Tcp));
         }
-        self.open_to_all(port, "TCP");
+        self.public_ports.insert((port, Protocol::Tcp));
 
         let backend = format!("{}-http", self.name);
-        let mut service_port = json!({"name": "http", "port": port});
-        if let Some(protocol) = published.and_then(|published| published.app_protocol.as_ref()) {
-            service_port["appProtocol"] = json!(protocol);
-        }
-        self.add_service(place, &backend, json!({"spec": {"ports": [service_port]}}));
+        let app_protocol = published.and_then(|published| published.app_protocol.as_ref()).map(Str::from);
+        let ports =
+            vec![ServicePort { name: "http".into(), port: port.into(), app_protocol, ..ServicePort::default() }];
+        self.objects.push(self.selecting_service(place, &backend, ServiceSpec { ports, ..ServiceSpec::default() }));
 
         let mut tls = json!({"hosts": [host]});
         // The cluster's own authority signs for names below `localhost`. ACME writes the Secret for any other.
@@ -100,7 +101,7 @@ impl Pod<'_> {
         }
         let backend = json!({"service": {"name": backend, "port": {"name": "http"}}});
         let path = json!({"path": "/", "pathType": "Prefix", "backend": backend});
-        let manifest = json!({"spec": {"tls": [tls], "rules": [{"host": host, "http": {"paths": [path]}}]}});
-        self.objects.push(Object::new(place, "networking.k8s.io/v1", "Ingress", &self.name, manifest));
+        let spec = json!({"tls": [tls], "rules": [{"host": host, "http": {"paths": [path]}}]});
+        self.objects.push(Object::of_networking(place, "Ingress", &self.name, &spec));
     }
 }

@@ -1,12 +1,17 @@
 //! The names of a service, and the names that its containers resolve.
 
-use super::{Kind, Pod, push};
+use super::{Kind, Pod, distinct};
 use crate::translate::names::dns_label;
-use serde_json::json;
+use crate::translate::object::set_field;
+use crate::translate::one_off::is_one_off;
+use crate::translate::{Edition, policies};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use steersman_domain::compose::{ALIASES, STABLE_ADDRESS};
+use steersman_domain::compose::{
+    ALIASES, CONTAINER_NAMES, DOMAIN_NAME, EXTRA_HOSTS, NETWORKS, STABLE_ADDRESS, is_host_name,
+};
 use steersman_domain::names::{label, subdomain};
+use steersman_domain::{HostAlias, PodDnsConfig, PodDnsConfigOption, ServiceSpec, Shared, Str};
 
 /// The address at which containers reach 127.0.0.1 of their host.
 const HOST_GATEWAY: &str = "169.254.1.1";
@@ -23,9 +28,13 @@ impl Pod<'_> {
         self.add_extra_hosts();
         self.add_resolver();
         match service.network_mode.as_deref() {
+            // The names of its service belong to the other containers.
+            None | Some("" | "bridge" | "default") if is_one_off(service) => {
+                self.add_hostname();
+            }
             None | Some("" | "bridge" | "default") => self.add_names(),
             Some("host") => {
-                self.spec["hostNetwork"] = json!(true);
+                set_field(&mut self.spec.extra, "hostNetwork", true);
                 if service.hostname.is_some() {
                     self.warn("hostname", "hostname has no effect in the network of the host: remove it");
                 }
@@ -45,17 +54,24 @@ impl Pod<'_> {
         let names = self.names();
         let own = others_than(&names, &hostname);
         if !own.is_empty() {
-            self.annotate(ALIASES, own);
+            self.annotate(ALIASES, &own);
         }
-        let mut manifest = json!({
-            "metadata": {"annotations": {STABLE_ADDRESS: "true"}},
-            "spec": {"clusterIP": "None", "publishNotReadyAddresses": true},
-        });
-        let aliases = others_than(&names, &self.name);
-        if !aliases.is_empty() {
-            manifest["metadata"]["annotations"][ALIASES] = json!(aliases);
+        let spec =
+            ServiceSpec { cluster_ip: "None".into(), publish_not_ready_addresses: true, ..ServiceSpec::default() };
+        let mut object = self.selecting_service(&service.keys.place, &self.name, spec);
+        object.annotate(STABLE_ADDRESS, "true");
+        let networks = policies::shared_networks(self.project, service).join(",");
+        for (key, list) in [(ALIASES, others_than(&names, &self.name)), (NETWORKS, networks)] {
+            if !list.is_empty() {
+                object.annotate(key, &list);
+            }
         }
-        self.add_service(&service.keys.place, &self.name.clone(), manifest);
+        let prefix = format!("{}-{}", self.project.name, self.key);
+        // The number of a container has to fit too.
+        if self.options.edition == Edition::Second && is_host_name(&format!("{prefix}-9999")) {
+            object.annotate(CONTAINER_NAMES, &prefix);
+        }
+        self.objects.push(object);
     }
 
     /// Returns all names that Docker's DNS has for the service.
@@ -70,17 +86,12 @@ impl Pod<'_> {
             written.push(format!("{}.{domain}", service.hostname.as_deref().unwrap_or(key)));
         }
         written.extend(service.networks.values().flat_map(|attachment| attachment.aliases.clone()));
-        for link in project.services.values().flat_map(|other| &other.links) {
-            if let Some((linked, alias)) = link.split_once(':')
-                && linked == key
-            {
-                written.push(alias.to_owned());
-            }
-        }
+        let linked_as = self.surroundings.relations.aliases.get(key).into_iter().flatten();
+        written.extend(linked_as.map(|alias| (*alias).to_owned()));
 
         let mut names = BTreeSet::new();
         for name in written {
-            if name.split('.').all(is_alias_part) {
+            if is_host_name(&name) {
                 names.insert(name.to_ascii_lowercase());
             } else {
                 let message =
@@ -95,6 +106,7 @@ impl Pod<'_> {
     fn add_hostname(&mut self) -> String {
         let service = self.service;
         let is_numbered = self.kind() == Kind::StatefulSet;
+        self.add_domain_name();
         let hostname = match service.hostname.as_deref().filter(|hostname| !hostname.is_empty()) {
             // Programs tell their replicas apart by the host name.
             None if is_numbered || self.has_several_replicas() => return String::new(),
@@ -108,29 +120,56 @@ impl Pod<'_> {
             }
         };
         // A StatefulSet replaces `hostname` by the name of the pod.
-        let field = if is_numbered || label(&hostname).is_err() { "hostnameOverride" } else { "hostname" };
-        self.spec[field] = json!(hostname);
+        if is_numbered || label(&hostname).is_err() {
+            set_field(&mut self.spec.extra, "hostnameOverride", &hostname);
+        } else {
+            self.spec.hostname = hostname.as_str().into();
+        }
         hostname
+    }
+
+    fn add_domain_name(&mut self) {
+        let Some(domain) = self.service.domainname.as_deref().filter(|domain| is_host_name(domain)) else { return };
+        match self.options.edition {
+            Edition::First => {
+                let remedy = "`steer compose up --force-recreate` changes that";
+                self.warn(
+                    "domainname",
+                    format!("`hostname -f` lacks the domain in a project of an earlier release: {remedy}"),
+                );
+            }
+            Edition::Second => self.annotate(DOMAIN_NAME, domain),
+        }
     }
 
     fn add_extra_hosts(&mut self) {
         let service = self.service;
-        let mut by_address: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut by_address: BTreeMap<&str, Vec<Str>> = BTreeMap::new();
+        let mut with_underscores = Vec::new();
         for (name, addresses) in &service.extra_hosts {
             let name = name.to_ascii_lowercase();
             for address in addresses {
                 let address = if address == "host-gateway" { HOST_GATEWAY } else { address.as_str() };
-                if subdomain(&name).is_ok() && address.parse::<IpAddr>().is_ok() {
-                    by_address.entry(address).or_default().push(name.clone());
-                } else {
-                    let rule = "write a name of letters, digits, `-` and `.`, and an IP address or host-gateway";
+                if !is_host_name(&name) || address.parse::<IpAddr>().is_err() {
+                    let rule = "write a name of letters, digits, `-`, `_` and `.`, and an IP address or host-gateway";
                     self.refuse("extra_hosts", format!("{name}={address} is not valid: {rule}"));
+                } else if subdomain(&name).is_ok() {
+                    by_address.entry(address).or_default().push(name.as_str().into());
+                } else {
+                    with_underscores.push(format!("{name}={address}"));
                 }
             }
         }
-        for (address, names) in by_address {
-            push(&mut self.spec["hostAliases"], json!({"ip": address, "hostnames": names}));
+        for (address, hostnames) in by_address {
+            self.spec.host_aliases.push(HostAlias { ip: address.into(), hostnames, ..HostAlias::default() });
         }
+        if !with_underscores.is_empty() {
+            self.annotate(EXTRA_HOSTS, &with_underscores.join(","));
+        }
+    }
+
+    fn resolver(&mut self) -> &mut PodDnsConfig {
+        Shared::make_mut(self.spec.dns_config.get_or_insert_default())
     }
 
     fn add_resolver(&mut self) {
@@ -145,14 +184,14 @@ impl Pod<'_> {
         }
         // A single dot stands for no domain.
         for domain in service.dns_search.iter().filter(|domain| !matches!(domain.as_str(), "" | ".")) {
-            push(&mut self.spec["dnsConfig"]["searches"], json!(domain));
+            self.resolver().searches.push(domain.into());
         }
         for option in &service.dns_opt {
-            let option = match option.split_once(':') {
-                Some((name, value)) => json!({"name": name, "value": value}),
-                None => json!({"name": option}),
+            let (name, value) = match option.split_once(':') {
+                Some((name, value)) => (name, Some(value.into())),
+                None => (option.as_str(), None),
             };
-            push(&mut self.spec["dnsConfig"]["options"], option);
+            self.resolver().options.push(PodDnsConfigOption { name: name.into(), value, ..Default::default() });
         }
     }
 
@@ -162,18 +201,14 @@ impl Pod<'_> {
         if service.dns.len() > MAX_NAME_SERVERS {
             self.warn("dns", format!("only the first {MAX_NAME_SERVERS} servers are asked: remove the others"));
         }
-        for server in service.dns.iter().take(MAX_NAME_SERVERS) {
+        for server in distinct(service.dns.iter().take(MAX_NAME_SERVERS)) {
             if server.parse::<IpAddr>().is_err() {
                 self.refuse("dns", format!("{server:?} is no name server: write an IP address"));
             }
-            self.spec["dnsPolicy"] = json!("None");
-            push(&mut self.spec["dnsConfig"]["nameservers"], json!(server));
+            self.spec.dns_policy = "None".into();
+            self.resolver().nameservers.push(server.into());
         }
     }
-}
-
-fn is_alias_part(part: &str) -> bool {
-    (1..=63).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 /// Returns the names beside one, separated by commas.

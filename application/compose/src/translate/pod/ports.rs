@@ -3,10 +3,38 @@
 //! `expose` needs no field, since all ports of a pod are open to its networks. Its ports are not even declared: a
 //! container without a health check is ready only when a declared port accepts connections.
 
-use super::{Pod, push};
-use crate::model::{Port, Protocol};
-use crate::translate::PublishedPort;
-use serde_json::{Value, json};
+use super::Pod;
+use crate::model::{self, Port};
+use crate::translate::{PublishedPort, names};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::ops::Range;
+use steersman_domain::{ContainerPort, IntOrString, Protocol, ServicePort, ServiceSpec};
+
+/// The ports of the host for an entry with an address and no number. They are below the node ports, and below those that
+/// the kernel gives to clients.
+const CHOSEN_PORTS: Range<u16> = 20_000..30_000;
+
+/// The distinct ports of a Service, in the order of the file.
+#[derive(Default)]
+struct ServicePorts {
+    ports: Vec<ServicePort>,
+    seen: BTreeSet<(u16, u16, model::Protocol)>,
+}
+
+impl ServicePorts {
+    fn add(&mut self, number: u16, port: &Port) {
+        if self.seen.insert((number, port.target, port.protocol)) {
+            self.ports.push(ServicePort {
+                name: format!("{}-{number}", protocol_name(port.protocol).to_ascii_lowercase()).into(),
+                protocol: protocol(port.protocol),
+                port: number.into(),
+                target_port: Some(IntOrString::Int(port.target.into())),
+                ..ServicePort::default()
+            });
+        }
+    }
+}
 
 impl Pod<'_> {
     pub(super) fn add_ports(&mut self) {
@@ -19,77 +47,87 @@ impl Pod<'_> {
             }
             return;
         }
-        let mut balanced = Value::Null;
-        let mut node_ports = Value::Null;
+        let mut balanced = ServicePorts::default();
+        let mut node_ports = ServicePorts::default();
+        let mut seen = BTreeSet::new();
         for port in &service.ports {
-            let published = PublishedPort {
-                service: self.name.clone(),
-                target: port.target,
-                protocol: protocol(port),
-                host_ip: port.host_ip.filter(|address| !address.is_unspecified()),
-                host_port: port.published.map(|range| range.first).filter(|first| *first != 0),
-            };
+            let host_ip = port.host_ip.filter(|address| !address.is_unspecified());
+            let host_port = self.host_port(port, host_ip);
             // `0.0.0.0:80:80` and `[::]:80:80` are one port.
-            if self.published.contains(&published) {
+            if !seen.insert((port.target, port.protocol, host_ip, host_port)) {
                 continue;
             }
-            let mut declared = declared_port(port.target, published.protocol);
-            match published.host_port {
+            let is_new = self.public_ports.insert((port.target, port.protocol));
+            let mut declared = declared_port(port.target, port.protocol);
+            match host_port {
                 Some(host_port) if !self.has_several_replicas() => {
                     self.is_exclusive = true;
                     self.is_pinned = true;
-                    declared["hostPort"] = json!(host_port);
-                    if let Some(address) = published.host_ip {
-                        declared["hostIP"] = json!(address.to_string());
-                    }
+                    declared.host_port = host_port.into();
+                    declared.host_ip = host_ip.map(|address| address.to_string()).unwrap_or_default().into();
                 }
                 // Publishing such a port on all addresses would expose what the file has meant to hide.
-                _ if published.host_ip.is_some() => self.report.refuse(
-                    &port.keys.place,
-                    "a port on one address needs a number on the host, and one replica: write ADDRESS:PORT:PORT, or \
-                     remove the address",
-                ),
-                Some(host_port) => push(&mut balanced, service_port(host_port, port)),
-                None => push(&mut node_ports, service_port(port.target, port)),
+                _ if host_ip.is_some() => {
+                    let message = "a port on one address needs one replica: remove the address";
+                    self.report.refuse(&port.keys.place, message);
+                }
+                Some(host_port) => balanced.add(host_port, port),
+                None => node_ports.add(port.target, port),
             }
-            push(&mut self.container["ports"], declared);
-            self.open_to_all(port.target, published.protocol);
-            self.published.push(published);
+            if is_new || declared.host_port != 0 {
+                self.container.ports.push(declared);
+            }
+            let protocol = protocol_name(port.protocol);
+            self.published.push(PublishedPort {
+                service: self.name.clone(),
+                target: port.target,
+                protocol,
+                host_ip,
+                host_port,
+            });
         }
-        for (suffix, kind, ports) in [("ports", "LoadBalancer", balanced), ("node-ports", "NodePort", node_ports)] {
-            if !ports.is_null() {
-                let name = format!("{}-{suffix}", self.name);
-                self.add_service(service.keys.of("ports"), &name, json!({"spec": {"type": kind, "ports": ports}}));
+        for (suffix, kind, ServicePorts { ports, .. }) in
+            [("ports", "LoadBalancer", balanced), ("node-ports", "NodePort", node_ports)]
+        {
+            if !ports.is_empty() {
+                let spec = ServiceSpec { kind: kind.into(), ports, ..ServiceSpec::default() };
+                let object = self.selecting_service(service.keys.of("ports"), &format!("{}-{suffix}", self.name), spec);
+                self.objects.push(object);
             }
         }
     }
 
-    pub(super) fn open_to_all(&mut self, port: u16, protocol: &str) {
-        let port = json!({"port": port, "protocol": protocol});
-        if !self.public_ports.contains(&port) {
-            self.public_ports.push(port);
+    /// Returns the port on the host. Node ports are open on all addresses, so an entry with an address gets a number that
+    /// follows from its names, and stays the same with each apply.
+    fn host_port(&self, port: &Port, host_ip: Option<IpAddr>) -> Option<u16> {
+        let written = port.published.map(|range| range.first).filter(|first| *first != 0);
+        if written.is_some() || host_ip.is_none() {
+            return written;
         }
+        let checksum = names::checksum(&format!("{}/{}", self.project.name, self.key));
+        let start = u32::from_str_radix(&checksum[..6], 16).unwrap_or_default();
+        let offset = (start + u32::from(port.target)) % u32::from(CHOSEN_PORTS.end - CHOSEN_PORTS.start);
+        Some(CHOSEN_PORTS.start + u16::try_from(offset).unwrap_or_default())
     }
 }
 
-fn protocol(port: &Port) -> &'static str {
-    match port.protocol {
-        Protocol::Tcp => "TCP",
-        Protocol::Udp => "UDP",
-        Protocol::Sctp => "SCTP",
+fn protocol(written: model::Protocol) -> Protocol {
+    match written {
+        model::Protocol::Tcp => Protocol::Tcp,
+        model::Protocol::Udp => Protocol::Udp,
+        model::Protocol::Sctp => Protocol::Sctp,
     }
 }
 
-fn declared_port(number: u16, protocol: &str) -> Value {
-    if protocol == "TCP" {
-        json!({"containerPort": number})
-    } else {
-        json!({"containerPort": number, "protocol": protocol})
+/// Returns a protocol as Kubernetes writes it.
+pub(in crate::translate) fn protocol_name(written: model::Protocol) -> &'static str {
+    match written {
+        model::Protocol::Tcp => "TCP",
+        model::Protocol::Udp => "UDP",
+        model::Protocol::Sctp => "SCTP",
     }
 }
 
-fn service_port(number: u16, port: &Port) -> Value {
-    let protocol = protocol(port);
-    let name = format!("{}-{number}", protocol.to_ascii_lowercase());
-    json!({"name": name, "port": number, "targetPort": port.target, "protocol": protocol})
+pub(super) fn declared_port(number: u16, written: model::Protocol) -> ContainerPort {
+    ContainerPort { container_port: number.into(), protocol: protocol(written), ..ContainerPort::default() }
 }

@@ -1,162 +1,93 @@
-//! The image, the command and its environment, the health check, and the end of a container.
+//! The command and its environment, and the end of a container.
 
-use super::{Pod, push};
-use crate::model::{Healthcheck, Hook};
-use serde_json::{Value, json};
+use super::Pod;
+use crate::model::Hook;
+use crate::translate::object::set_field;
+use crate::translate::one_off::is_one_off;
 use std::time::Duration;
-use steersman_domain::compose::{HEALTH_CHECK, STOP_SIGNAL};
+use steersman_domain::compose::STOP_SIGNAL;
 use steersman_domain::names::env_name;
+use steersman_domain::{EnvVar, ExecAction, Lifecycle, LifecycleHandler, Str};
 
 /// Docker's time between the stop signal and SIGKILL.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// Docker's defaults for a health check.
-const CHECK_SECONDS: u64 = 30;
-const CHECK_RETRIES: u32 = 3;
 
 impl Pod<'_> {
     pub(super) fn add_process(&mut self) {
         let service = self.service;
-        self.add_pull_policy();
-        self.add_platform();
         self.add_command();
         for (name, value) in &service.environment {
             if env_name(name).is_ok() {
-                push(&mut self.container["env"], json!({"name": name, "value": literal(value)}));
+                self.container.env.push(EnvVar { name: name.into(), value: literal(value), ..EnvVar::default() });
             } else {
                 self.refuse("environment", format!("the variable {name:?} cannot be set: use only ASCII in its name"));
             }
         }
         if let Some(directory) = &service.working_dir {
-            self.container["workingDir"] = json!(directory);
+            self.container.working_dir = directory.into();
         }
         if service.tty {
-            self.container["tty"] = json!(true);
+            set_field(&mut self.container.extra, "tty", true);
         }
         if service.stdin_open {
-            self.container["stdin"] = json!(true);
+            set_field(&mut self.container.extra, "stdin", true);
         }
-        self.add_health_check(&service.healthcheck.clone().unwrap_or_default());
-        self.add_hook("post_start", "postStart", &service.post_start);
-        self.add_hook("pre_stop", "preStop", &service.pre_stop);
+        // The input of `compose run` ends with that of the command.
+        if service.stdin_open && is_one_off(service) {
+            set_field(&mut self.container.extra, "stdinOnce", true);
+        }
+        let post_start = self.hook("post_start", &service.post_start);
+        let pre_stop = self.hook("pre_stop", &service.pre_stop);
+        if post_start.is_some() || pre_stop.is_some() {
+            self.container.lifecycle = Some(Lifecycle { post_start, pre_stop, ..Lifecycle::default() });
+        }
 
         let grace_period = service.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD);
-        self.spec["terminationGracePeriodSeconds"] = json!(seconds(grace_period));
+        self.spec.termination_grace_period_seconds = Some(seconds(grace_period));
         if let Some(signal) = service.stop_signal.as_deref().filter(|signal| !signal.is_empty()) {
             self.annotate(STOP_SIGNAL, signal);
         }
     }
 
-    fn add_pull_policy(&mut self) {
-        let service = self.service;
-        let policy = match service.pull_policy.as_deref() {
-            // With a name to pull, this policy replaces the build.
-            Some("always") if service.image.is_some() => "Always",
-            // The image of a build is in no registry.
-            _ if service.build.is_some() => "IfNotPresent",
-            None | Some("missing" | "build") => "IfNotPresent",
-            Some("never") => "Never",
-            Some(other) => {
-                self.warn("pull_policy", format!("pull_policy {other} counts as missing: write `always` or `missing`"));
-                "IfNotPresent"
-            }
-        };
-        self.container["imagePullPolicy"] = json!(policy);
-    }
-
-    fn add_platform(&mut self) {
-        let Some(platform) = self.service.platform.as_deref() else { return };
-        let platform = platform.to_ascii_lowercase();
-        let mut parts = platform.split('/');
-        let architecture = match (parts.next(), parts.next()) {
-            (Some("linux"), None) => return,
-            (Some("linux"), Some(architecture)) | (Some(architecture), None) if architecture != "windows" => {
-                architecture
-            }
-            _ => {
-                return self.refuse(
-                    "platform",
-                    "nodes run only containers for Linux: use an image for linux/amd64 or linux/arm64",
-                );
-            }
-        };
-        self.spec["nodeSelector"]["kubernetes.io/arch"] = json!(match architecture {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        });
-    }
-
     fn add_command(&mut self) {
         let service = self.service;
         let command = service.command.as_deref().unwrap_or_default();
-        let mut field = "args";
         match service.entrypoint.as_deref() {
             // Kubernetes has no empty entrypoint, so the command takes its place.
             Some(entrypoint) if entrypoint.iter().all(String::is_empty) => {
-                field = "command";
                 if command.is_empty() {
                     self.refuse("entrypoint", "an empty entrypoint needs a `command`: write that of the image");
                 }
+                self.container.command = literals(command);
             }
-            Some(entrypoint) => self.container["command"] = literals(entrypoint),
+            Some(entrypoint) => {
+                self.container.command = literals(entrypoint);
+                self.container.args = literals(command);
+            }
             None if service.command.is_some() && command.is_empty() => {
                 self.warn("command", "an empty command leaves that of the image: set `entrypoint` to drop it");
             }
-            None => {}
-        }
-        if !command.is_empty() {
-            self.container[field] = literals(command);
+            None => self.container.args = literals(command),
         }
     }
 
-    fn add_health_check(&mut self, check: &Healthcheck) {
-        let command = match check.test.split_first() {
-            _ if check.disable => return,
-            Some((kind, _)) if kind == "NONE" => return,
-            // As in Docker, only the first word is the script, and the others are its parameters.
-            Some((kind, words)) if kind == "CMD-SHELL" => {
-                Some(["/bin/sh", "-c"].into_iter().chain(words.iter().map(String::as_str)).collect::<Value>())
-            }
-            Some((_, words)) => Some(json!(words)),
-            None => None,
-        };
-        // As in Docker, zero means the default.
-        let period = check.interval.map(seconds).filter(|period| *period > 0);
-        let timeout = check.timeout.map(seconds).filter(|timeout| *timeout > 0);
-        let retries = check.retries.filter(|retries| *retries > 0);
-        let mut settings = json!({});
-        if let Some(command) = command {
-            self.container["readinessProbe"] = json!({
-                "exec": {"command": command},
-                "periodSeconds": period.unwrap_or(CHECK_SECONDS),
-                "timeoutSeconds": timeout.unwrap_or(CHECK_SECONDS),
-                "failureThreshold": retries.unwrap_or(CHECK_RETRIES),
-            });
-        } else {
-            let fields =
-                [("periodSeconds", period), ("timeoutSeconds", timeout), ("failureThreshold", retries.map(u64::from))];
-            for (field, value) in fields {
-                if let Some(value) = value {
-                    settings[field] = json!(value);
-                }
-            }
-        }
-        self.annotate(HEALTH_CHECK, settings.to_string());
-    }
-
-    fn add_hook(&mut self, key: &str, field: &str, hooks: &[Hook]) {
+    fn hook(&mut self, key: &str, hooks: &[Hook]) -> Option<LifecycleHandler> {
         match hooks {
-            [] => {}
-            [hook] if is_plain(hook) => self.container["lifecycle"][field] = json!({"exec": {"command": hook.command}}),
-            _ => self.refuse(
-                key,
-                format!(
-                    "{key} may have one command, which runs with the user, directory and variables of the container: \
-                     move the rest into a script"
-                ),
-            ),
+            [] => None,
+            [hook] if is_plain(hook) => {
+                Some(LifecycleHandler { exec: Some(exec(&hook.command)), ..Default::default() })
+            }
+            _ => {
+                let rule = "may have one command, which runs with the user, directory and variables of the container";
+                self.refuse(key, format!("{key} {rule}: move the rest into a script"));
+                None
+            }
         }
     }
+}
+
+pub(super) fn exec(command: &[String]) -> ExecAction {
+    ExecAction { command: command.iter().map(Str::from).collect(), ..ExecAction::default() }
 }
 
 fn is_plain(hook: &Hook) -> bool {
@@ -164,12 +95,12 @@ fn is_plain(hook: &Hook) -> bool {
 }
 
 /// Returns a duration in whole seconds, rounded up.
-fn seconds(duration: Duration) -> u64 {
-    duration.as_secs().saturating_add(u64::from(duration.subsec_nanos() > 0))
+pub(super) fn seconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).saturating_add(i64::from(duration.subsec_nanos() > 0))
 }
 
 /// Escapes the dollar signs that a node would interpret: it expands `$(NAME)`, and turns `$$` into `$`.
-fn literal(text: &str) -> String {
+fn literal(text: &str) -> Str {
     let mut escaped = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(char) = chars.next() {
@@ -178,9 +109,9 @@ fn literal(text: &str) -> String {
             escaped.push('$');
         }
     }
-    escaped
+    escaped.into()
 }
 
-fn literals(words: &[String]) -> Value {
+fn literals(words: &[String]) -> Vec<Str> {
     words.iter().map(String::as_str).map(literal).collect()
 }

@@ -2,8 +2,8 @@
 
 use super::Pod;
 use crate::model::{Device, DeviceRequest, Place};
-use crate::translate::names::{byte_quantity, dns_label};
-use serde_json::json;
+use crate::translate::names::{byte_quantity, dns_label, quantity};
+use steersman_domain::Quantity;
 
 /// The prefix of the extended resources that stand for device files.
 const DEVICE_PREFIX: &str = "devices.steersman.io/";
@@ -47,16 +47,16 @@ impl Pod<'_> {
         }
     }
 
-    fn add_amounts(&mut self, resource: &str, limit: Option<String>, reservation: Option<String>) {
+    fn add_amounts(&mut self, resource: &str, limit: Option<Quantity>, reservation: Option<Quantity>) {
         if limit.is_none() && reservation.is_none() {
             return;
         }
-        let resources = &mut self.container["resources"];
+        let resources = &mut self.container.resources;
         // Without a request, Kubernetes reserves the whole limit. Limits that add up to more than a host are usual in
         // Compose files, and their pods would find no node.
-        resources["requests"][resource] = json!(reservation.unwrap_or_else(|| "0".to_owned()));
+        resources.requests.insert(resource, reservation.unwrap_or_else(|| quantity("0")));
         if let Some(limit) = limit {
-            resources["limits"][resource] = json!(limit);
+            resources.limits.insert(resource, limit);
         }
     }
 
@@ -111,18 +111,18 @@ impl Pod<'_> {
     /// Requests a device as an extended resource, and records the setting by which a node offers that resource.
     fn request_device(&mut self, resource: &str, source: &str, place: &Place) {
         self.devices.push(format!("{resource}:{DEVICE_SHARES}={source}"));
-        self.container["resources"]["limits"][resource] = json!("1");
+        self.container.resources.limits.insert(resource, quantity("1"));
         self.is_exclusive = true;
         self.use_host_path(place);
     }
 }
 
 /// Returns a number of cores as the API writes it back. Zero means no limit.
-fn cpu(cores: Option<f64>) -> Option<String> {
+fn cpu(cores: Option<f64>) -> Option<Quantity> {
     let millis = (cores.filter(|cores| *cores > 0.0)? * 1000.0).round().max(1.0);
-    Some(if millis % 1000.0 == 0.0 { format!("{}", millis / 1000.0) } else { format!("{millis}m") })
+    Some(quantity(&if millis % 1000.0 == 0.0 { format!("{}", millis / 1000.0) } else { format!("{millis}m") }))
 }
 
-fn memory(bytes: Option<u64>) -> Option<String> {
+fn memory(bytes: Option<u64>) -> Option<Quantity> {
     bytes.filter(|bytes| *bytes > 0).map(byte_quantity)
 }

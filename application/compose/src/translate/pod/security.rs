@@ -1,37 +1,75 @@
 //! The user of a container, its privileges, and the namespaces that it shares.
 
-use super::{Pod, push};
+use super::{Pod, distinct};
+use crate::translate::object::set_field;
 use serde_json::{Value, json};
-use steersman_domain::compose::USER;
+use steersman_domain::compose::{USER, is_sysctl_of_own_network};
+use steersman_domain::{Capabilities, PodSecurityContext, SecurityContext, Shared, Str};
+
+/// The beginnings of the sysctls of which each pod has its own.
+const SYSCTLS_OF_PODS: [&str; 5] = ["net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
 
 impl Pod<'_> {
     pub(super) fn add_security(&mut self) {
         let service = self.service;
         self.add_user();
-        for group in &service.group_add {
-            match numeric_id(group) {
-                Some(id) => push(&mut self.spec["securityContext"]["supplementalGroups"], json!(id)),
-                None => self.warn("group_add", format!("the group {group} is not added: write its number")),
-            }
-        }
+        self.add_groups();
+        self.add_sysctls();
         if service.read_only {
-            self.container["securityContext"]["readOnlyRootFilesystem"] = json!(true);
+            self.security().read_only_root_filesystem = Some(true);
         }
         if service.privileged {
-            self.container["securityContext"]["privileged"] = json!(true);
+            self.security().privileged = Some(true);
         }
-        for (field, capabilities) in [("add", &service.cap_add), ("drop", &service.cap_drop)] {
-            for name in capabilities {
-                push(&mut self.container["securityContext"]["capabilities"][field], capability(name));
-            }
+        if !service.cap_add.is_empty() || !service.cap_drop.is_empty() {
+            let [add, drop] =
+                [&service.cap_add, &service.cap_drop].map(|names| distinct(names.iter().map(|name| capability(name))));
+            self.security().capabilities = Some(Capabilities { add, drop, ..Capabilities::default() });
         }
         for option in &service.security_opt {
             self.add_security_option(option);
         }
-        for (name, value) in &service.sysctls {
-            push(&mut self.spec["securityContext"]["sysctls"], json!({"name": name, "value": value}));
-        }
         self.add_namespaces();
+    }
+
+    fn security(&mut self) -> &mut SecurityContext {
+        self.container.security_context.get_or_insert_default()
+    }
+
+    fn pod_security(&mut self) -> &mut PodSecurityContext {
+        Shared::make_mut(self.spec.security_context.get_or_insert_default())
+    }
+
+    fn add_groups(&mut self) {
+        let mut ids = Vec::new();
+        for group in &self.service.group_add {
+            match numeric_id(group) {
+                Some(id) => ids.push(id),
+                None => self.warn("group_add", format!("the group {group} is not added: write its number")),
+            }
+        }
+        if !ids.is_empty() {
+            self.pod_security().supplemental_groups = distinct(ids);
+        }
+    }
+
+    fn add_sysctls(&mut self) {
+        let sysctls = &self.service.sysctls;
+        for name in sysctls.keys().map(|name| name.replace('/', ".")) {
+            let is_of_pod = SYSCTLS_OF_PODS.iter().any(|start| name.starts_with(start));
+            if !is_of_pod || name.starts_with("net.") && self.has_host_network() {
+                let message =
+                    format!("{name:?} would change the host, so the service does not start: set it on the host");
+                self.warn("sysctls", message);
+            } else if !is_sysctl_of_own_network(&name) && name != "kernel.shm_rmid_forced" {
+                let message = format!("{name:?} needs a node that was started with --allowed-unsafe-sysctls for it");
+                self.warn("sysctls", message);
+            }
+        }
+        if !sysctls.is_empty() {
+            let entries: Value = sysctls.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+            set_field(&mut self.pod_security().extra, "sysctls", entries);
+        }
     }
 
     fn add_user(&mut self) {
@@ -47,16 +85,14 @@ impl Pod<'_> {
         if let Some(user_id) = user_id
             && (group.is_empty() || group_id.is_some())
         {
-            self.container["securityContext"]["runAsUser"] = json!(user_id);
-            if let Some(group_id) = group_id {
-                self.container["securityContext"]["runAsGroup"] = json!(group_id);
-            }
+            self.security().run_as_user = Some(user_id);
+            self.security().run_as_group = group_id;
             return;
         }
         self.annotate(USER, written);
         // A node that ignores the annotation must not run the program as root in its place.
         if user_id != Some(0) {
-            self.container["securityContext"]["runAsNonRoot"] = json!(true);
+            self.security().run_as_non_root = Some(true);
         }
     }
 
@@ -64,10 +100,10 @@ impl Pod<'_> {
         let (name, value) = option.split_once([':', '=']).unwrap_or((option, "true"));
         match (name, value) {
             ("no-new-privileges", "true") if !self.service.privileged => {
-                self.container["securityContext"]["allowPrivilegeEscalation"] = json!(false);
+                self.security().allow_privilege_escalation = Some(false);
             }
             ("seccomp", "unconfined") => {
-                self.container["securityContext"]["seccompProfile"] = json!({"type": "Unconfined"});
+                set_field(&mut self.security().extra, "seccompProfile", json!({"type": "Unconfined"}));
             }
             // These ask for what every container has.
             ("no-new-privileges", "false") | ("apparmor", "unconfined") | ("label", "disable") => {}
@@ -85,14 +121,14 @@ impl Pod<'_> {
         let service = self.service;
         match service.pid.as_deref() {
             // The first process of the pod reaps the orphans, and the program gets signals as any other process does.
-            None | Some("") if service.init => self.spec["shareProcessNamespace"] = json!(true),
+            None | Some("") if service.init => set_field(&mut self.spec.extra, "shareProcessNamespace", true),
             None | Some("") => {}
-            Some("host") => self.spec["hostPID"] = json!(true),
+            Some("host") => set_field(&mut self.spec.extra, "hostPID", true),
             Some(_) => self.refuse_shared_namespace("pid"),
         }
         match service.ipc.as_deref() {
             None | Some("" | "private" | "shareable") => {}
-            Some("host") => self.spec["hostIPC"] = json!(true),
+            Some("host") => set_field(&mut self.spec.extra, "hostIPC", true),
             Some(_) => self.refuse_shared_namespace("ipc"),
         }
     }
@@ -104,11 +140,11 @@ impl Pod<'_> {
 }
 
 /// Returns the ID of a user or group, if it is known without the files of the image.
-fn numeric_id(name: &str) -> Option<u32> {
-    if name == "root" { Some(0) } else { name.parse().ok() }
+fn numeric_id(name: &str) -> Option<i64> {
+    if name == "root" { Some(0) } else { name.parse::<u32>().ok().map(i64::from) }
 }
 
-fn capability(name: &str) -> Value {
+fn capability(name: &str) -> Str {
     let name = name.to_ascii_uppercase();
-    json!(name.strip_prefix("CAP_").unwrap_or(&name))
+    name.strip_prefix("CAP_").unwrap_or(&name).into()
 }

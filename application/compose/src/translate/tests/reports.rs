@@ -17,6 +17,8 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("volumes: [/data]\n    build: .", "name the volume"),
         ("volumes: [/data]\n    scale: 2", "name the volume"),
         ("labels: {traefik.enable: 'true'}", "x-steersman"),
+        ("sysctls: {vm.max_map_count: 1}", "would change the host"),
+        ("sysctls: {kernel.msgmax: 1}", "--allowed-unsafe-sysctls"),
         ("x-steerman: {host: a.localhost}", "write x-steersman"),
     ] {
         let warnings: Vec<String> = objects(&web(keys)).warnings.iter().map(Problem::to_string).collect();
@@ -26,22 +28,17 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
 }
 
 #[test]
-fn a_setting_with_the_resolver_of_docker_gets_a_warning() {
-    let files = [
-        ("site.conf", "listen 80;\nresolver 127.0.0.11:53 valid=5s;\n"),
-        ("other.conf", "# resolver 127.0.0.11;\nlisten 127.0.0.110;\n"),
-    ];
-    for (keys, start) in [
-        ("volumes: ['./site.conf:/a', './other.conf:/b', './absent.conf:/c']", "4: line 2 of /shop/site.conf"),
-        ("environment: {RESOLVER: 127.0.0.11}", "4: line 1 of the variable RESOLVER"),
-        ("configs: [site]\nconfigs: {site: {file: site.conf}}", "5: line 2 of /shop/site.conf"),
-        ("configs: [site]\nconfigs: {site: {content: 'resolver 127.0.0.11;'}}", "5: line 1 of the config site"),
-    ] {
-        let warnings = translated(&web(keys), &files, &Options::default()).expect(keys).warnings;
-        assert_eq!(warnings.len(), 1, "{keys}: {warnings:?}");
-        let expected = format!("compose.yaml:{start} names Docker's resolver");
-        assert!(warnings[0].to_string().starts_with(&expected), "{keys}: {warnings:?}");
-    }
+fn the_refusal_of_the_socket_has_the_keys_that_replace_the_labels_of_traefik() {
+    let compose = "services:
+  proxy: {image: traefik, volumes: ['/var/run/docker.sock:/var/run/docker.sock']}
+  blog:
+    image: blog
+    labels:
+      - traefik.http.routers.blog.rule=Host(`blog.example`) && PathPrefix(`/`)
+      - traefik.http.services.blog.loadbalancer.server.port=2368
+";
+    let refusal = translated(compose, &[], &Options::default()).unwrap_err().to_string();
+    assert!(refusal.ends_with("give blog `x-steersman: {host: blog.example, port: 2368}`"), "{refusal}");
 }
 
 #[test]
@@ -51,7 +48,7 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
         ("network_mode: 'container:vpn'", "one pod"),
         ("dns: ns.example\n    network_mode: host", "write an IP address"),
         ("entrypoint: []", "needs a `command`"),
-        ("ports: ['127.0.0.1::80']", "ADDRESS:PORT:PORT"),
+        ("ports: ['127.0.0.1::80']\n    scale: 2", "needs one replica"),
         ("platform: windows/amd64", "for Linux"),
         ("x-steersman: {host: a.localhost}", "it needs a port"),
         ("x-steersman: {host: 'https://a.localhost', port: 80}", "is no host name"),

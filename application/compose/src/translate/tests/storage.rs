@@ -134,3 +134,31 @@ fn a_gpu_is_a_device_that_services_can_share() {
         assert_eq!(shop.warnings, [], "{keys}");
     }
 }
+
+fn with_volumes(keys: &str, declared: &[&str], claims: &[&str]) -> Translation {
+    let image = ServiceImage { volumes: declared.iter().map(ToString::to_string).collect(), ..ServiceImage::default() };
+    let images = BTreeMap::from([("web".to_owned(), image)]);
+    let options = Options { images, claims: claims.iter().map(ToString::to_string).collect(), ..Options::default() };
+    translated(&web(keys), &[], &options).expect("translated")
+}
+
+fn claims(translation: &Translation) -> Vec<&str> {
+    let claims = translation.objects.iter().filter(|object| object.kind() == "PersistentVolumeClaim");
+    claims.map(Object::name).collect()
+}
+
+#[test]
+fn each_volume_of_an_image_gets_a_claim_unless_a_mount_has_it() {
+    let declared = ["/data/", "/data/inner", "logs", "/etc/app", "/", "/a/../b"];
+    let shop = with_volumes("volumes: ['./etc:/etc']", &declared, &[]);
+    assert_eq!(claims(&shop), ["web-image-data", "web-image-logs"]);
+    assert_eq!(shop.annotation("web", "fill-volumes"), "data,logs");
+    assert!(claims(&with_volumes("scale: 2", &declared, &[])).is_empty());
+}
+
+#[test]
+fn a_volume_stays_in_the_claim_that_has_its_files() {
+    let shop = with_volumes("", &["/var/lib/postgresql/data"], &["web-image-var-lib-postgresql"]);
+    assert_eq!(claims(&shop), ["web-image-var-lib-postgresql"]);
+    assert_eq!(shop.template("web")["spec"]["containers"][0]["volumeMounts"][0]["mountPath"], "/var/lib/postgresql");
+}

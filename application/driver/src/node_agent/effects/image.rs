@@ -1,6 +1,7 @@
 //! Provides the images of a container: its own, and those of its volumes.
 
 use super::image_peers::{self, Peer};
+use super::pinned_image;
 use crate::node_agent::context::{Context, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::unkept_volumes;
@@ -11,6 +12,7 @@ use steersman_application::pod::config::pull_credentials;
 use steersman_application::pod::{
     Block, Observation, PULL_PROGRESS, PullFailures, image_reference, volume_image_reference,
 };
+use steersman_domain::compose::ImagePin;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
 use steersman_domain::{Container, ImageReference, Key, Kind, PullPolicy, Secret, Str};
@@ -28,16 +30,23 @@ pub(super) struct Images {
 }
 
 /// An image that a container waits for: its own, or that of a volume.
-struct Wanted<'a> {
-    container: &'a Str,
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) container: &'a Str,
     /// The container that events name. Empty for a volume, whose events are about the whole pod.
-    subject: &'a str,
+    pub(super) subject: &'a str,
     /// The name as it stands in the pod.
-    name: &'a str,
-    reference: &'a ImageReference,
-    policy: PullPolicy,
-    policy_field: &'static str,
-    start: Start,
+    pub(super) name: &'a str,
+    pub(super) reference: &'a ImageReference,
+    pub(super) policy: PullPolicy,
+    pub(super) policy_field: &'static str,
+    pub(super) start: Start,
+}
+
+impl Wanted<'_> {
+    pub(super) fn already_present(&self) -> String {
+        format!("Container image {:?} already present on machine", self.name)
+    }
 }
 
 /// An image that has just come to the node.
@@ -80,7 +89,10 @@ pub(super) async fn provide(
         policy_field: "imagePullPolicy",
         start,
     };
-    let root = find_or_pull(context, store, &wanted).await?;
+    let root = match ImagePin::of(&context.pod, container) {
+        Some(pin) => Box::pin(pinned_image::provide(context, store, &wanted, &pin)).await?,
+        None => find_or_pull(context, store, &wanted).await?,
+    };
     if unkept_volumes::concerns(&context.pod, container) {
         let details = guarded(store.details(&root)).await;
         let details = details.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
@@ -91,13 +103,17 @@ pub(super) async fn provide(
     Ok(Images { root, volumes })
 }
 
-async fn find_or_pull(context: &Context, store: &dyn ImageStore, wanted: &Wanted<'_>) -> Result<Image, Block> {
+pub(super) async fn find_or_pull(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+) -> Result<Image, Block> {
     let reference = wanted.reference;
     let clock = &context.shared.clock;
     let mut failures = context.inbox.pull_failures(reference);
     let sources = sources(context, store, wanted, &failures).await;
     let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
-    let already_present = format!("Container image {:?} already present on machine", wanted.name);
+    let already_present = wanted.already_present();
     let offer = match sources.next(&failures, clock.monotonic()) {
         Provision::Wait(block) => {
             failures.record_lookup();
@@ -161,7 +177,7 @@ async fn sources(
 }
 
 /// Copies an offer, or else pulls the image, with events and with the progress in the pod's status.
-async fn fetch_with_reports(
+pub(super) async fn fetch_with_reports(
     context: &Context,
     store: &dyn ImageStore,
     wanted: &Wanted<'_>,
@@ -248,12 +264,12 @@ async fn copy(
     }
 }
 
-fn is_confined(context: &Context) -> bool {
+pub(super) fn is_confined(context: &Context) -> bool {
     context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK)
 }
 
 /// Runs a call of an image store, and returns its panic as an error.
-async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -> Result<T, ImageError> {
+pub(super) async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -> Result<T, ImageError> {
     catch_async(call).await.unwrap_or_else(|panic| {
         tracing::error!(%panic, "an image store panicked");
         Err(ImageError::Unavailable(format!("the image store panicked: {panic}")))

@@ -3,6 +3,7 @@
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::guarded::guarded;
+use crate::node_agent::shared::Shared;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,6 +228,15 @@ pub(in crate::node_agent) async fn remove_sandbox(context: Context, runtime: Arc
         context.record_event(EventRecord::warning("FailedKillPod", "", format!("error killing pod: {error}")));
     }
     context.inbox.push(Observation::Removed(outcome.map_err(|e| e.to_string())));
+}
+
+/// Removes the files that the containers of a deleted pod have kept. After a failure, the next agent tries again.
+pub(in crate::node_agent) async fn discard_kept_files(shared: &Shared, pod: &Uid) {
+    for runtime in shared.runtimes.values() {
+        if let Err(error) = guarded(runtime.discard_kept_files(pod)).await {
+            tracing::warn!(%pod, %error, "cannot remove the files of a deleted pod");
+        }
+    }
 }
 
 async fn have_containers_ended(runtime: &dyn Runtime, pod: &Uid) -> bool {

@@ -123,6 +123,15 @@ impl ImageStore for SimulatedImages {
         Ok(details)
     }
 
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<(), ImageError> {
+        let mut state = self.lock();
+        let held = state.present.get(&name.to_string()).filter(|held| held.image.id == id).cloned();
+        let mut held = held.ok_or_else(|| ImageError::NotFound(format!("{name} is no longer the image {id}")))?;
+        held.image.name = further.to_string().into();
+        state.present.insert(further.to_string(), held);
+        Ok(())
+    }
+
     async fn list(&self) -> Result<Vec<Image>, ImageError> {
         Ok(self.lock().present.values().map(|held| held.image.clone()).collect())
     }

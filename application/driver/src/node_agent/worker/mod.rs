@@ -7,7 +7,7 @@ mod steps;
 mod stop_log;
 
 use super::context::Context;
-use super::effects::CredentialsReady;
+use super::effects::{CredentialsReady, discard_kept_files};
 use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::lease_fence::lift_deadline;
@@ -30,6 +30,7 @@ use steersman_application::pod::{
     update_transition_times, was_overwritten,
 };
 use steersman_application::sandbox::used_volumes;
+use steersman_domain::compose::{RunRequest, keeps_containers};
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
 
@@ -149,6 +150,9 @@ impl Worker {
         let uid = self.inbox.uid().clone();
         self.shared.sources.unsubscribe(&uid);
         let gone = self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone);
+        if keeps_containers(&self.pod) && (gone || self.pod.metadata.is_deleting()) {
+            Box::pin(discard_kept_files(&self.shared, &uid)).await;
+        }
         self.shared.registry.remove(&uid, gone);
     }
 
@@ -235,6 +239,12 @@ impl Worker {
         let grace = deletion_grace(&pod);
         let shorter =
             pod.metadata.is_deleting() && (!self.pod.metadata.is_deleting() || grace < deletion_grace(&self.pod));
+        let run_request = RunRequest::of(&pod);
+        if run_request != RunRequest::of(&self.pod)
+            && let Some(RunRequest::Stop { grace_seconds: Some(seconds) }) = run_request
+        {
+            self.kill_by(self.shared.clock.now().after(Duration::from_secs(seconds.into())));
+        }
         self.pod = self.resize.update(pod, &self.pod);
         if shorter && self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted) {
             let now = self.shared.clock.now();
@@ -279,7 +289,12 @@ impl Worker {
 
     /// Ends the grace period of every stopping container no later than that of the pod.
     fn limit_kill_times(&self) {
-        let Some(limit) = self.state.kill_at() else { return };
+        if let Some(limit) = self.state.kill_at() {
+            self.kill_by(limit);
+        }
+    }
+
+    fn kill_by(&self, limit: Time) {
         for time in self.kill_times.values().filter(|time| *time.borrow() > limit) {
             time.send_replace(limit);
         }

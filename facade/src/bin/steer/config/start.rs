@@ -182,6 +182,17 @@ impl Start {
         Ok(words(&flags))
     }
 
+    /// Returns the values of a setting.
+    pub(crate) fn values(&self, key: &str) -> Option<&[String]> {
+        self.flags.get(key).map(Vec::as_slice)
+    }
+
+    /// Returns whether an earlier start had all settings of this one.
+    pub(crate) fn is_covered_by(&self, earlier: &Start) -> bool {
+        self.withheld.is_subset(&earlier.withheld)
+            && self.flags.iter().all(|(key, values)| earlier.flags.get(key) == Some(values))
+    }
+
     /// Returns the value of a setting that is a path.
     pub(crate) fn path(&self, key: &str) -> Option<PathBuf> {
         Some(self.directory.join(self.flags.get(key)?.first()?))

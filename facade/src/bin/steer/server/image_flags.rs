@@ -54,7 +54,12 @@ impl ImageFlags {
     /// When those settings are invalid.
     pub(crate) fn or_configured(mut self, data_dir: &Path) -> anyhow::Result<Self> {
         let is_agent = local::has_agent(data_dir);
+        let start = Start::read(data_dir).ok().flatten();
         let values = |key: &str| {
+            // As at the start of the node, its flags precede the settings.
+            if let Some(values) = start.as_ref().and_then(|start| start.values(key)) {
+                return Ok(values.to_vec());
+            }
             let own = settings::command_values(key, is_agent)?;
             // The registries of a server on the same host serve as a default. Its images are elsewhere.
             if own.is_empty() && key != "image-dir" { settings::setting_values(key) } else { Ok(own) }
@@ -63,14 +68,16 @@ impl ImageFlags {
             let values = values(key)?;
             anyhow::Ok(values.iter().flat_map(|value| value.split(',')).map(str::to_owned).collect::<Vec<_>>())
         };
-        let started_with = Start::read(data_dir).ok().flatten().and_then(|start| start.path("image-dir"));
+        let started_with = start.as_ref().and_then(|start| start.path("image-dir"));
         self.image_dir = self.image_dir.or(started_with).or(values("image-dir")?.first().map(PathBuf::from));
         if self.registry_mirror.is_empty() {
             let parsed = list("registry-mirror")?.iter().map(|text| text.parse()).collect::<Result<_, String>>();
             self.registry_mirror = parsed.map_err(anyhow::Error::msg).context("registry-mirror")?;
         }
         self.insecure_registry.extend(list("insecure-registry")?);
-        self.registry_ca.extend(values("registry-ca")?.into_iter().map(PathBuf::from));
+        let with_flag = start.as_ref().filter(|start| start.values("registry-ca").is_some());
+        let directory = with_flag.map_or(Path::new(""), |start| &start.directory);
+        self.registry_ca.extend(values("registry-ca")?.into_iter().map(|file| directory.join(file)));
         let threshold = values("image-gc-high-threshold")?.first().map(|text| text.parse()).transpose();
         self.image_gc_high_threshold = self.image_gc_high_threshold.or(threshold.context("image-gc-high-threshold")?);
         Ok(self)

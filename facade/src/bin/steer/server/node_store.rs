@@ -1,11 +1,12 @@
-//! The image store of a node on this machine, for `steer image` and for the builds of Compose files.
+//! The image store of a node on this machine, for `steer image` and for the images of Compose files.
 
 use super::image_flags::ImageFlags;
 use anyhow::Context as _;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use steersman::domain::ImageReference;
-use steersman::domain::ports::{Image, ImageStore as _, PullRequest};
+use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest};
 use steersman::{ImageSettings, LocalImages};
 use steersman_cli::client::ClientFlags;
 use steersman_cli::commands::develop::{NodeImages, node_dir_of};
@@ -44,6 +45,42 @@ impl NodeStore {
 
 #[async_trait::async_trait]
 impl NodeImages for NodeStore {
+    fn is_available(&self) -> bool {
+        // Files of root in the store of a user's node would be closed to that node.
+        let is_own = |data_dir: PathBuf| {
+            data_dir.metadata().is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
+        };
+        match self {
+            NodeStore::OfCluster(flags) if !node_dir_of(flags).is_ok_and(is_own) => false,
+            NodeStore::OfCluster(_) | NodeStore::Own { .. } => self.open().is_ok(),
+        }
+    }
+
+    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails> {
+        let store = self.open()?;
+        Ok(store.details(image).await?)
+    }
+
+    async fn names(&self) -> anyhow::Result<Vec<ImageReference>> {
+        let store = self.open()?;
+        Ok(store.list().await?.iter().filter_map(|image| image.name.parse().ok()).collect())
+    }
+
+    async fn pull(&self, name: &ImageReference) -> anyhow::Result<Image> {
+        let store = self.open()?;
+        Ok(store.pull(&PullRequest::new(name.clone()), &|_| {}).await?)
+    }
+
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()> {
+        let store = self.open()?;
+        Ok(store.add_name(name, id, further).await?)
+    }
+
+    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool> {
+        let store = self.open()?;
+        Ok(store.remove(name).await?)
+    }
+
     async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>> {
         let store = self.open()?;
         Ok(store.find(name).await?)

@@ -3,6 +3,7 @@
 pub(crate) mod background;
 pub(crate) mod check;
 mod folder;
+mod running;
 
 use crate::config::Start;
 use crate::dashboard;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ClientFlags};
+use steersman_cli::commands::apply::ApplyOptions;
 use steersman_cli::commands::develop::Watcher;
 use steersman_cli::commands::{apply, why};
 use steersman_cli::follow::{self, FollowOptions, Source, progress};
@@ -223,6 +225,9 @@ impl UpOptions {
 pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow::Result<()> {
     let folder = folder::add_default(&mut options, start.as_ref());
     if options.detach && !background::detach_if_background() {
+        if running::takes_project(&options, start.as_ref()) {
+            return running::apply(options, folder);
+        }
         return background::start(options);
     }
     let (mut sources, need) = folder::read(&mut options, folder, start.as_mut())?;
@@ -331,24 +336,20 @@ async fn apply_and_follow(
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
         host_check::warn_of_gaps(cluster, started).await;
     }
-    // The terminal of such a start does not see the progress of the pods.
-    if let Some(compose) = &sources.compose
-        && options.detach
-        && !options.wait
-    {
-        apply::warn_of_unkept_volumes(&api, compose).await;
-    }
     let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
     // A service is ready with its API. A terminal stays for the result of the apply, and with `--wait` for the workloads.
     let mut _watchdog = if options.wait || options.detach { None } else { Some(notify_ready()) };
     let mut only = None;
-    let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
+    let images = options.node_store();
     if !sources.is_empty() {
         if let Some(compose) = &mut sources.compose {
             // The node may not have reported its status yet, by which an apply would find it.
             compose.options.node = cluster.local_nodes().next().map(str::to_owned);
+            // The terminal of a start in the background does not see the progress of the pods.
+            compose.is_followed = options.wait || !options.detach;
         }
-        let applied = ignore_closed_output(apply::apply_sources(&api, sources, None, apply_options).await);
+        let applied =
+            ignore_closed_output(apply::apply_sources(&api, sources, None, &images, ApplyOptions::PLAIN).await);
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);
@@ -367,9 +368,7 @@ async fn apply_and_follow(
     let source = Source::InProcess(cluster.handle().client());
     let following = FollowOptions { only, until_ready: false, explain_with: Some(Arc::clone(&api)) };
     if options.wait {
-        ignore_closed_output(
-            follow::follow(source.clone(), FollowOptions { until_ready: true, ..following.clone() }).await,
-        )?;
+        ignore_closed_output(apply::wait_until_ready(source.clone(), &api, sources, &api.namespace).await)?;
         ignore_closed_output(out::println("all ready"))?;
     }
     if options.wait || options.detach {
@@ -378,7 +377,7 @@ async fn apply_and_follow(
     // The cluster keeps running when the watch or the display fails.
     if let Some(watcher) = watcher
         && let Some(compose) = &mut sources.compose
-        && let Err(error) = apply::watch(&api, compose, watcher, &options.node_store(), apply_options).await
+        && let Err(error) = apply::watch_project(&api, compose, watcher, &images, ApplyOptions::PLAIN).await
     {
         out::eprintln(format!("cannot watch the project any longer: {error:#}"));
     }

@@ -22,6 +22,9 @@ use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 use steersman_domain::ports::MountPropagation;
 
+/// The file beside kept changes which says that the implied directories have their attributes.
+const PREPARED: &str = "prepared";
+
 fn step<T, E: Display>(context: impl Display, result: Result<T, E>) -> Result<T, Failure> {
     result.map_err(|error| Failure::Unavailable(format!("cannot mount {context}: {error}")))
 }
@@ -46,7 +49,8 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     let RootPlan { launch, image, .. } = plan;
     let flags = if image.is_privileged { MountFlags::empty() } else { MountFlags::NODEV };
     let bidirectional = bidirectional_volumes(launch)?;
-    let root = step("the image", stop_propagation().and_then(|()| overlay(&image.layers, plan.directory, flags)))?;
+    let changes = image.kept.as_deref().map_or(Changes::Discarded(plan.directory), Changes::Kept);
+    let root = step("the image", stop_propagation().and_then(|()| overlay(&image.layers, changes, flags)))?;
     for name in ["dev", "proc", "sys"] {
         // If one of these were a symbolic link, the container could later point the link at files of its own.
         if rustix::fs::readlinkat(&root.0, name, Vec::new()).is_ok() {
@@ -156,7 +160,7 @@ fn image_volumes<'a>(plan: &RootPlan<'a>) -> Result<BTreeMap<&'a Path, Tree>, Fa
     let mut images = BTreeMap::new();
     for volume in &plan.image.image_volumes {
         let directory = plan.directory.join(layout::VOLUMES).join(volume.name.as_str());
-        let mounted = overlay(&volume.layers, &directory, MountFlags::NODEV);
+        let mounted = overlay(&volume.layers, Changes::Discarded(&directory), MountFlags::NODEV);
         images.insert(volume.source.as_path(), step(format!("the image of volume {}", volume.name), mounted)?);
     }
     Ok(images)
@@ -173,10 +177,20 @@ fn open_in_image(image: &Tree, mount: &MountPoint) -> Result<OwnedFd, Failure> {
     })
 }
 
-fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Result<Tree> {
+/// The directory for the writable layer of an overlay.
+#[derive(Clone, Copy)]
+enum Changes<'a> {
+    /// It is removed when the container ends.
+    Discarded(&'a Path),
+    /// It may have the changes of an earlier attempt.
+    Kept(&'a Path),
+}
+
+fn overlay(layers: &[PathBuf], changes: Changes<'_>, flags: MountFlags) -> io::Result<Tree> {
+    let (Changes::Discarded(directory) | Changes::Kept(directory)) = changes;
     let open = |path: &Path| rustix::fs::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
     let create = |name| fs::create_dir_all(directory.join(name)).and_then(|()| Ok(open(&directory.join(name))?));
-    let upper = create("changes")?;
+    let upper = create(layout::CHANGES)?;
     let work = create("work")?;
     let point = create("mount")?;
     let lower = layers.iter().map(|layer| open(layer)).collect::<Result<Vec<_>, _>>()?;
@@ -184,10 +198,12 @@ fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Resul
     let lower_numbers: Vec<_> = lower.iter().chain(lower.is_empty().then_some(&point)).map(number).collect();
     // Options end after 4096 bytes, and paths may have commas. So directories are named by descriptor.
     std::env::set_current_dir("/proc/self/fd")?;
-    // The container's changes are discarded when it ends, so they need no sync. Without `volatile`, unmounting the
-    // overlay would flush the whole file system that holds them.
     let mut options =
-        format!("lowerdir={},upperdir={},workdir={},volatile", lower_numbers.join(":"), number(&upper), number(&work));
+        format!("lowerdir={},upperdir={},workdir={}", lower_numbers.join(":"), number(&upper), number(&work));
+    // Such changes need no sync. Without `volatile`, unmounting the overlay flushes the whole file system that holds them.
+    if let Changes::Discarded(_) = changes {
+        options.push_str(",volatile");
+    }
     if is_in_user_namespace() {
         options.push_str(",userxattr");
     }
@@ -201,7 +217,15 @@ fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Resul
     }
     mounted?;
     let root = Tree(open(&mount)?);
-    implied::restore(&root, layers, &lower)?;
+    match changes {
+        Changes::Discarded(_) => implied::restore(&root, layers, &lower)?,
+        // A second time, that would undo the container's own `chown` and `chmod`.
+        Changes::Kept(_) if directory.join(PREPARED).exists() => {}
+        Changes::Kept(_) => {
+            implied::restore(&root, layers, &lower)?;
+            fs::write(directory.join(PREPARED), "")?;
+        }
+    }
     Ok(root)
 }
 
@@ -220,7 +244,7 @@ pub(in crate::process::shim) fn probe_mounts(directory: &Path) -> io::Result<()>
     unshare(UnshareFlags::NEWNS)
         .and_then(|()| stop_propagation())
         .map_err(explain("cannot create a mount namespace"))?;
-    let mounted = overlay(&[], directory, MountFlags::empty());
+    let mounted = overlay(&[], Changes::Discarded(directory), MountFlags::empty());
     let mounted = mounted.map_err(|error| {
         let what = match error.raw_os_error() {
             Some(libc::ENODEV) => "cannot mount overlayfs, which needs the module overlay",

@@ -83,11 +83,7 @@ pub(super) fn read(
     let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.neighbours.paths().count() == 0);
     let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
     let need = if is_named || has_flags { Need::Required } else { Need::Optional };
-    if folder == Folder::Applied {
-        for file in std::mem::take(&mut sources.neighbours).paths() {
-            out::eprintln(format!("note: {} is left out, since no -f names it or its directory", file.display()));
-        }
-    }
+    leave_out_neighbours(&mut sources, folder);
     match project.load(&options.compose, None) {
         Ok(compose) => sources.compose = compose,
         Err(error) => need.excuse(error)?,
@@ -102,6 +98,15 @@ pub(super) fn read(
         sources.compose = None;
     }
     Ok((sources, need))
+}
+
+/// Leaves out the manifests beside a Compose file that no argument names.
+pub(super) fn leave_out_neighbours(sources: &mut Sources, folder: Folder) {
+    if folder == Folder::Applied {
+        for file in std::mem::take(&mut sources.neighbours).paths() {
+            out::eprintln(format!("note: {} is left out, since no -f names it or its directory", file.display()));
+        }
+    }
 }
 
 fn offer_devices(devices: &[String], options: &mut UpOptions, start: Option<&mut Start>) -> anyhow::Result<()> {

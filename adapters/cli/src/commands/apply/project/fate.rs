@@ -1,0 +1,112 @@
+//! The effect of an apply on each object of the earlier ones.
+
+use super::super::last_applied;
+use super::existing::{CLAIM, Existing, is_from_other_file};
+use super::{Intent, Orphans, Recreate};
+use crate::project::services::Service;
+use crate::sources::Compose;
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_compose::{Edition, Object, object_name};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// It is patched, or the apply does not concern it.
+    Stays,
+    /// It is the workload of a service that the files do not have, and stays with a warning.
+    Orphan,
+    /// It is a claim that no service names any longer. Claims are never removed.
+    Unused,
+    /// Its pods end before anything is applied: a renamed service would otherwise run twice on its port or volume.
+    RemovedFirst,
+    /// It is removed first and created again. That is the only way to change a Job, or to run it again.
+    Replaced,
+    RemovedLast,
+}
+
+/// Returns the fate of each object. `with_new_files` are the workloads whose mounted files have changed.
+pub(super) fn of_all(
+    existing: &[Existing],
+    compose: &Compose,
+    services: &[Service],
+    with_new_files: &BTreeSet<String>,
+    intent: &Intent,
+) -> Vec<Fate> {
+    let objects = &compose.translation.objects;
+    let wanted: BTreeMap<(&str, &str), &Object> = objects.iter().map(|it| ((it.kind(), it.name()), it)).collect();
+    let active: BTreeSet<&str> = objects.iter().filter_map(Object::service).collect();
+    let inactive: BTreeSet<String> = compose.project.inactive_services.iter().map(|key| object_name(key)).collect();
+    let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
+
+    // The services that the files do not have, or not now, and that go on.
+    let mut kept: BTreeMap<&str, Fate> = BTreeMap::new();
+    for (name, service) in services.iter().filter(|(name, _)| !active.contains(**name)) {
+        let is_of_other_file =
+            compose.options.edition == Edition::Second && is_from_other_file(&service.metadata, compose);
+        match intent.orphans {
+            _ if inactive.contains(*name) => kept.insert(name, Fate::Stays),
+            Orphans::Remove if service.one_off_of().is_none() || service.outcome.is_some() => None,
+            _ if service.one_off_of().is_some() => kept.insert(name, Fate::Stays),
+            Orphans::Keep => kept.insert(name, Fate::Orphan),
+            Orphans::RemoveOwn if is_of_other_file => kept.insert(name, Fate::Orphan),
+            Orphans::RemoveOwn | Orphans::Remove => None,
+        };
+    }
+    // Such a service may use any shared object, and so may one that this apply leaves as it is.
+    let keeps_shared = !kept.is_empty() || intent.only.is_some() || intent.recreate == Recreate::Missing;
+
+    let mut fates = Vec::new();
+    for object in existing {
+        let service = object.service().and_then(|name| services.get(name));
+        let workload = service.filter(|service| service.metadata.uid == object.metadata.uid);
+        let is_active = object.service().is_some_and(|name| active.contains(name));
+        let kept_as = object.service().and_then(|name| kept.get(name));
+        fates.push(match (wanted.get(&(object.kind(), object.name())), workload) {
+            _ if is_active && !intent.selects(object.service()) => Fate::Stays,
+            (Some(wanted), Some(workload)) if is_replaced(object, wanted, workload, with_new_files, intent) => {
+                Fate::Replaced
+            }
+            (Some(_), _) => Fate::Stays,
+            (None, Some(_)) if kept_as == Some(&Fate::Orphan) => Fate::Orphan,
+            (None, _) if kept_as.is_some() || object.service().is_some_and(|name| inactive.contains(name)) => {
+                Fate::Stays
+            }
+            (None, _) if is_active && intent.recreate == Recreate::Missing => Fate::Stays,
+            (None, _) if keeps_shared && object.service().is_none() => Fate::Stays,
+            (None, _) if object.kind() == CLAIM => Fate::Unused,
+            // The pods of a Deployment would otherwise outlast the services that they depend on, or run beside those of
+            // a workload of another kind.
+            (None, Some(_)) if is_active || object.kind() != "Deployment" || has_dependencies(workload) => {
+                Fate::RemovedFirst
+            }
+            (None, _) => Fate::RemovedLast,
+        });
+    }
+    fates
+}
+
+fn has_dependencies(workload: Option<&&Service>) -> bool {
+    workload.is_some_and(|service| {
+        service.template.metadata.annotations.contains_key(steersman_domain::compose::DEPENDS_ON)
+    })
+}
+
+fn is_replaced(
+    object: &Existing,
+    wanted: &Object,
+    workload: &Service,
+    with_new_files: &BTreeSet<String>,
+    intent: &Intent,
+) -> bool {
+    if matches!(&intent.recreate, Recreate::Also(names) if names.contains(workload.name())) {
+        return true;
+    }
+    if object.kind() != "Job" {
+        return false;
+    }
+    let runs_again = match workload.outcome {
+        Some(Ok(())) => intent.is_up || with_new_files.contains(workload.name()),
+        Some(Err(_)) => true,
+        None => false,
+    };
+    runs_again || last_applied(&object.object)["spec"] != wanted.manifest["spec"]
+}

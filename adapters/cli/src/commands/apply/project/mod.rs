@@ -1,0 +1,248 @@
+//! The apply of a Compose project.
+//!
+//! It reads the `existing` objects, resolves the `images`, and translates the project with what it has learnt. Then each
+//! object meets its `fate`, and the containers that are to run again are named for a wait that starts them.
+
+mod existing;
+mod fate;
+pub(crate) mod images;
+mod mounted_files;
+mod notes;
+
+use super::{ApplyOptions, apply_known};
+use crate::client::{ApiRequest, Discovery, has_status};
+use crate::commands::delete::wait_gone;
+use crate::commands::develop::NodeImages;
+use crate::local_node::local_node;
+use crate::out;
+use crate::project::Project;
+use crate::project::services::Service;
+use crate::project::stage::Stage;
+use crate::project::waiting::{Until, Wait};
+use crate::sources::Compose;
+pub(crate) use existing::{CLAIM, Existing, FILES};
+use fate::Fate;
+use images::Pull;
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_compose::{EDITION, Edition, Object};
+use steersman_domain::{Kind, Uid};
+
+/// The choices in which `steer compose` differs from `steer apply`. The default is the latter.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Intent {
+    /// The names of the workloads to apply. `None` stands for all.
+    pub(crate) only: Option<BTreeSet<String>>,
+    /// True to behave as Docker does: every service that has ended runs again, and a missing image is an error.
+    pub(crate) is_up: bool,
+    pub(crate) orphans: Orphans,
+    pub(crate) recreate: Recreate,
+    pub(crate) pull: Pull,
+}
+
+/// The fate of the services that the files no longer have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Orphans {
+    /// They are removed, unless they come from a file that this apply does not read.
+    #[default]
+    RemoveOwn,
+    Remove,
+    Keep,
+}
+
+/// The services that get new containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Recreate {
+    #[default]
+    Changed,
+    /// Also those with these workloads.
+    Also(BTreeSet<String>),
+    /// Only those that have none.
+    Missing,
+}
+
+impl Intent {
+    /// Returns whether the apply concerns the objects of a service. `None` stands for those that services share.
+    fn selects(&self, service: Option<&str>) -> bool {
+        service.is_none_or(|name| self.only.as_ref().is_none_or(|only| only.contains(name)))
+    }
+}
+
+/// The result of an apply.
+#[derive(Default)]
+pub(crate) struct Applied {
+    /// The services as they were before.
+    pub(crate) before: Vec<Service>,
+    /// The names of the applied workloads.
+    services: BTreeSet<String>,
+    /// The pods whose containers are to run again.
+    resting: BTreeSet<Uid>,
+}
+
+impl Applied {
+    /// Returns the wait that starts the resting containers, and lasts until the services are so far.
+    pub(crate) fn wait(&self, until: Until) -> Wait {
+        Wait { services: self.services.clone(), until, resting: self.resting.clone(), ignores_other_services: false }
+    }
+}
+
+/// Applies the project as `steer apply` does, and starts the services that are to run again.
+pub(super) async fn apply_and_resume(
+    project: &Project,
+    compose: &mut Compose,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    let applied = apply(project, compose, images, options, &Intent::default()).await?;
+    if !applied.resting.is_empty() {
+        applied.wait(Until::Resumed).run(project).await?;
+    }
+    Ok(())
+}
+
+/// Applies the project, and prints each result and the published ports.
+pub(crate) async fn apply(
+    project: &Project,
+    compose: &mut Compose,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+    intent: &Intent,
+) -> anyhow::Result<Applied> {
+    let api = &*project.api;
+    let discovery = Discovery::load(api).await?;
+    find_node(project, compose).await?;
+    let (existing, foreign) = Existing::list(project, &discovery).await?;
+    let before = project.services().await?;
+    compose.options.edition = edition(&existing, &before, intent);
+    let claims = existing.iter().filter(|object| object.kind() == CLAIM);
+    compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
+    compose.translate()?;
+    notes::check_neighbours(compose, &before, &foreign)?;
+    images::resolve(compose, &before, images, intent, options.dry_run).await?;
+    compose.translate()?;
+    existing::record_files(compose);
+    let with_new_files = mounted_files::record(compose, &before, &existing);
+    notes::before_apply(project, compose, &before, images, intent).await;
+
+    let mut documents = compose.documents_of(|object| is_applied(object, &before, intent));
+    let namespace = ApiRequest::get(format!("/api/v1/namespaces/{}", project.namespace));
+    if options.dry_run && compose.options.namespace.is_none() && api.find(namespace).await?.is_none() {
+        let name = &project.namespace;
+        out::eprintln(format!("note: the server checks the other objects only if the namespace {name} exists"));
+        documents.retain(|document| document.object["kind"] == "Namespace");
+        return apply_known(api, &discovery, &documents, options).await.map(|()| Applied::default());
+    }
+
+    let fates = fate::of_all(&existing, compose, &before, &with_new_files, intent);
+    let with_fate = |wanted: &[Fate]| -> Vec<&Existing> {
+        existing.iter().zip(&fates).filter(|(_, fate)| wanted.contains(fate)).map(|(object, _)| object).collect()
+    };
+    remove_first(project, &with_fate(&[Fate::RemovedFirst, Fate::Replaced]), &before, options).await?;
+    if options.dry_run {
+        // The old object is still there, so the server would refuse the new one.
+        for replaced in with_fate(&[Fate::Replaced]) {
+            documents.retain(|document| !replaced.is(&document.object));
+        }
+    }
+    apply_known(api, &discovery, &documents, options).await?;
+    for object in with_fate(&[Fate::RemovedLast]) {
+        object.remove(api, "Background", options).await?;
+    }
+    notes::after_apply(compose, &with_fate(&[Fate::Unused]), &with_fate(&[Fate::Orphan]), options, intent);
+    if options.dry_run {
+        return Ok(Applied::default());
+    }
+    images::prune(project, images, &compose.pinned_images()).await;
+
+    let workloads = compose.translation.objects.iter().filter(|object| object.is_workload());
+    let services = workloads.filter(|object| intent.selects(object.service())).map(|object| object.name().to_owned());
+    let services: BTreeSet<String> = services.collect();
+    let is_second_edition = compose.options.edition == Edition::Second;
+    let resting = resting(&before, &services, &with_new_files, is_second_edition, intent);
+    Ok(Applied { before, services, resting })
+}
+
+/// Finds the node on this machine, unless the caller has named it.
+async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<()> {
+    if compose.options.node.is_none() {
+        compose.options.node = match local_node(&project.api).await {
+            // A user with a role in one namespace may not list nodes.
+            Err(error) if has_status(&error, 403) => None,
+            found => found?,
+        };
+    }
+    notes::check_host_paths(compose)
+}
+
+/// Returns the edition of the existing objects. A project that gets new containers anyway moves to the latest.
+fn edition(existing: &[Existing], services: &[Service], intent: &Intent) -> Edition {
+    let is_marked = |metadata: &steersman_domain::ObjectMeta| metadata.annotations.contains_key(EDITION);
+    let is_recreated =
+        |service: &&Service| matches!(&intent.recreate, Recreate::Also(names) if names.contains(service.name()));
+    let mut staying = services.iter().filter(|service| !is_recreated(service));
+    let mut claims = existing.iter().filter(|object| object.kind() == CLAIM).peekable();
+    let is_first = if services.is_empty() {
+        // `steer delete -f` leaves only the claims. No script of an earlier release calls `steer compose`.
+        !intent.is_up && claims.peek().is_some() && !claims.any(|claim| is_marked(&claim.metadata))
+    } else {
+        staying.any(|service| !is_marked(&service.metadata))
+    };
+    if is_first { Edition::First } else { Edition::Second }
+}
+
+fn is_applied(object: &Object, before: &[Service], intent: &Intent) -> bool {
+    let is_kept = intent.recreate == Recreate::Missing
+        && object.is_workload()
+        && before.iter().any(|service| service.name() == object.name() && service.kind != Kind::Job);
+    intent.selects(object.service()) && !is_kept
+}
+
+/// Removes objects, and waits until their pods have ended.
+async fn remove_first(
+    project: &Project,
+    objects: &[&Existing],
+    services: &[Service],
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    if !options.dry_run {
+        let removed: BTreeSet<&Uid> = objects.iter().map(|object| &object.metadata.uid).collect();
+        let services: Vec<&Service> =
+            services.iter().filter(|service| removed.contains(&service.metadata.uid)).collect();
+        project.stop_before_deletion(&services).await?;
+    }
+    for object in objects {
+        object.remove(&project.api, "Foreground", options).await?;
+    }
+    if !options.dry_run {
+        for object in objects {
+            wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the pods whose containers are to run again. A rollout replaces those of a changed service instead.
+fn resting(
+    before: &[Service],
+    applied: &BTreeSet<String>,
+    with_new_files: &BTreeSet<String>,
+    is_second_edition: bool,
+    intent: &Intent,
+) -> BTreeSet<Uid> {
+    let by_name: BTreeMap<&str, &Service> = before.iter().map(|service| (service.name(), service)).collect();
+    let mut resting = BTreeSet::new();
+    for service in applied.iter().filter_map(|name| by_name.get(name.as_str())) {
+        for pod in service.pods.iter().filter(|pod| !pod.is_terminal()) {
+            let runs_again = match Stage::of(pod) {
+                Stage::Stopped(_) => true,
+                Stage::Exited(code) => {
+                    intent.is_up || with_new_files.contains(service.name()) || code != 0 && is_second_edition
+                }
+                _ => false,
+            };
+            if runs_again {
+                resting.insert(pod.metadata.uid.clone());
+            }
+        }
+    }
+    resting
+}

@@ -1,0 +1,204 @@
+//! The refusals, warnings and notes of an apply that depend on the cluster.
+
+use super::super::ApplyOptions;
+use super::Intent;
+use super::existing::{CLAIM, Existing};
+use crate::commands::develop::NodeImages;
+use crate::follow::progress::unkept_volumes;
+use crate::local::shell_quote;
+use crate::out;
+use crate::project::services::Service;
+use crate::project::{Project, list};
+use crate::sources::Compose;
+use anyhow::{bail, ensure};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+use steersman_compose::model::MountKind;
+use steersman_compose::{PROJECT_LABEL, PublishedPort, object_name};
+use steersman_domain::PersistentVolumeClaim;
+
+/// A host without root serves a port below this one at a higher number, with that offset.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
+const LOW_PORT_OFFSET: u16 = 10_000;
+/// The published ports that get a line each. A range may have thousands.
+const MAX_PORT_LINES: usize = 100;
+
+/// Refuses the missing paths that Docker would not create, or warns that the paths are those of another machine.
+pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
+    if compose.options.node.is_none() {
+        if let Some(place) = &compose.translation.host_path {
+            out::eprintln(format!(
+                "Warning: {place}: no node was found on this machine, so such paths are those of the pod's node: apply \
+                 the file on a host of the cluster, or use `configs` and named volumes"
+            ));
+        }
+        return Ok(());
+    }
+    for mount in compose.project.services.values().flat_map(|service| &service.volumes) {
+        // A node creates any missing path as a directory.
+        if let Some(path) = &mount.source
+            && mount.kind == MountKind::Bind
+            && !mount.bind.create_host_path
+        {
+            // A path that this user may not see can still be there for the node.
+            ensure!(
+                Path::new(path).try_exists().unwrap_or(true),
+                "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
+                mount.keys.place
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a new project that would take objects of another one in its namespace, as `my_app` would those of `my-app`.
+/// A project that runs already gets a warning.
+pub(super) fn check_neighbours(compose: &Compose, own: &[Service], foreign: &[Existing]) -> anyhow::Result<()> {
+    let translation = &compose.translation;
+    let wanted: BTreeSet<(&str, &str)> = translation.objects.iter().map(|it| (it.kind(), it.name())).collect();
+    let is_meant = |object: &Existing| {
+        object.kind() == CLAIM && translation.named_volumes.iter().any(|volume| volume.claim == object.name())
+    };
+    let taken = foreign.iter().find(|object| wanted.contains(&(object.kind(), object.name())) && !is_meant(object));
+    let name = &compose.project.name;
+    let namespace = &translation.namespace;
+    let cause = match (taken, foreign.first()) {
+        (Some(object), _) => {
+            let what = format!("{} {}", object.kind(), object.name());
+            format!("the projects {name} and {} both have the {what} in the namespace {namespace}", object.project())
+        }
+        // Projects that share a namespace on purpose name it.
+        (None, Some(object)) if compose.options.namespace.is_none() && own.is_empty() => {
+            format!(
+                "the project {name} would get the namespace {namespace}, which the project {} has",
+                object.project()
+            )
+        }
+        (None, _) => return Ok(()),
+    };
+    let remedy = "give one of them another `name` in its file, or another namespace with --namespace";
+    if own.is_empty() {
+        bail!("{cause}: {remedy}");
+    }
+    out::eprintln(format!("Warning: {cause}: {remedy}"));
+    Ok(())
+}
+
+/// Prints the warnings that are due before the objects are applied.
+pub(super) async fn before_apply(
+    project: &Project,
+    compose: &Compose,
+    services: &[Service],
+    images: &dyn NodeImages,
+    intent: &Intent,
+) {
+    warn_of_named_volumes(project, compose).await;
+    if !rustix::process::geteuid().is_root() && compose.options.node.is_some() && images.is_available() {
+        warn_of_users_without_root(compose);
+    }
+    if compose.is_followed {
+        return;
+    }
+    // Only a node can tell what an image that is not known here keeps in volumes.
+    let pods = services.iter().flat_map(Service::staying_pods).map(|pod| serde_json::json!(pod));
+    let warnings: BTreeSet<String> = pods.filter_map(|pod| unkept_volumes(&pod)).collect();
+    warnings.iter().for_each(out::eprintln);
+    let has_unknown_image = compose
+        .project
+        .services
+        .keys()
+        .any(|key| intent.selects(Some(&object_name(key))) && !compose.options.images.contains_key(key));
+    if services.is_empty() && has_unknown_image {
+        let command = format!("steer why -n {}", shell_quote(&project.namespace));
+        out::eprintln(format!("note: once the pods run, `{command}` names any VOLUME that an update would discard"));
+    }
+}
+
+/// Warns of the volumes that Docker would share with another project. A claim belongs to its namespace.
+async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
+    if compose.translation.named_volumes.is_empty() {
+        return;
+    }
+    // A user with a role in one namespace may not look.
+    let claims: Vec<PersistentVolumeClaim> = list(&project.api, None, PROJECT_LABEL).await.unwrap_or_default();
+    for volume in &compose.translation.named_volumes {
+        let mut named = claims.iter().map(|claim| &claim.metadata).filter(|claim| claim.name == volume.claim);
+        if let Some(other) = named.find(|claim| claim.namespace != project.namespace) {
+            out::eprintln(format!(
+                "Warning: {}: the volume {} is not the one that the namespace {} has under this name: to share files, mount \
+                 a directory of the host in both projects, or apply both with the same --namespace",
+                volume.place, volume.claim, other.namespace
+            ));
+        }
+    }
+}
+
+/// Warns of services that cannot write their bind mounts. Without root, the user's files belong to root in a container.
+fn warn_of_users_without_root(compose: &Compose) {
+    for service in compose.project.services.values() {
+        let user = service.user.as_deref().and_then(|user| user.split(':').next());
+        let is_root = |user: &&str| matches!(*user, "" | "0" | "root");
+        let (place, remedy) = match (user, service.environment.get("PUID").map(String::as_str)) {
+            (Some(user), _) if !is_root(&user) => (service.keys.of("user"), "remove `user`"),
+            (_, Some(user)) if !is_root(&user) => (service.keys.of("environment"), "set PUID and PGID to 0"),
+            _ => continue,
+        };
+        if let Some(mount) = service.volumes.iter().find(|mount| mount.kind == MountKind::Bind && !mount.read_only) {
+            out::eprintln(format!(
+                "Warning: {place}: the cluster runs without root, so your files in {} belong to root in the container, and \
+                 another user may not write them: {remedy}, or use a named volume",
+                mount.target
+            ));
+        }
+    }
+}
+
+/// Names what an apply has left, and the published ports.
+pub(super) fn after_apply(
+    compose: &Compose,
+    unused_claims: &[&Existing],
+    orphans: &[&Existing],
+    options: ApplyOptions,
+    intent: &Intent,
+) {
+    let namespace = &compose.translation.namespace;
+    for claim in unused_claims {
+        let name = claim.name();
+        let command = format!("steer delete pvc {name} -n {}", shell_quote(namespace));
+        out::eprintln(format!("note: no service uses the volume {name} any longer: `{command}` deletes its files"));
+    }
+    if !orphans.is_empty() {
+        let names: Vec<&str> = orphans.iter().map(|workload| workload.name()).collect();
+        out::eprintln(format!(
+            "Warning: the project also has {}, which these files do not name: `steer compose up --remove-orphans` removes \
+             such services",
+            names.join(", ")
+        ));
+    }
+    let ports = compose.translation.ports.iter().filter(|port| intent.selects(Some(&port.service)));
+    let mut lines = ports.map(|port| port_line(port, compose.options.node.is_some(), namespace));
+    if !options.dry_run {
+        lines.by_ref().take(MAX_PORT_LINES).for_each(|line| options.print(&line));
+        if let further @ 1.. = lines.count() {
+            options.print(&format!("{further} further ports are published"));
+        }
+    }
+}
+
+fn port_line(port: &PublishedPort, is_local: bool, namespace: &str) -> String {
+    let PublishedPort { service, target, protocol, .. } = port;
+    let place = match (port.host_ip, port.host_port) {
+        (_, None) => format!("a node port: see `steer get services -n {}`", shell_quote(namespace)),
+        (Some(address), Some(number)) => SocketAddr::new(address, number).to_string(),
+        (None, Some(number)) if is_local => format!("localhost:{number}"),
+        (None, Some(number)) => format!("port {number} of its host"),
+    };
+    let line = format!("service/{service}: port {target}/{protocol} is published at {place}");
+    match port.host_port {
+        Some(number @ ..FIRST_UNPRIVILEGED_PORT) if !rustix::process::geteuid().is_root() => {
+            format!("{line}, or at port {} if the cluster runs without root", number + LOW_PORT_OFFSET)
+        }
+        Some(_) | None => line,
+    }
+}

@@ -1,0 +1,82 @@
+//! `compose logs`.
+
+use super::target::{IfStopped, ProjectFlags};
+use crate::project::logs::{self, Prefix, Selection};
+use crate::project::services::Service;
+use crate::project::stage::Stage;
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(super) struct Logs {
+    /// Default: all
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Keep printing new lines, until the containers have ended
+    #[arg(short, long)]
+    follow: bool,
+    /// Number of last lines of each container
+    #[arg(short = 'n', long, value_name = "N|all", default_value = "all", value_parser = parse_tail)]
+    tail: Tail,
+    /// Show only lines since a time, in UTC unless it has an offset, or of a span such as `5m`
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    since: Option<jiff::Timestamp>,
+    /// Print the time before each line
+    #[arg(short, long)]
+    timestamps: bool,
+    /// Print no name before each line
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Print no colors, as always
+    #[arg(long = "no-color")]
+    _no_color: bool,
+}
+
+/// A number of lines. `None` stands for all.
+#[derive(Clone, Copy, Debug)]
+struct Tail(Option<u64>);
+
+fn parse_tail(text: &str) -> Result<Tail, &'static str> {
+    match text {
+        "all" | "-1" => Ok(Tail(None)),
+        _ => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| "write a number, or all"),
+    }
+}
+
+fn parse_since(text: &str) -> Result<jiff::Timestamp, &'static str> {
+    let ago = || jiff::Timestamp::now().checked_sub(steersman_domain::spans::read(text).ok()?).ok();
+    let in_utc = || jiff::tz::TimeZone::UTC.to_timestamp(text.parse().ok()?).ok();
+    text.parse()
+        .ok()
+        .or_else(in_utc)
+        .or_else(ago)
+        .ok_or("write a time such as 2026-01-02T15:04:05Z, or a span such as 5m")
+}
+
+impl Logs {
+    pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
+        let Some(mut found) = flags.find(&self.services, IfStopped::Fail).await? else { return Ok(()) };
+        let project = found.project.clone();
+        let prefix = if self.no_log_prefix { Prefix::None } else { Prefix::Container };
+        let since = self.since.map(|time| time.to_string());
+        let mut logs =
+            logs::Logs::new(&project, Selection { since, tail: self.tail.0, timestamps: self.timestamps, prefix });
+        if !self.follow {
+            return logs.print(&found.select(&self.services)).await;
+        }
+        let changes = project.changes();
+        loop {
+            let services = found.select(&self.services);
+            logs.follow(&services)?;
+            if services.iter().all(|service| has_ended(service)) {
+                return logs.finish().await;
+            }
+            changes.wait(logs::POLL_INTERVAL).await;
+            found.services = project.services().await?;
+        }
+    }
+}
+
+fn has_ended(service: &Service) -> bool {
+    let is_complete = service.outcome.is_some() || service.pods.len() >= service.replicas;
+    is_complete && service.all_pods().all(|pod| pod.is_terminal() || Stage::of(pod).is_at_rest())
+}

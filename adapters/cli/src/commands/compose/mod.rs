@@ -1,0 +1,150 @@
+//! `steer compose`: the verbs of Docker Compose, for the project of the folder (ADR 0060).
+//!
+//! `target` finds the project and its cluster. `up` and `run` are an apply with other choices. The other verbs read and
+//! control the [`Project`](crate::project::Project) in the cluster, and need only its name.
+
+mod config;
+mod copy;
+mod down;
+mod exec;
+mod images;
+mod lifecycle;
+mod listing;
+mod logs;
+mod other_ways;
+mod run;
+mod target;
+mod up;
+
+use crate::client::ClientFlags;
+use crate::commands::develop::NodeImages;
+use crate::out;
+use crate::project::Project;
+use crate::project::services::Service;
+use clap::{Args, Subcommand};
+pub use other_ways::{way_for_flag, way_for_verb};
+use std::process::ExitCode;
+use target::ProjectFlags;
+
+/// The arguments of `compose`.
+#[derive(Debug, Args)]
+pub struct Compose {
+    #[command(flatten)]
+    project: ProjectFlags,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Create or update services, and start them. Starts the cluster in the background if none runs
+    Up(up::Up),
+    /// Stop and remove the services of the project. Their volumes stay
+    Down(down::Down),
+    /// Stop services. Their containers keep their files
+    Stop(lifecycle::Stop),
+    /// Start services that have stopped or ended
+    Start(lifecycle::Start),
+    /// Stop services and start them again, without a look at changes of the file
+    Restart(lifecycle::Restart),
+    /// List the containers of the project
+    Ps(listing::Ps),
+    /// List the projects of the cluster
+    Ls(listing::Ls),
+    /// Print the output of services
+    Logs(logs::Logs),
+    /// Run a command in the container of a service
+    Exec(exec::Exec),
+    /// Run a command in a new container of a service
+    Run(run::Run),
+    /// Pull the images of services. The next `up` runs them
+    Pull(images::Pull),
+    /// Build the images of services. The next `up` runs them
+    Build(images::Build),
+    /// Print the project as one file, with its variables replaced
+    #[command(alias = "convert")]
+    Config(config::Config),
+    /// Copy files to or from the container of a service
+    Cp(copy::Copy),
+    /// Kill the containers of services, or send them another signal
+    Kill(lifecycle::Kill),
+    /// Remove services that have stopped or ended
+    Rm(down::Rm),
+    /// Print the address at which a port of a service is published
+    Port(listing::Port),
+    /// Set the number of containers of services
+    Scale(up::Scale),
+    /// Start the project, and sync, restart or rebuild its services when their files change
+    Watch(up::Watch),
+    /// Show the version
+    Version {
+        /// Print only the number
+        #[arg(long)]
+        short: bool,
+    },
+}
+
+impl Compose {
+    /// Returns the flags that select the cluster.
+    pub fn client(&self) -> &ClientFlags {
+        &self.project.client
+    }
+}
+
+/// Runs a verb, and returns its exit code. `images` is the store of the node on this machine.
+///
+/// # Errors
+/// When the files are not valid, the cluster refuses a request, or a service does not do what the verb asks of it.
+pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
+    let flags = &compose.project;
+    match compose.verb {
+        Verb::Up(up) => return Box::pin(up.run(flags, images)).await,
+        Verb::Exec(exec) => return Box::pin(exec.run(flags)).await,
+        Verb::Run(run) => return Box::pin(run.run(flags, images)).await,
+        Verb::Down(down) => Box::pin(down.run(flags, images)).await,
+        Verb::Stop(stop) => Box::pin(stop.run(flags)).await,
+        Verb::Start(start) => Box::pin(start.run(flags)).await,
+        Verb::Restart(restart) => Box::pin(restart.run(flags)).await,
+        Verb::Ps(ps) => Box::pin(ps.run(flags)).await,
+        Verb::Ls(ls) => Box::pin(ls.run(flags)).await,
+        Verb::Logs(logs) => Box::pin(logs.run(flags)).await,
+        Verb::Pull(pull) => Box::pin(pull.run(flags, images)).await,
+        Verb::Build(build) => Box::pin(build.run(flags, images)).await,
+        Verb::Config(config) => config.run(flags),
+        Verb::Cp(copy) => Box::pin(copy.run(flags)).await,
+        Verb::Kill(kill) => Box::pin(kill.run(flags)).await,
+        Verb::Rm(rm) => Box::pin(rm.run(flags)).await,
+        Verb::Port(port) => Box::pin(port.run(flags)).await,
+        Verb::Scale(scale) => Box::pin(scale.run(flags, images)).await,
+        Verb::Watch(watch) => Box::pin(watch.run(flags, images)).await,
+        Verb::Version { short: true } => out::println(env!("CARGO_PKG_VERSION")),
+        Verb::Version { short: false } => out::println(concat!("steer compose version ", env!("CARGO_PKG_VERSION"))),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reports what has happened to the containers of a service, on standard error as Docker does.
+fn report(project: &Project, service: &Service, event: &str) {
+    for number in 1..=service.staying_pods().count() {
+        out::eprintln(format!(" Container {}  {event}", project.container_name(service, number)));
+    }
+}
+
+/// Returns the exit code of a container as that of this program.
+fn exit_code(code: i32) -> ExitCode {
+    u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+/// The exit code after Ctrl-C, as in shells.
+const INTERRUPTED: u8 = 130;
+
+/// Ends with the next SIGINT or SIGTERM.
+async fn interrupted() -> anyhow::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
+}

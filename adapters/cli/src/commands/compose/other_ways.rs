@@ -1,0 +1,49 @@
+//! The verbs and flags of Docker Compose that `steer compose` lacks, each with the nearest way.
+
+/// The first word of a row lists the verbs.
+const VERBS: [(&str, &str); 10] = [
+    ("attach", "`steer compose logs -f SERVICE` shows the output, and `steer compose exec SERVICE sh` opens a shell"),
+    ("create", "`steer compose up -d` creates and starts the containers, and `steer compose stop` stops them"),
+    ("events", "`steer events -n PROJECT --watch` follows the events"),
+    ("images", "`steer compose config --images` names the images, and `steer image list` shows those of the node"),
+    ("pause unpause", "`steer compose stop` and `start` keep the files of a container"),
+    ("push publish", "push the image with the builder that has made it, such as `docker push`"),
+    ("stats top", "`steer top pods -n PROJECT` shows the usage, and `steer compose exec SERVICE ps` the processes"),
+    ("wait", "`steer compose up --exit-code-from SERVICE` waits for the end of a service"),
+    ("volumes", "`steer get pvc -n PROJECT` lists the volumes"),
+    ("bridge", "`steer convert` prints the manifests"),
+];
+
+/// The first word of a row lists the flags.
+const FLAGS: [(&str, &str); 13] = [
+    ("--ansi --no-ansi --progress --menu", "the output is plain text: leave the flag out"),
+    ("--compatibility", "`deploy` has its effect without it: leave the flag out"),
+    ("--parallel", "pulls run together, and builds one after the other: leave the flag out"),
+    ("--dry-run", "`steer apply -f . --dry-run` shows what would change"),
+    ("--no-start", "run `steer compose up -d`, and then `steer compose stop`"),
+    ("-V --renew-anon-volumes", "run `steer compose rm -fsv SERVICE` first"),
+    ("--always-recreate-deps", "name the dependencies too, with --force-recreate"),
+    (
+        "--attach --no-attach --attach-dependencies",
+        "run `steer compose up -d`, and then `steer compose logs -f SERVICE…`",
+    ),
+    ("--privileged --cap-add --cap-drop", "set `privileged`, `cap_add` or `cap_drop` in the file"),
+    ("--use-aliases", "the container of `run` has no names: start the service with `steer compose up -d SERVICE`"),
+    ("--until", "add --timestamps, and filter the lines"),
+    ("--filter", "use --status, or --format json"),
+    ("--push", "push the image with the builder that has made it, such as `docker push`"),
+];
+
+fn find(table: &[(&str, &'static str)], word: &str) -> Option<&'static str> {
+    table.iter().find(|(words, _)| words.split(' ').any(|known| known == word)).map(|(_, way)| *way)
+}
+
+/// Returns the advice for a verb that only Docker Compose has.
+pub fn way_for_verb(verb: &str) -> Option<&'static str> {
+    find(&VERBS, verb)
+}
+
+/// Returns the advice for a flag that only Docker Compose has.
+pub fn way_for_flag(flag: &str) -> Option<&'static str> {
+    find(&FLAGS, flag.split('=').next().unwrap_or(flag))
+}

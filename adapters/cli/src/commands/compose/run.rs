@@ -1,0 +1,226 @@
+//! `compose run`: a further container of a service, as a Job.
+
+use super::down::remove_one_off;
+use super::exec::{StreamFlags, assignment, service_and_command};
+use super::target::ProjectFlags;
+use super::up::StartFlags;
+use super::{INTERRUPTED, exit_code, interrupted};
+use crate::client::ApiRequest;
+use crate::commands::apply::ApplyOptions;
+use crate::commands::apply::project::{self, Applied};
+use crate::commands::develop::NodeImages;
+use crate::commands::exec::{Streams, connect, first_container};
+use crate::out;
+use crate::project::Project;
+use crate::project::services::{Service, is_running};
+use crate::project::stage::Stage;
+use crate::project::waiting::Until;
+use crate::sources::Compose;
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use futures_util::future::try_join;
+use serde_json::{Value, json};
+use std::process::ExitCode;
+use std::time::Duration;
+use steersman_compose::{object_name, one_off};
+use steersman_domain::compose::AWAIT_ATTACH;
+
+/// The longest wait between two looks at the container, should the watch of its pod fail.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub(super) struct Run {
+    /// Remove the container when it has ended
+    #[arg(long, conflicts_with = "detach")]
+    rm: bool,
+    /// Leave the container running in the background, and print its name
+    #[arg(short, long)]
+    detach: bool,
+    /// Name of the container
+    #[arg(long)]
+    name: Option<String>,
+    /// Program in place of the entrypoint of the image
+    #[arg(long, value_name = "COMMAND")]
+    entrypoint: Option<String>,
+    /// Variable for the command; can be repeated
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
+    environment: Vec<String>,
+    /// User in the container
+    #[arg(short, long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Working directory of the command
+    #[arg(short, long, value_name = "DIR")]
+    workdir: Option<String>,
+    /// Further mount, as in `volumes`; can be repeated
+    #[arg(short, long = "volume", value_name = "SOURCE:TARGET")]
+    volumes: Vec<String>,
+    /// Port to publish, as in `ports`; can be repeated
+    #[arg(short, long, value_name = "PORT", conflicts_with = "service_ports")]
+    publish: Vec<String>,
+    /// Publish the ports of the service
+    #[arg(short = 'P', long)]
+    service_ports: bool,
+    #[command(flatten)]
+    start: StartFlags,
+    #[command(flatten)]
+    streams: StreamFlags,
+    /// The service, then the program and its arguments. Default: the command of the service
+    #[arg(value_names = ["SERVICE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
+    words: Vec<String>,
+}
+
+impl Run {
+    pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
+        let (key, _) = service_and_command(&self.words);
+        let name = match &self.name {
+            Some(name) => name.clone(),
+            None => format!("{key}-run-{:08x}", getrandom::u32().map_err(|error| anyhow::anyhow!("{error}"))?),
+        };
+        let streams = if self.detach { Streams::default() } else { self.streams.streams() };
+        let mut compose = self.with_one_off(flags, key, &name, streams)?;
+        let project = flags.project_of(&compose).await?;
+        let is_taken = project.services().await?.iter().any(|service| service.name() == object_name(&name));
+        ensure!(
+            !is_taken,
+            "the project has a container {name} already: `steer compose rm` removes it once it has ended"
+        );
+
+        let mut services = self.start.services(&compose, std::slice::from_ref(&name));
+        // The one-off container runs the image that its service builds.
+        let built = services.iter().cloned().chain([key.to_owned()]).filter(|service| *service != name).collect();
+        self.start.build(&mut compose, &built, images).await?;
+        services.insert(name.clone());
+        let intent = self.start.intent(&compose, &services);
+        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        let mut attending = Box::pin(self.attend(&project, &applied, &name, streams));
+        let ended = tokio::select! {
+            biased;
+            _ = interrupted() => stop(&project, &name, attending).await,
+            ended = &mut attending => ended.map(Some),
+        };
+        // A container that has not started must not start later, when its user has gone.
+        if (self.rm || !matches!(ended, Ok(Some(_))))
+            && let Ok(service) = find(&project, &name).await
+        {
+            remove_one_off(&project, &service).await?;
+        }
+        Ok(ended?.map_or(ExitCode::from(INTERRUPTED), exit_code))
+    }
+
+    /// Returns the project with a further service for the container.
+    fn with_one_off(&self, flags: &ProjectFlags, key: &str, name: &str, streams: Streams) -> anyhow::Result<Compose> {
+        let (mut input, mut disk) = flags.input(&[key.to_owned()])?;
+        let plain = steersman_compose::load(&input, &disk)?;
+        ensure!(plain.services.contains_key(key), "no such service: {key}");
+        ensure!(!plain.services.contains_key(name), "{name} is the name of a service: choose another --name");
+        // The flags have the syntax of the file's keys, so they become one more file.
+        let overrides = plain.directory.join("command line");
+        disk.provide(&overrides, self.overrides(key)?.to_string().into_bytes());
+        input.project_directory = Some(plain.directory.clone());
+        input.files = plain.compose_files.iter().cloned().chain([overrides]).collect();
+        let mut compose = flags.compose_of(&input, disk)?;
+        let project = &mut compose.project;
+
+        let mut service = one_off(project, key);
+        let published =
+            project.services[key].ports.iter().filter(|port| self.service_ports || is_from_flags(&port.keys.place));
+        service.ports = published.cloned().collect();
+        service.stdin_open = streams.has_input;
+        service.tty = streams.has_terminal;
+        if !self.detach {
+            service.annotations.insert(AWAIT_ATTACH.to_owned(), "true".to_owned());
+        }
+        if self.start.no_deps {
+            service.depends_on.clear();
+        }
+        project.compose_files.clone_from(&plain.compose_files);
+        project.services.insert(key.to_owned(), plain.services[key].clone());
+        project.services.insert(name.to_owned(), service);
+        Ok(compose)
+    }
+
+    /// Returns the flags as a Compose file.
+    fn overrides(&self, key: &str) -> anyhow::Result<Value> {
+        let literal = |text: &String| json!(text.replace('$', "$$"));
+        let mut service = json!({});
+        let mut file = json!({"volumes": {}});
+        for (field, value) in [("entrypoint", &self.entrypoint), ("user", &self.user), ("working_dir", &self.workdir)] {
+            if let Some(value) = value {
+                service[field] = literal(value);
+            }
+        }
+        let (_, command) = service_and_command(&self.words);
+        // As in Docker, another entrypoint gets none of the service's arguments.
+        if !command.is_empty() || self.entrypoint.is_some() {
+            service["command"] = command.iter().map(literal).collect();
+        }
+        service["environment"] =
+            self.environment.iter().filter_map(|it| assignment(it)).map(|it| literal(&it)).collect();
+        service["ports"] = self.publish.iter().map(literal).collect();
+        let mut mounts = Vec::new();
+        for mount in &self.volumes {
+            match mount.split_once(':') {
+                Some((source, rest)) if source.starts_with('.') => {
+                    mounts.push(literal(&format!("{}:{rest}", std::path::absolute(source)?.display())));
+                }
+                Some((source, _)) if !source.starts_with(['/', '~']) => {
+                    file["volumes"][source] = json!({});
+                    mounts.push(literal(mount));
+                }
+                Some(_) | None => mounts.push(literal(mount)),
+            }
+        }
+        service["volumes"] = mounts.into();
+        file["services"][key] = service;
+        Ok(file)
+    }
+
+    /// Starts the container after its dependencies, connects it to the standard streams, and returns its exit code.
+    async fn attend(&self, project: &Project, applied: &Applied, name: &str, streams: Streams) -> anyhow::Result<i32> {
+        applied.wait(Until::Started).run(project).await?;
+        let service = find(project, name).await?;
+        if self.detach {
+            return out::println(project.container_name(&service, 1)).map(|()| 0);
+        }
+        let pod = service.pods.first().context("the container has no pod")?;
+        let call =
+            ApiRequest::get(format!("{}/attach", project.pod_path(pod))).query("container", first_container(pod));
+        let changes = project.changes();
+        connect(&project.api, call, streams).await.context("cannot pass on the output of the container")?;
+        loop {
+            match find(project, name).await?.pods.first().map(Stage::of) {
+                Some(Stage::Exited(code) | Stage::Stopped(Some(code))) => return Ok(code),
+                Some(Stage::Running { .. } | Stage::Created) => changes.wait(POLL_INTERVAL).await,
+                _ => bail!("the container has ended without an exit code: see `steer why -n {}`", project.namespace),
+            }
+        }
+    }
+}
+
+/// Stops the container while `attending` passes on its last output, and returns its exit code. There is none if it has
+/// not started, or after a further signal.
+async fn stop(
+    project: &Project,
+    name: &str,
+    attending: impl Future<Output = anyhow::Result<i32>>,
+) -> anyhow::Result<Option<i32>> {
+    let service = find(project, name).await?;
+    if !service.pods.iter().any(is_running) {
+        return Ok(None);
+    }
+    let services = [&service];
+    tokio::select! {
+        biased;
+        signalled = interrupted() => signalled.map(|()| None),
+        ended = try_join(project.stop(&services, None, |_| {}), attending) => ended.map(|((), code)| Some(code)),
+    }
+}
+
+fn is_from_flags(place: &steersman_compose::model::Place) -> bool {
+    place.file.ends_with("command line")
+}
+
+async fn find(project: &Project, name: &str) -> anyhow::Result<Service> {
+    let found = project.services().await?.into_iter().find(|service| service.name() == object_name(name));
+    found.with_context(|| format!("the container {name} has been removed"))
+}

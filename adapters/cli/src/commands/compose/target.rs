@@ -1,0 +1,238 @@
+//! The project that a verb is about, and the cluster in which it runs.
+
+use crate::client::{Api, ClientFlags};
+use crate::project::Project;
+use crate::project::services::{Service, is_running};
+use crate::project::stage::Stage;
+use crate::sources::{Compose, Disk, compose_files, input_in};
+use crate::{files, local, out};
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use steersman_compose::{Input, model, namespace_of};
+use steersman_domain::Pod;
+
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+
+/// The flags before the verb.
+#[derive(Debug, Args)]
+pub(super) struct ProjectFlags {
+    /// Compose file, or `-` for standard input; later ones override earlier ones. Default: that of this directory or of
+    /// the nearest parent
+    #[arg(short, long = "file", value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Name of the project. Default: `name` in the file, else the name of its directory
+    #[arg(short, long, value_name = "NAME")]
+    project_name: Option<String>,
+    /// Directory in which relative paths begin. Default: that of the first file
+    #[arg(long, value_name = "DIR")]
+    project_directory: Option<PathBuf>,
+    /// Include the services of this profile; can be repeated. Default: $COMPOSE_PROFILES
+    #[arg(long = "profile", value_name = "NAME")]
+    profiles: Vec<String>,
+    /// File with variables; can be repeated. Default: `.env` beside the Compose file
+    #[arg(long = "env-file", value_name = "FILE")]
+    env_files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) client: ClientFlags,
+    /// Existing namespace for the project. Default: one with the name of the project
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    namespace: Option<String>,
+}
+
+/// What a verb does if the cluster of this machine does not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IfStopped {
+    /// It starts the cluster, or creates one.
+    Create,
+    /// It starts the cluster. Without one, there is no project.
+    Start,
+    /// It fails. Without a cluster, there is no project.
+    Fail,
+}
+
+/// A project in its cluster, with its services at one moment.
+pub(super) struct Found {
+    pub(super) project: Project,
+    pub(super) services: Vec<Service>,
+    /// The project as its files have it, unless only its name was given.
+    pub(super) written: Option<model::Project>,
+}
+
+impl ProjectFlags {
+    /// Returns the input of the loader, and the files that it reads. The profiles of `services` are active too.
+    pub(super) fn input(&self, services: &[String]) -> anyhow::Result<(Input, Disk)> {
+        let current = std::env::current_dir().context("cannot find the current directory")?;
+        let mut disk = Disk::default();
+        let mut input = input_in(&current, &self.profiles, &self.env_files);
+        input.services = services.to_vec();
+        input.project_directory = self.project_directory.as_ref().map(|directory| current.join(directory));
+        input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
+        for file in &self.files {
+            if file == Path::new("-") {
+                let path = current.join("standard input");
+                disk.provide(
+                    &path,
+                    files::read_limited(std::io::stdin().lock()).context("cannot read standard input")?,
+                );
+                input.files.push(path);
+            } else {
+                input.files.push(current.join(file));
+            }
+        }
+        // A `.env` may name the files.
+        let is_chosen = !self.files.is_empty()
+            || self.project_directory.is_some()
+            || input.environment.contains_key("COMPOSE_FILE");
+        if !is_chosen && compose_files(&current).is_empty() && !current.join(".env").is_file() {
+            let parent = current.ancestors().find(|directory| !compose_files(directory).is_empty());
+            input.directory = parent.map_or(current.clone(), Path::to_owned);
+        }
+        Ok((input, disk))
+    }
+
+    /// Loads the project, and checks that it has the named services.
+    pub(super) fn load(&self, services: &[String]) -> anyhow::Result<model::Project> {
+        let (input, disk) = self.input(services)?;
+        let project = steersman_compose::load(&input, &disk)?;
+        check_names(&project, services)?;
+        Ok(project)
+    }
+
+    /// Loads and translates the project, and prints its warnings.
+    pub(super) fn compose(&self, services: &[String]) -> anyhow::Result<Compose> {
+        let (input, disk) = self.input(services)?;
+        self.compose_of(&input, disk)
+    }
+
+    pub(super) fn compose_of(&self, input: &Input, disk: Disk) -> anyhow::Result<Compose> {
+        let compose = Compose::load(input, disk, self.namespace.as_deref())?;
+        check_names(&compose.project, &input.services)?;
+        Ok(compose)
+    }
+
+    /// Returns the project in its cluster, or nothing if this machine has never had a cluster.
+    pub(super) async fn find(&self, services: &[String], if_stopped: IfStopped) -> anyhow::Result<Option<Found>> {
+        let (name, written) = match &self.project_name {
+            // As in Docker, the name is enough.
+            Some(name) if self.files.is_empty() => (name.clone(), None),
+            _ => self.load(services).map(|project| (project.name.clone(), Some(project)))?,
+        };
+        let Some(api) = self.connect(if_stopped, &[]).await? else { return Ok(None) };
+        let namespace = self.namespace.clone().unwrap_or_else(|| namespace_of(&name));
+        let project = Project { api, name, namespace };
+        let found = Found { services: project.services().await?, project, written };
+        if found.written.is_none() {
+            for name in services {
+                ensure!(found.services.iter().any(|service| service.key == *name), "no such service: {name}");
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// Like [`find`](Self::find), for a verb that needs the container of a service.
+    pub(super) async fn find_service(&self, service: &str) -> anyhow::Result<Found> {
+        let found = self.find(&[service.to_owned()], IfStopped::Fail).await?;
+        found.with_context(|| not_running(service))
+    }
+
+    /// Returns the project of loaded files in its cluster, which starts if necessary.
+    pub(super) async fn project_of(&self, compose: &Compose) -> anyhow::Result<Project> {
+        let api = self.connect(IfStopped::Create, &compose.translation.devices).await?;
+        Ok(Project::of(&api.context("there is no cluster")?, compose))
+    }
+
+    /// Returns the client of the cluster. A new cluster offers `devices`.
+    pub(super) async fn connect(&self, if_stopped: IfStopped, devices: &[String]) -> anyhow::Result<Option<Arc<Api>>> {
+        let mut has_devices = devices.is_empty();
+        if let Some(data_dir) = self.stopped_cluster()? {
+            match (if_stopped, data_dir.join("kubeconfig").exists()) {
+                (IfStopped::Start | IfStopped::Fail, false) => return Ok(None),
+                (IfStopped::Fail, true) => {
+                    bail!("the cluster in {} does not run: `steer compose up -d` starts it", data_dir.display());
+                }
+                (IfStopped::Create | IfStopped::Start, _) => has_devices |= start_cluster(&data_dir, devices).await?,
+            }
+        }
+        if !has_devices {
+            Compose::note_devices_of(devices);
+        }
+        Ok(Some(Arc::new(Api::new(&self.client)?)))
+    }
+
+    /// Returns the data directory of this user's cluster, if the flags select that cluster and it does not run.
+    fn stopped_cluster(&self) -> anyhow::Result<Option<PathBuf>> {
+        let is_named = self.client.kubeconfig.is_some()
+            || self.client.context.is_some()
+            || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        if is_named {
+            return Ok(None);
+        }
+        let data_dir = local::data_dir(None)?;
+        // A service is left to its manager.
+        Ok((!local::is_running(&data_dir) && !local::is_of_service(&data_dir)).then_some(data_dir))
+    }
+}
+
+/// Starts the cluster in the background, as it last ran. Returns whether it is new, and so offers the devices.
+async fn start_cluster(data_dir: &Path, devices: &[String]) -> anyhow::Result<bool> {
+    out::eprintln("starting the cluster in the background: `steer down` stops it");
+    let mut command = tokio::process::Command::new(std::env::current_exe().context("cannot find this program")?);
+    let is_new = !data_dir.join("last-start.json").exists();
+    if is_new {
+        command
+            .args(["up", "--detach", "--no-compose"])
+            .args(devices.iter().map(|device| format!("--devices={device}")));
+    } else {
+        command.arg("restart");
+    }
+    let output = command.arg("--data-dir").arg(data_dir).stdin(Stdio::null()).output().await?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(output.status.success(), "cannot start the cluster:\n{}", text.trim_end());
+    // Such a line says what this host lacks.
+    text.lines().filter(|line| line.to_ascii_lowercase().starts_with("warning")).for_each(out::eprintln);
+    Ok(is_new)
+}
+
+pub(super) fn check_names(project: &model::Project, services: &[String]) -> anyhow::Result<()> {
+    for name in services {
+        ensure!(project.services.contains_key(name), "no such service: {name}");
+    }
+    Ok(())
+}
+
+fn not_running(service: &str) -> String {
+    format!("service {service:?} is not running")
+}
+
+impl Found {
+    /// Returns the services with these names. Without names, it returns all that the files have and whose profiles are
+    /// active.
+    pub(super) fn select(&self, names: &[String]) -> Vec<&Service> {
+        let names: BTreeSet<&String> = names.iter().collect();
+        let is_selected = |service: &&Service| match &self.written {
+            _ if !names.is_empty() => names.contains(&service.key),
+            Some(written) => written.services.contains_key(&service.key),
+            None => service.one_off_of().is_none(),
+        };
+        self.services.iter().filter(is_selected).collect()
+    }
+
+    /// Returns the running pods of a service, or only the one with a number.
+    pub(super) fn running_pods(&self, key: &str, number: Option<usize>) -> anyhow::Result<Vec<&Pod>> {
+        let service = self.services.iter().find(|service| service.key == key);
+        let numbered = service.into_iter().flat_map(Service::staying_pods).zip(1..);
+        let chosen = numbered.filter(|(pod, own)| is_running(pod) && number.is_none_or(|number| number == *own));
+        let mut pods: Vec<&Pod> = chosen.map(|(pod, _)| pod).collect();
+        // After an update that has failed, the earlier container is the one that serves.
+        pods.sort_by_key(|pod| Stage::of(pod) != Stage::Running { is_ready: true });
+        match number {
+            _ if !pods.is_empty() => Ok(pods),
+            Some(number) => bail!("{} as container {number}", not_running(key)),
+            None => bail!(not_running(key)),
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! `compose up`, `scale` and `watch`: an apply that waits for the start of its services.
+
+use super::target::ProjectFlags;
+use super::{INTERRUPTED, exit_code, interrupted, report};
+use crate::commands::apply::project::images::Pull;
+use crate::commands::apply::project::{self, Applied, Intent, Orphans, Recreate};
+use crate::commands::apply::{ApplyOptions, watch};
+use crate::commands::develop::{Builds, NodeImages, Watcher, build_images};
+use crate::out;
+use crate::project::Project;
+use crate::project::logs::{self, Logs, Prefix, Selection};
+use crate::project::services::{Service, status_of};
+use crate::project::stage::Stage;
+use crate::project::waiting::Until;
+use crate::sources::Compose;
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+use steersman_compose::object_name;
+use steersman_domain::{Kind, Pod, Str};
+
+/// The flags that `up` and `run` share.
+#[derive(Debug, Default, Args)]
+pub(super) struct StartFlags {
+    /// Build images first. Default: only those that the node lacks
+    #[arg(long, conflicts_with = "no_build")]
+    build: bool,
+    /// Build no image, even if it is missing
+    #[arg(long)]
+    no_build: bool,
+    /// Images to pull first
+    #[arg(long, value_enum, default_value_t)]
+    pull: Pull,
+    /// Do not name the images that are being pulled
+    #[arg(long)]
+    quiet_pull: bool,
+    /// Start no services that these depend on
+    #[arg(long)]
+    pub(super) no_deps: bool,
+    /// Remove the services that the files no longer have
+    #[arg(long)]
+    remove_orphans: bool,
+}
+
+impl StartFlags {
+    /// Returns the services that the verb concerns: the named ones with their dependencies, or all.
+    pub(super) fn services(&self, compose: &Compose, named: &[String]) -> BTreeSet<String> {
+        match named {
+            [] => compose.project.services.keys().cloned().collect(),
+            _ if self.no_deps => named.iter().cloned().collect(),
+            _ => compose.project.with_dependencies(named),
+        }
+    }
+
+    pub(super) fn intent(&self, compose: &Compose, services: &BTreeSet<String>) -> Intent {
+        let is_all = services.len() == compose.project.services.len();
+        Intent {
+            only: (!is_all).then(|| services.iter().map(|key| object_name(key)).collect()),
+            is_up: true,
+            orphans: if self.remove_orphans { Orphans::Remove } else { Orphans::Keep },
+            recreate: Recreate::Changed,
+            pull: self.pull,
+        }
+    }
+
+    pub(super) async fn build(
+        &self,
+        compose: &mut Compose,
+        services: &BTreeSet<String>,
+        images: &dyn NodeImages,
+    ) -> anyhow::Result<()> {
+        compose.pulls_quietly = self.quiet_pull;
+        let builds = match (self.build, self.no_build) {
+            (true, _) => Builds::All,
+            (_, true) => Builds::None,
+            (false, false) => Builds::Missing,
+        };
+        build_images(compose, images, builds, services).await
+    }
+}
+
+#[derive(Debug, Default, Args)]
+pub(super) struct Up {
+    /// Services to start, with those that they depend on. Default: all
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Return when the containers have started. Default: show their output, and stop them with Ctrl-C
+    #[arg(short, long)]
+    detach: bool,
+    /// Return when the services are healthy; implies --detach
+    #[arg(long)]
+    wait: bool,
+    /// Give up waiting after this time
+    #[arg(long, value_name = "SECONDS", requires = "wait")]
+    wait_timeout: Option<u64>,
+    #[command(flatten)]
+    start: StartFlags,
+    /// Replace the containers even if nothing has changed
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Leave existing containers as they are
+    #[arg(long)]
+    no_recreate: bool,
+    /// Number of containers of a service, in place of that in the file; can be repeated
+    #[arg(long, value_name = "SERVICE=N", value_parser = parse_scale)]
+    scale: Vec<(String, u32)>,
+    /// Sync, restart or rebuild services when their files change
+    #[arg(short, long, conflicts_with_all = ["detach", "wait", "services"])]
+    watch: bool,
+    /// Time that programs have to stop after Ctrl-C or an abort. Default: their `stop_grace_period`
+    #[arg(short, long, value_name = "SECONDS")]
+    timeout: Option<u32>,
+    /// Print no colors, as always
+    #[arg(long = "no-color")]
+    _no_color: bool,
+    #[command(flatten)]
+    attached: Attached,
+}
+
+/// The flags of an `up` that stays in the foreground.
+#[derive(Debug, Default, Args)]
+#[group(conflicts_with_all = ["detach", "wait", "watch"])]
+struct Attached {
+    /// Stop all services when a container ends, and exit with its code
+    #[arg(long)]
+    abort_on_container_exit: bool,
+    /// The same, when a container fails
+    #[arg(long)]
+    abort_on_container_failure: bool,
+    /// Stop all services when one ends, and exit with the code of this one
+    #[arg(long, value_name = "SERVICE")]
+    exit_code_from: Option<String>,
+    /// Print no name before each line
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Print the time before each line
+    #[arg(long)]
+    timestamps: bool,
+}
+
+fn parse_scale(text: &str) -> Result<(String, u32), &'static str> {
+    let (service, count) = text.split_once('=').ok_or("write SERVICE=N")?;
+    Ok((service.to_owned(), count.parse().map_err(|_| "write a number after the =")?))
+}
+
+impl Up {
+    pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
+        let mut compose = flags.compose(&self.services)?;
+        for name in self.scale.iter().map(|(name, _)| name).chain(&self.attached.exit_code_from) {
+            ensure!(compose.project.services.contains_key(name), "no such service: {name}");
+        }
+        for (name, count) in &self.scale {
+            let Some(service) = compose.project.services.get_mut(name) else { continue };
+            ensure!(
+                *count < 2 || service.container_name.is_none(),
+                "{name} has a container_name, so it has one container"
+            );
+            service.scale = Some(*count);
+        }
+        let project = flags.project_of(&compose).await?;
+        let services = self.start.services(&compose, &self.services);
+        let watcher = if self.watch {
+            Some(Watcher::start(&mut compose, images).await?)
+        } else {
+            self.start.build(&mut compose, &services, images).await?;
+            None
+        };
+        let mut intent = self.start.intent(&compose, &services);
+        if self.force_recreate {
+            let named =
+                if self.services.is_empty() { Vec::from_iter(&services) } else { Vec::from_iter(&self.services) };
+            intent.recreate = Recreate::Also(named.into_iter().map(|key| object_name(key)).collect());
+        } else if self.no_recreate {
+            intent.recreate = Recreate::Missing;
+        }
+        let began = jiff::Timestamp::now();
+        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        if self.detach || self.wait || watcher.is_some() {
+            if self.timeout.is_some() {
+                out::eprintln(
+                    "note: --timeout is for the foreground: replaced containers get their `stop_grace_period`",
+                );
+            }
+            let starting = self.start_services(&project, &applied);
+            match self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs) {
+                Some(limit) => {
+                    let late = || format!("the services are not healthy after {limit:?}: see `steer compose ps`");
+                    tokio::time::timeout(limit, starting).await.ok().with_context(late)??;
+                }
+                None => starting.await?,
+            }
+            crate::commands::apply::show_addresses(&project.api, &compose.documents(), &project.namespace).await;
+            if let Some(watcher) = watcher {
+                watch(&project.api, &mut compose, watcher, images, ApplyOptions::QUIET, intent.orphans).await?;
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+        let aborted = tokio::select! {
+            biased;
+            signalled = interrupted() => signalled.map(|()| None)?,
+            ended = self.attend(&project, &applied, &services, began) => match ended? {
+                Some(code) => Some(code),
+                None => return Ok(ExitCode::SUCCESS),
+            },
+        };
+        stop(&project, &services, self.timeout).await?;
+        match (aborted, &self.attached.exit_code_from) {
+            (None, _) => Ok(ExitCode::from(INTERRUPTED)),
+            (Some(code), None) => Ok(exit_code(code)),
+            (Some(_), Some(key)) => code_of(&project, key).await.map(exit_code),
+        }
+    }
+
+    /// Starts the services, and reports each.
+    async fn start_services(&self, project: &Project, applied: &Applied) -> anyhow::Result<()> {
+        let mut wait = applied.wait(if self.wait { Until::StartedAndReady } else { Until::Started });
+        wait.ignores_other_services = self.start.no_deps;
+        let names = wait.services.clone();
+        let earlier: BTreeSet<&Str> =
+            applied.before.iter().flat_map(Service::all_pods).filter_map(container_id).collect();
+        for service in wait.run(project).await?.iter().filter(|service| names.contains(service.name())) {
+            let is_unchanged = service.pods.iter().all(|pod| container_id(pod).is_some_and(|id| earlier.contains(id)));
+            report(project, service, if is_unchanged { "Running" } else { "Started" });
+        }
+        Ok(())
+    }
+
+    /// Shows the output of the services until all have ended. Returns an exit code if the others have to be stopped.
+    async fn attend(
+        &self,
+        project: &Project,
+        applied: &Applied,
+        services: &BTreeSet<String>,
+        began: jiff::Timestamp,
+    ) -> anyhow::Result<Option<i32>> {
+        let prefix = if self.attached.no_log_prefix { Prefix::None } else { Prefix::Container };
+        let selection =
+            Selection { since: Some(began.to_string()), tail: None, timestamps: self.attached.timestamps, prefix };
+        let mut logs = Logs::new(project, selection);
+        let mut reported: BTreeSet<Str> =
+            applied.before.iter().flat_map(Service::all_pods).filter_map(ended_id).cloned().collect();
+        let changes = project.changes();
+        let starting = self.start_services(project, applied);
+        tokio::pin!(starting);
+        let mut has_started = false;
+        loop {
+            let all = project.services().await?;
+            let own: Vec<&Service> = all.iter().filter(|service| services.contains(&service.key)).collect();
+            // As in Docker, named services hide the output of their dependencies.
+            let is_shown = |service: &&Service| self.services.is_empty() || self.services.contains(&service.key);
+            let shown: Vec<&Service> = own.iter().copied().filter(is_shown).collect();
+            logs.follow(&shown)?;
+            for service in &own {
+                for (pod, number) in service.pods.iter().zip(1..) {
+                    let (Stage::Exited(code) | Stage::Restarting(code) | Stage::Stopped(Some(code))) = Stage::of(pod)
+                    else {
+                        continue;
+                    };
+                    if ended_id(pod).is_some_and(|id| reported.insert(id.clone())) {
+                        logs.finish_one(pod).await?;
+                        out::println(format!("{} exited with code {code}", logs::label(service, number)))?;
+                        if self.attached.aborts_after(service, code) {
+                            return Ok(Some(code));
+                        }
+                    }
+                }
+            }
+            if has_started && shown.iter().flat_map(|service| &service.pods).all(|pod| Stage::of(pod).is_at_rest()) {
+                return logs.finish().await.map(|()| None);
+            }
+            tokio::select! {
+                biased;
+                started = &mut starting, if !has_started => has_started = started.map(|()| true)?,
+                () = changes.wait(logs::POLL_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+fn container_id(pod: &Pod) -> Option<&Str> {
+    status_of(pod).map(|status| &status.container_id).filter(|id| !id.is_empty())
+}
+
+/// Returns the ID of a pod's container, if that has ended.
+fn ended_id(pod: &Pod) -> Option<&Str> {
+    if status_of(pod)?.state.running.is_some() { None } else { container_id(pod) }
+}
+
+impl Attached {
+    fn aborts_after(&self, service: &Service, code: i32) -> bool {
+        match &self.exit_code_from {
+            // Others wait for the success of a Job.
+            Some(name) => *name == service.key || service.kind != Kind::Job || code != 0,
+            None => self.abort_on_container_exit || self.abort_on_container_failure && code != 0,
+        }
+    }
+}
+
+/// Stops the services. A further signal kills them.
+async fn stop(project: &Project, names: &BTreeSet<String>, grace_seconds: Option<u32>) -> anyhow::Result<()> {
+    out::eprintln("stopping the services: another Ctrl-C kills them");
+    let all = project.services().await?;
+    let own: Vec<&Service> = all.iter().filter(|service| names.contains(&service.key)).collect();
+    let stopped = |service: &Service| report(project, service, "Stopped");
+    tokio::select! {
+        biased;
+        stopped = project.stop(&own, grace_seconds, stopped) => stopped,
+        _ = interrupted() => project.stop(&own, Some(0), stopped).await,
+    }
+}
+
+/// Returns the highest exit code of the containers of a service that has stopped.
+async fn code_of(project: &Project, key: &str) -> anyhow::Result<i32> {
+    let services = project.services().await?;
+    let pods = services.iter().filter(|service| service.key == key).flat_map(|service| &service.pods);
+    let codes = pods.filter_map(|pod| match Stage::of(pod) {
+        Stage::Exited(code) | Stage::Restarting(code) | Stage::Stopped(Some(code)) => Some(code),
+        _ => None,
+    });
+    codes.max().with_context(|| format!("another service has ended before {key} has started"))
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Scale {
+    /// Services with their numbers. The next `up` returns to those of the file
+    #[arg(value_name = "SERVICE=N", required = true, value_parser = parse_scale)]
+    scale: Vec<(String, u32)>,
+    /// Start no services that these depend on
+    #[arg(long)]
+    no_deps: bool,
+}
+
+impl Scale {
+    pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
+        let services = self.scale.iter().map(|(name, _)| name.clone()).collect();
+        let start = StartFlags { no_deps: self.no_deps, ..StartFlags::default() };
+        Up { services, detach: true, start, scale: self.scale, ..Up::default() }.run(flags, images).await.map(drop)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Watch {}
+
+impl Watch {
+    pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
+        Up { watch: true, ..Up::default() }.run(flags, images).await.map(drop)
+    }
+}

@@ -1,0 +1,135 @@
+//! A Compose project in a cluster, as `steer compose`, `apply` and `delete` read and control it.
+//!
+//! A [`Project`] reads the workloads and pods as `services`. `stage` says how far each has come, `control` stops and
+//! starts containers, `waiting` follows a start to its end, and `logs` shows the output.
+
+pub(crate) mod control;
+pub(crate) mod logs;
+pub(crate) mod services;
+pub(crate) mod stage;
+pub(crate) mod waiting;
+
+use crate::client::{Api, ApiRequest};
+use anyhow::Context as _;
+use serde::de::DeserializeOwned;
+use services::{Service, Workloads};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_compose::{PROJECT_LABEL, project_label};
+use steersman_domain::{Kind, Pod, Resource};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+/// The pause after a change, in which the changes that it causes arrive too.
+const SETTLE_TIME: Duration = Duration::from_millis(10);
+/// The pause before a watch that has ended is opened again.
+const WATCH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The place of a project in a cluster.
+#[derive(Clone)]
+pub(crate) struct Project {
+    pub(crate) api: Arc<Api>,
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+}
+
+/// Returns the path of the objects of a kind, in a namespace or in all.
+pub(crate) fn path_of(kind: Kind, namespace: Option<&str>) -> String {
+    let info = kind.info();
+    let mut path = format!("/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version);
+    if let Some(namespace) = namespace {
+        path.push_str("/namespaces/");
+        crate::client::encode(namespace, &mut path);
+    }
+    format!("{path}/{}", info.plural)
+}
+
+/// Returns the objects of a kind that a label selector matches.
+pub(crate) async fn list<T: Resource + DeserializeOwned>(
+    api: &Api,
+    namespace: Option<&str>,
+    selector: &str,
+) -> anyhow::Result<Vec<T>> {
+    let call = ApiRequest::get(path_of(T::KIND, namespace)).query("labelSelector", selector);
+    let mut objects = Vec::new();
+    for object in api.list(&call).await? {
+        // The domain's types keep unknown fields as text, which they can take only from text.
+        let decoded = serde_json::from_str(&object.to_string());
+        objects.push(decoded.with_context(|| format!("cannot read the {}", T::KIND.info().plural))?);
+    }
+    Ok(objects)
+}
+
+impl Project {
+    pub(crate) fn of(api: &Arc<Api>, compose: &crate::sources::Compose) -> Self {
+        let name = compose.project.name.clone();
+        Project { api: Arc::clone(api), name, namespace: compose.translation.namespace.clone() }
+    }
+
+    /// Returns the label selector of its objects.
+    pub(crate) fn selector(&self) -> String {
+        format!("{PROJECT_LABEL}={}", project_label(&self.name))
+    }
+
+    pub(crate) async fn list<T: Resource + DeserializeOwned>(&self) -> anyhow::Result<Vec<T>> {
+        list(&self.api, Some(&self.namespace), &self.selector()).await
+    }
+
+    /// Returns the services with their pods, in the order of their names.
+    pub(crate) async fn services(&self) -> anyhow::Result<Vec<Service>> {
+        // The pods come last, so that none is older than its workload.
+        let workloads = Workloads::list(&self.api, Some(&self.namespace), &self.selector()).await?;
+        Ok(workloads.into_services(self.list().await?))
+    }
+
+    pub(crate) fn pod_path(&self, pod: &Pod) -> String {
+        format!("{}/{}", path_of(Kind::Pod, Some(&self.namespace)), pod.metadata.name)
+    }
+
+    /// Returns the name that Docker gives to a container of a service. `number` counts from 1.
+    pub(crate) fn container_name(&self, service: &Service, number: usize) -> String {
+        match service.container_name() {
+            Some(name) => name.to_owned(),
+            None if service.one_off_of().is_some() => format!("{}-{}", self.name, service.key),
+            None => format!("{}-{}-{number}", self.name, service.key),
+        }
+    }
+
+    /// Starts to watch for changes of the pods and Jobs.
+    pub(crate) fn changes(&self) -> Changes {
+        let changed = Arc::new(Notify::new());
+        let mut watches = JoinSet::new();
+        for kind in [Kind::Pod, Kind::Job] {
+            let call = ApiRequest::get(path_of(kind, Some(&self.namespace))).query("labelSelector", self.selector());
+            watches.spawn(notify_of_changes(Arc::clone(&self.api), call, Arc::clone(&changed)));
+        }
+        Changes { changed, _watches: watches }
+    }
+}
+
+/// The signal that the services are worth reading again.
+pub(crate) struct Changes {
+    changed: Arc<Notify>,
+    _watches: JoinSet<()>,
+}
+
+impl Changes {
+    /// Waits for a change since the last call, but no longer than `limit`.
+    pub(crate) async fn wait(&self, limit: Duration) {
+        if tokio::time::timeout(limit, self.changed.notified()).await.is_ok() {
+            tokio::time::sleep(SETTLE_TIME).await;
+        }
+    }
+}
+
+async fn notify_of_changes(api: Arc<Api>, call: ApiRequest, changed: Arc<Notify>) {
+    loop {
+        let mut watch = api.watch(call.clone(), "");
+        while watch.next().await.is_ok() {
+            changed.notify_one();
+        }
+        // The next read of the services reports a server that is gone.
+        changed.notify_one();
+        tokio::time::sleep(WATCH_RETRY_INTERVAL).await;
+    }
+}

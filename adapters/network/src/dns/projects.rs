@@ -1,0 +1,187 @@
+//! The names that Docker's resolver gives to the containers of a Compose project.
+//!
+//! The response depends on the pod that asks. The proxy therefore passes on the query of a container from a loopback
+//! address that stands for that container.
+
+use crate::proxy::ServiceKey;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+/// The loopback addresses that stand for containers: 127.192.0.0/10.
+const SOURCES: u32 = Ipv4Addr::new(127, 192, 0, 0).to_bits();
+const SOURCE_MASK: u32 = (1 << 22) - 1;
+
+/// Returns the address from which the queries of a container reach the server.
+pub(crate) fn source_of(container: Ipv4Addr) -> Ipv4Addr {
+    Ipv4Addr::from_bits(SOURCES | container.to_bits() & SOURCE_MASK)
+}
+
+/// A pod of a project, as a client of the server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProjectPod {
+    /// The namespace of its project.
+    pub namespace: String,
+    /// The names of its networks.
+    pub networks: Vec<String>,
+}
+
+/// A service of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProjectService {
+    /// The names of the whole service, in lower case.
+    pub names: Vec<String>,
+    /// The addresses of those names.
+    pub addresses: Vec<Ipv4Addr>,
+    /// The name and the address of each container.
+    pub containers: Vec<(String, Ipv4Addr)>,
+    /// The networks that other projects can join.
+    pub networks: Vec<String>,
+}
+
+impl ProjectService {
+    fn all_names(&self) -> impl Iterator<Item = &String> {
+        self.names.iter().chain(self.containers.iter().map(|(name, _)| name))
+    }
+
+    fn addresses_of(&self, name: &str) -> Vec<Ipv4Addr> {
+        match self.containers.iter().find(|(container, _)| container == name) {
+            Some((_, address)) => vec![*address],
+            None => self.addresses.clone(),
+        }
+    }
+}
+
+/// The services of all projects, and the pods of this host that may ask for them.
+#[derive(Debug, Default)]
+pub struct Projects {
+    /// By [`source_of`] their addresses.
+    pods: BTreeMap<Ipv4Addr, ProjectPod>,
+    services: BTreeMap<ServiceKey, ProjectService>,
+    by_name: BTreeMap<String, BTreeSet<ServiceKey>>,
+    container_names: BTreeMap<Ipv4Addr, String>,
+}
+
+impl Projects {
+    /// Sets the pod at an address. `None` stands for a pod of no project.
+    pub fn set_pod(&mut self, address: Ipv4Addr, pod: Option<ProjectPod>) {
+        match pod {
+            Some(pod) => self.pods.insert(source_of(address), pod),
+            None => self.pods.remove(&source_of(address)),
+        };
+    }
+
+    /// Adds, replaces or removes a service.
+    pub fn set_service(&mut self, key: &ServiceKey, service: Option<ProjectService>) {
+        if let Some(old) = self.services.remove(key) {
+            self.forget(key, &old);
+        }
+        let Some(service) = service else { return };
+        for name in service.all_names() {
+            self.by_name.entry(name.clone()).or_default().insert(key.clone());
+        }
+        self.container_names.extend(service.containers.iter().map(|(name, address)| (*address, name.clone())));
+        self.services.insert(key.clone(), service);
+    }
+
+    fn forget(&mut self, key: &ServiceKey, service: &ProjectService) {
+        for name in service.all_names() {
+            let Some(keys) = self.by_name.get_mut(name) else { continue };
+            keys.remove(key);
+            if keys.is_empty() {
+                self.by_name.remove(name);
+            }
+        }
+        for (name, address) in &service.containers {
+            // The address may belong to a container of another service by now.
+            if self.container_names.get(address) == Some(name) {
+                self.container_names.remove(address);
+            }
+        }
+    }
+
+    /// Removes all services for which `exists` returns false.
+    pub(super) fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
+        let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !exists(key)).cloned().collect();
+        for key in gone {
+            self.set_service(&key, None);
+        }
+    }
+
+    /// Returns the pod whose queries come from this address.
+    pub(super) fn pod_at(&self, source: Ipv4Addr) -> Option<&ProjectPod> {
+        self.pods.get(&source)
+    }
+
+    /// Returns the addresses that a name has for a pod. The services of its own namespace hide those of shared networks.
+    ///
+    /// A name with a dot does not cross projects. Any project can join a network, and could otherwise pose as a site
+    /// on the internet.
+    pub(super) fn addresses(&self, pod: &ProjectPod, name: &str) -> Option<Vec<Ipv4Addr>> {
+        let mut own = Vec::new();
+        let mut shared = Vec::new();
+        for key in self.by_name.get(name)? {
+            let service = self.services.get(key)?;
+            if *key.namespace == *pod.namespace {
+                own.push(service);
+            } else if !name.contains('.') && service.networks.iter().any(|network| pod.networks.contains(network)) {
+                shared.push(service);
+            }
+        }
+        let services = if own.is_empty() { shared } else { own };
+        if services.is_empty() {
+            return None;
+        }
+        Some(services.into_iter().flat_map(|service| service.addresses_of(name)).collect())
+    }
+
+    /// Returns the name of the container at an address.
+    pub(super) fn container_name(&self, address: Ipv4Addr) -> Option<&str> {
+        self.container_names.get(&address).map(String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(host: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, 216, 0, host)
+    }
+
+    fn service(names: &[&str], hosts: &[u8], networks: &[&str]) -> Option<ProjectService> {
+        Some(ProjectService {
+            names: names.iter().map(ToString::to_string).collect(),
+            addresses: hosts.iter().copied().map(address).collect(),
+            containers: hosts.iter().map(|host| (format!("{}-{host}", names[0]), address(*host))).collect(),
+            networks: networks.iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    fn projects() -> Projects {
+        let mut projects = Projects::default();
+        projects.set_service(&ServiceKey::new("edge", "db"), service(&["db"], &[1], &[]));
+        projects.set_service(&ServiceKey::new("blog", "db"), service(&["db"], &[2], &["proxy"]));
+        projects.set_service(&ServiceKey::new("blog", "app"), service(&["app", "example.com"], &[3, 4], &["proxy"]));
+        projects.set_service(&ServiceKey::new("blog", "cache"), service(&["cache"], &[5], &[]));
+        projects
+    }
+
+    #[test]
+    fn a_pod_finds_its_own_project_and_then_its_shared_networks() {
+        let pod = ProjectPod { namespace: "edge".into(), networks: vec!["proxy".into()] };
+        let projects = projects();
+        assert_eq!(projects.addresses(&pod, "db"), Some(vec![address(1)]));
+        assert_eq!(projects.addresses(&pod, "app"), Some(vec![address(3), address(4)]));
+        assert_eq!(projects.addresses(&pod, "app-4"), Some(vec![address(4)]));
+        assert_eq!(projects.addresses(&pod, "cache"), None);
+        assert_eq!(projects.addresses(&pod, "example.com"), None);
+        assert_eq!(projects.container_name(address(4)), Some("app-4"));
+    }
+
+    #[test]
+    fn removed_services_leave_nothing() {
+        let mut projects = projects();
+        projects.retain(|_| false);
+        assert!(projects.by_name.is_empty() && projects.container_names.is_empty());
+    }
+}

@@ -1,0 +1,53 @@
+//! The facts for a translation that are not in the files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// On the workloads and the claims of a project of the second [`Edition`], with the value `2`.
+pub const EDITION: &str = "steersman.io/compose-edition";
+
+/// The facts for a translation that are not in the files.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// An existing namespace for the objects. Without it, the project gets a namespace of its own.
+    pub namespace: Option<String>,
+    /// The `kubernetes.io/hostname` of the node on the machine that has the files.
+    pub node: Option<String>,
+    pub edition: Edition,
+    /// The images that are known, by the names of their services.
+    pub images: BTreeMap<String, ServiceImage>,
+    /// The names of the claims that the project has from earlier applies.
+    pub claims: BTreeSet<String>,
+}
+
+/// The defaults of a project. It keeps those of its first apply, since other defaults would replace its pods.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Edition {
+    /// A service without `restart` restarts after a failure, a restart discards the files of its container, and only the
+    /// usual databases get a claim for the `VOLUME` of their image.
+    First,
+    /// The defaults of Docker.
+    #[default]
+    Second,
+}
+
+/// The image of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServiceImage {
+    /// The ID that the pods run. A new ID replaces them. Without one, each node takes what has the name there.
+    pub id: Option<String>,
+    /// The name for which the ID holds, with the digest of an image from a registry.
+    pub source: Option<String>,
+    /// The directories of `VOLUME`.
+    pub volumes: Vec<String>,
+    pub check: Option<ImageCheck>,
+}
+
+/// The timings of the `HEALTHCHECK` of an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImageCheck {
+    pub interval: Duration,
+    pub retries: u32,
+    pub start_period: Duration,
+}
