@@ -29,9 +29,9 @@ def reason_for(difference: Difference) -> str | None:
         return "the number of a container follows the name of its pod, so a scale can move it"
     if difference.fact == "file /tmp/mark" and difference.service == "collector":
         return "a tmpfs belongs to the pod, and keeps its files when the container restarts"
-    is_restart = difference.fact == "exit code" and difference.steps[-1].startswith("restart")
-    if is_restart and values == ("0", "1") and not difference.observed.get(f"{difference.steps[-1].split()[-1]} state"):
-        return "`restart` fails for a service without a container, since nothing has happened"
+    is_start = difference.fact == "exit code" and difference.steps[-1].startswith(("start ", "restart "))
+    if is_start and values == ("0", "1") and not difference.observed.get(f"{difference.steps[-1].split()[-1]} state"):
+        return "`start` and `restart` fail for a service without a container, since nothing has happened"
     is_wait = difference.fact == "exit code" and "--wait" in difference.steps[-1]
     if is_wait and values == ("1", "0") and "exited(0)" in difference.observed.values():
         return "`up --wait` takes a service that has ended with 0 for complete, and Docker for failed"
