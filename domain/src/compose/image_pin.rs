@@ -35,7 +35,7 @@ impl ImagePin {
     }
 
     /// Returns the pin of a pod or a template with these annotations, whose container names `image`. There is none if
-    /// somebody has since given the container another name, as `kubectl set image` does.
+    /// the image of the container has been changed since, as by `kubectl set image`.
     pub fn parse(namespace: &str, annotations: &Map<Str>, image: &str) -> Option<Self> {
         let id = annotations.get(IMAGE_ID).filter(|id| is_digest(id))?;
         let reference: ImageReference = image.parse().ok()?;

@@ -43,7 +43,7 @@ pub(super) struct ProjectFlags {
     namespace: Option<String>,
 }
 
-/// What a verb does if the cluster of this machine does not run.
+/// The behaviour of a verb when the local cluster is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfStopped {
     /// It starts the cluster, or creates one.

@@ -67,7 +67,7 @@ impl Pod<'_> {
 
     /// Gives a claim to each volume of the image that none of the mounts so far has.
     pub(super) fn add_image_volumes(&mut self) {
-        // Replicas must not share a directory, and nobody expects a Job to keep its files.
+        // Replicas must not share a directory, and the files of a Job need not outlast it.
         if self.has_several_replicas() || self.kind() == Kind::Job {
             return;
         }
