@@ -10,7 +10,7 @@ pub use image_pin::{ImagePin, pinned_name, pinning_namespace};
 pub use run::{RunRequest, is_stopped};
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-pub use stop_order::{first_to_stop, stop_turns};
+pub use stop_order::{first_to_stop, needed_services, stop_turns};
 
 /// The label of the objects and the pods of a project. Its value is the name of the project.
 pub const PROJECT_LABEL: &str = "steersman.io/project";
@@ -57,6 +57,12 @@ pub const WAITING_FOR_DEPENDENCY: &str = "WaitingForDependency";
 
 /// The reason in place of [`WAITING_FOR_DEPENDENCY`] when a Job has failed.
 pub const DEPENDENCY_FAILED: &str = "DependencyFailed";
+
+/// The condition of a pod on which others depend. After its deletion, its node briefly awaits theirs.
+pub const HAS_DEPENDENTS: &str = "steersman.io/HasDependents";
+
+/// The reason of that condition while the pod is deleted, and keeps running for dependents that terminate.
+pub const DEPENDENTS_STOPPING: &str = "DependentsStopping";
 
 /// On a pod: a container without a readiness probe gets the `HEALTHCHECK` of its image, and the first success of
 /// either is noticed early. The value is a JSON object whose `periodSeconds`, `timeoutSeconds` and `failureThreshold`

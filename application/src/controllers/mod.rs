@@ -94,6 +94,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Bounded(CronJobs::default())),
         Box::new(Bounded(Jobs::default())),
         Box::new(workloads::dependencies::Dependencies::default()),
+        Box::new(workloads::dependents::Dependents::default()),
         Box::new(Bounded(disruption::Disruptions)),
         Box::new(storage::Storage::default()),
         Box::new(volume_moves::VolumeMoves::new(&runtime)),

@@ -6,7 +6,8 @@ use super::observation::Block;
 use super::roles::Role;
 use std::time::Duration;
 use steersman_domain::compose::{
-    DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, RestartLimit, RunRequest, WAITING_FOR_DEPENDENCY, is_stopped,
+    DEPENDENCIES_MET, DEPENDENTS_STOPPING, DEPENDS_ON, HAS_DEPENDENTS, HEALTH_CHECK, RestartLimit, RunRequest,
+    WAITING_FOR_DEPENDENCY, is_stopped,
 };
 use steersman_domain::meta::condition;
 use steersman_domain::{Container, Pod};
@@ -20,6 +21,26 @@ pub(super) fn unmet_dependency(pod: &Pod) -> Option<Block> {
         Some(met) if met.is_true() => None,
         Some(unmet) => Some(Block::new(&unmet.reason, unmet.message.clone(), Duration::ZERO)),
         None => Some(Block::new(WAITING_FOR_DEPENDENCY, "no server has checked the dependencies yet", Duration::ZERO)),
+    }
+}
+
+/// Returns the time for which a deleted pod keeps running, for those that depend on it. It does not count towards the
+/// grace period. A deletion that shortens that period waits for nothing.
+pub fn stop_delay(pod: &Pod) -> Duration {
+    /// The deletions of one command arrive within this time.
+    const FOR_DELETIONS: Duration = Duration::from_millis(500);
+    /// The leader ends the wait, unless it is lost.
+    const FOR_DEPENDENTS: Duration = Duration::from_secs(600);
+    let is_hurried = pod.metadata.deletion_grace_period_seconds.is_some_and(|seconds| seconds < pod.grace_seconds());
+    match condition(&pod.status.conditions, HAS_DEPENDENTS) {
+        Some(mark) if mark.is_true() && !is_hurried && !pod.is_terminal() => {
+            if mark.reason == DEPENDENTS_STOPPING {
+                FOR_DEPENDENTS
+            } else {
+                FOR_DELETIONS
+            }
+        }
+        Some(_) | None => Duration::ZERO,
     }
 }
 

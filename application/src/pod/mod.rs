@@ -106,6 +106,8 @@ mod termination;
 mod tests;
 
 pub(crate) use backoff::BACKOFF_RESET_AFTER;
+#[doc(hidden)]
+pub use compose::stop_delay;
 pub use container_run::{ContainerPhase, ContainerRun, ProbeState, ProbeStates, Running};
 pub(crate) use exits::{INTERRUPTED, REPLACED, STATUS_UNKNOWN};
 pub use merge::{merge, update_transition_times, was_overwritten};

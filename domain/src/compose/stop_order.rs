@@ -31,6 +31,18 @@ pub fn first_to_stop(pods: &[&ObjectMeta]) -> Vec<bool> {
     pods.iter().map(|pod| !is_needed(pod) || !advancing.contains(pod.namespace.as_str())).collect()
 }
 
+/// Returns the services that have to outlast the pods, which are of one namespace. Those of a circle are left out
+/// once no other pod remains.
+pub fn needed_services<'a>(pods: &[&'a ObjectMeta]) -> BTreeSet<&'a str> {
+    let mut needed: BTreeSet<&str> = pods.iter().flat_map(|pod| dependencies(pod)).collect();
+    for (pod, is_first) in pods.iter().zip(first_to_stop(pods)) {
+        if is_first {
+            needed.remove(service(pod));
+        }
+    }
+    needed
+}
+
 /// Returns the indexes of pods in groups, of which each stops when the one before it has ended.
 pub fn stop_turns(pods: &[&ObjectMeta]) -> Vec<Vec<usize>> {
     let mut turns = Vec::new();

@@ -1,12 +1,13 @@
 //! The annotations for Docker's behaviour, with the controllers and nodes that act on them.
 
-use crate::fixture::{Setup, check};
+use crate::fixture::{Setup, TestEnv, check};
 use crate::history::State;
 use crate::{Web, set_version};
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_domain::compose::{DEPENDS_ON, RESTART};
-use steersman_domain::{ContainerState, EndpointSlice, Kind};
+use steersman_application::client::Propagation;
+use steersman_domain::compose::{CONTAINER_NAMES, DEPENDS_ON, RESTART, SERVICE_LABEL};
+use steersman_domain::{ContainerState, EndpointSlice, Kind, Service};
 
 const RUN_FOR: &str = "steersman.io/simulated-run-for";
 
@@ -73,6 +74,68 @@ fn a_pod_that_has_completed_is_rolled_out_but_is_no_endpoint() {
             let slices = state.all::<EndpointSlice>().filter(|slice| slice.metadata.name.starts_with("web-"));
             let ready: Vec<_> = slices.flat_map(|slice| &slice.endpoints).map(|it| it.conditions.ready).collect();
             assert_eq!(ready, [Some(false)]);
+        },
+        |_| {},
+    );
+}
+
+/// Starts `db`, then `api` and then `worker`, each of which needs the one before it. Each takes ten seconds to stop.
+async fn start_chain(env: &TestEnv) {
+    let mut service = Web::service();
+    service["metadata"] =
+        json!({"name": "db", "labels": {SERVICE_LABEL: "db"}, "annotations": {CONTAINER_NAMES: "p-db"}});
+    service["spec"]["selector"] = json!({"app": "db"});
+    env.create(service).await;
+    for (name, dependency) in [("db", None), ("api", Some("db")), ("worker", Some("api"))] {
+        let mut annotations = json!({"steersman.io/simulated-stop-after": "10s"});
+        if let Some(dependency) = dependency {
+            annotations[DEPENDS_ON] = format!("deployment/{dependency}=healthy").into();
+        }
+        let mut deployment = deployment(name, &annotations);
+        deployment["spec"]["template"]["metadata"]["labels"][SERVICE_LABEL] = name.into();
+        env.create(deployment).await;
+    }
+    env.until("the worker is ready", |state| state.available("worker") == 1).await;
+}
+
+/// Returns the seconds until a service has no pod.
+async fn seconds_until_gone(env: &TestEnv, app: &str) -> u64 {
+    let start = env.now();
+    env.until("the pod is gone", |state| state.pods(app).is_empty()).await;
+    env.now().saturating_sub(start).as_secs()
+}
+
+#[test]
+fn services_that_are_deleted_together_stop_in_turn_and_keep_their_names() {
+    check(
+        Setup::default(),
+        async |env| {
+            start_chain(env).await;
+            env.delete(Kind::Service, "db", Propagation::Background).await;
+            for name in ["db", "api", "worker"] {
+                env.delete(Kind::Deployment, name, Propagation::Background).await;
+                env.advance(Duration::from_millis(100)).await;
+            }
+            assert!((9..13).contains(&seconds_until_gone(env, "worker").await));
+            assert!(env.state().await.get::<Service>("db").is_some());
+            assert!((9..13).contains(&seconds_until_gone(env, "api").await));
+            assert!((9..13).contains(&seconds_until_gone(env, "db").await));
+            assert!(env.state().await.get::<Service>("db").is_none());
+        },
+        |_| {},
+    );
+}
+
+#[test]
+fn dependents_that_stay_do_not_hold_a_deleted_service() {
+    check(
+        Setup::default(),
+        async |env| {
+            start_chain(env).await;
+            env.delete(Kind::Service, "db", Propagation::Background).await;
+            env.delete(Kind::Deployment, "db", Propagation::Background).await;
+            assert!((9..13).contains(&seconds_until_gone(env, "db").await));
+            assert!(env.state().await.get::<Service>("db").is_none());
         },
         |_| {},
     );

@@ -3,6 +3,7 @@
 pub mod cron_job;
 pub mod daemon_set;
 pub(crate) mod dependencies;
+pub(crate) mod dependents;
 pub mod deployment;
 pub mod horizontal;
 pub mod job;

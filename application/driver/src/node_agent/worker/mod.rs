@@ -27,7 +27,7 @@ use steersman_application::fencing::is_fenced;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{
     Observation, PodRuntimeState, Resize, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
-    update_transition_times, was_overwritten,
+    stop_delay, update_transition_times, was_overwritten,
 };
 use steersman_application::sandbox::used_volumes;
 use steersman_domain::compose::{RunRequest, keeps_containers};
@@ -75,6 +75,8 @@ pub(super) struct Worker {
     credentials: Option<CredentialsReady>,
     /// Set while a deleted pod may have to wait for its volumes to leave the node. The value is true once that is over.
     departure: Option<Arc<AtomicBool>>,
+    /// The monotonic time at which the deletion of the pod was noticed.
+    deleted_at: Option<Duration>,
     /// Time at which each stopping container is killed.
     kill_times: BTreeMap<Str, watch::Sender<Time>>,
     /// The newest status, written or queued.
@@ -110,6 +112,7 @@ impl Worker {
             effects: Effects::default(),
             credentials: None,
             departure: None,
+            deleted_at: None,
             kill_times: BTreeMap::new(),
             status,
             endpoint_down: false,
@@ -130,6 +133,7 @@ impl Worker {
                 self.inbox.begin_termination();
             }
             let step = self.next_step(now);
+            let step = self.after_dependents(step, now);
             match self.after_departure(step) {
                 Step::Wait { until } => {
                     let held_until = self.state.status_held_until(now);
@@ -166,6 +170,17 @@ impl Worker {
         }
         let is_published = csi.release(|pod| pod == self.inbox.uid());
         if is_published && matches!(step, Step::Report { .. }) { Step::Wait { until: None } } else { step }
+    }
+
+    /// Returns a step, or a wait in place of the termination of a pod that others still need.
+    fn after_dependents(&mut self, step: Step, now: Time) -> Step {
+        if !matches!(step, Step::Begin { cause: TerminationCause::Deleted, .. }) {
+            return step;
+        }
+        let monotonic = self.shared.clock.monotonic();
+        let waited = monotonic.saturating_sub(*self.deleted_at.get_or_insert(monotonic));
+        let remaining = stop_delay(&self.pod).saturating_sub(waited);
+        if remaining.is_zero() { step } else { Step::Wait { until: Some(now.after(remaining)) } }
     }
 
     /// Returns the wall clock time. Deadlines use the wall clock, like those in objects. If it is

@@ -212,3 +212,23 @@ fn names_hold_for_each_replica_and_across_a_shared_network() {
     let script = "hostname -f; grep -c 192.0.2.7.my_db /etc/hosts; cat /proc/sys/net/ipv4/conf/all/src_valid_mark";
     edge.wait_in("proxy", script, "mail.example.test\n1\n1");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_deletion_of_all_objects_at_once_loses_no_write() {
+    let (up, _) = cluster();
+    let file =
+        WORKER.replace(">> /received\" & wait'", ">> /saved/received\" & wait'\n    volumes: ['./saved:/saved']");
+    let project = Project::new(&up, &file);
+    project.write("scripts/1", "");
+    project.write("saved/received", "");
+    project.ok("compose up -d --wait");
+    project.wait_in("worker", "ls /trapped", "/trapped");
+    let mark = || project.ok("get service store -n work -o yaml");
+    until(TIMEOUT, "the finalizer", || mark().contains("steersman.io/dependents"), mark);
+
+    project.ok("delete services,statefulsets --all -n work");
+    let left = || project.ok("get pods,services -n work -o name");
+    until(TIMEOUT, "the end", || !left().contains("store"), left);
+    assert_eq!(project.read("saved/received"), "last write\n");
+}
