@@ -22,8 +22,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("steersman-store", &["steersman-domain", "steersman-files"]),
     // It reads saved states, and selects backups by the rules of the application; ADR 0048.
     ("steersman-backup", &["steersman-domain", "steersman-application", "steersman-store"]),
-    // It replaces a dependency of the Raft library; ADR 0026.
-    ("base2histogram", &[]),
     // It replicates the state that all stores serve from; ADR 0022.
     ("steersman-raft", &["steersman-domain", "steersman-store"]),
     ("steersman-network", &["steersman-domain"]),

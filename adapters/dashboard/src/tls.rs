@@ -74,8 +74,7 @@ impl Tls {
             .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
             .into_iter()
             .collect::<Result<Vec<_>, _>>()?;
-        #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = steersman_network::tls::provider();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

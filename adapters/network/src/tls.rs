@@ -36,10 +36,10 @@ pub enum Trust {
     SystemAnd(Vec<CertificateDer<'static>>),
 }
 
-/// Returns the cryptography for TLS, on both sides of a connection.
+/// Returns the cryptography for TLS, on both sides of a connection: that which the program has installed, or else ring.
 #[allow(deprecated, reason = "rustls 0.23.48 deprecates ring for its lack of post-quantum algorithms")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
 }
 
 /// Returns the certificates in PEM text.

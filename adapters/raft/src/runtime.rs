@@ -27,6 +27,14 @@ impl Instant for HostInstant {
     fn now() -> Self {
         HostInstant(CLOCK_OFFSET + Host::current().clock().monotonic())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(HostInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(HostInstant)
+    }
 }
 
 impl Add<Duration> for HostInstant {

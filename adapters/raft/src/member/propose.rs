@@ -13,6 +13,7 @@ use futures_util::TryStreamExt as _;
 use openraft::LinearizerOption;
 use openraft::async_runtime::{AsyncRuntime as _, Select2};
 use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::raft::WriteOption;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::StoreError;
@@ -171,7 +172,7 @@ impl Member {
             Err(reason) => return RaftResponse::Refused(reason),
         };
         let work = async {
-            let mut results = self.0.raft.client_write_many(commands).await?;
+            let mut results = self.0.raft.client_write_many(commands, WriteOption::default()).await?;
             while let Some(result) = results.try_next().await? {
                 match result {
                     Ok(_) => {}

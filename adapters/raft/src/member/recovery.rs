@@ -200,7 +200,8 @@ impl Member {
             // notifying the candidate keeps it from voting twice in it.
             let vote = Vote { leader_id: LeaderId { term: floor.term, voted_for: term_source }, committed: false };
             let mut request = VoteRequest::new(vote, log.last());
-            request.leadership_transfer = true;
+            // It sets aside the lease of the leader that this member has last followed.
+            request.leadership_transfer_from = Some(self.metrics().vote);
             self.0.raft.vote(request).await.map_err(|error| error.to_string())?;
         }
         Ok(())

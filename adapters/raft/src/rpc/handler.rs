@@ -2,14 +2,14 @@
 
 use crate::member::Member;
 use crate::rpc::errors::ReceiveError;
-use crate::rpc::messages::{RaftRequest, RaftResponse};
+use crate::rpc::messages::{AppendOutcome, RaftRequest, RaftResponse};
 use crate::runtime::Runtime;
 use crate::state_machine::SnapshotFile;
 use crate::types::{Entry, LogId, MemberId, SnapshotMeta, Types, Vote};
 use openraft::Snapshot;
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::AsyncRuntime as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest};
 use tokio::sync::watch;
 
 /// A snapshot that is being received.
@@ -39,10 +39,15 @@ impl Member {
         let unknown = |error: &dyn std::fmt::Display| RaftResponse::OutcomeUnknown(error.to_string());
         match request {
             RaftRequest::Append(request) => self.append(request).await,
-            RaftRequest::Vote(request) => match self.refuse_vote(&request) {
-                Some(refusal) => refusal,
-                None => raft.vote(request).await.map_or_else(|error| unknown(&error), RaftResponse::Vote),
-            },
+            RaftRequest::Vote(request) => self.vote(request).await,
+            RaftRequest::VoteAfterTransfer(mut request) => {
+                // A term has one leader, so the term of the candidate tells which one has made way for it.
+                let own = self.metrics().vote;
+                if own.leader_id.term.saturating_add(1) == request.vote.leader_id.term {
+                    request.leadership_transfer_from = Some(own);
+                }
+                self.vote(request).await
+            }
             RaftRequest::PreVote(request) => match self.refuse_vote(&request) {
                 Some(refusal) => refusal,
                 None => raft.pre_vote(request).await.map_or_else(|error| unknown(&error), RaftResponse::Vote),
@@ -74,6 +79,14 @@ impl Member {
         }
     }
 
+    async fn vote(&self, request: VoteRequest<Types>) -> RaftResponse {
+        if let Some(refusal) = self.refuse_vote(&request) {
+            return refusal;
+        }
+        let response = self.0.raft.vote(request).await;
+        response.map_or_else(|error| RaftResponse::OutcomeUnknown(error.to_string()), RaftResponse::Vote)
+    }
+
     async fn append(&self, request: AppendEntriesRequest<Types>) -> RaftResponse {
         if !request.entries.is_empty() && self.0.log.is_backlog_full() {
             return RaftResponse::DiskFull(format!("the disk of member {} is full", self.0.settings.id));
@@ -86,15 +99,16 @@ impl Member {
         if let Some(lost) = self.conflicting_entry(term, request.prev_log_id, &request.entries) {
             return RaftResponse::Refused(self.halt(lost));
         }
-        match self.0.raft.append_entries(request).await {
-            Ok(response) => {
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    *self.0.last_heartbeat.lock() = self.0.settings.host.clock().now();
-                }
-                RaftResponse::Append(response)
-            }
-            Err(error) => RaftResponse::OutcomeUnknown(error.to_string()),
-        }
+        let last = request.last_log_id();
+        let outcome = match self.0.raft.append_entries(request).await {
+            Ok(Ok(upto)) if upto == last => AppendOutcome::Success,
+            Ok(Ok(upto)) => AppendOutcome::PartialSuccess(upto),
+            Ok(Err(AppendError::Conflict { .. })) => AppendOutcome::Conflict,
+            Ok(Err(AppendError::HigherVote(vote))) => return RaftResponse::Append(AppendOutcome::HigherVote(vote)),
+            Err(error) => return RaftResponse::OutcomeUnknown(error.to_string()),
+        };
+        *self.0.last_heartbeat.lock() = self.0.settings.host.clock().now();
+        RaftResponse::Append(outcome)
     }
 
     /// Waits up to one heartbeat interval until this member, if it has just restarted, can

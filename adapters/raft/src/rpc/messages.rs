@@ -5,13 +5,15 @@ use crate::log::MembersText;
 use crate::rpc::codec::{Reader, Writer};
 use crate::rpc::errors::DecodeError;
 use crate::rpc::payloads::{Change, GroupStatus, RecoveryInfo, Restart};
-use crate::types::{Entry, MemberId, SnapshotMeta, StoredMembership, Types, Vote};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use crate::types::{Entry, LogId, MemberId, SnapshotMeta, StoredMembership, Types, Vote};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 /// An RPC request.
 pub(crate) enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
+    /// The same from a candidate to which the leader of the term before has transferred its leadership.
+    VoteAfterTransfer(VoteRequest<Types>),
     /// Pre-vote: whether the member would grant this vote.
     PreVote(VoteRequest<Types>),
     /// A frame of a snapshot and its offset. `None` follows the last frame.
@@ -42,7 +44,7 @@ pub(crate) enum RaftRequest {
 /// An RPC response.
 #[derive(Clone)]
 pub(crate) enum RaftResponse {
-    Append(AppendEntriesResponse<Types>),
+    Append(AppendOutcome),
     Vote(VoteResponse<Types>),
     /// A snapshot was installed. Contains the member's current vote.
     SnapshotInstalled(Vote),
@@ -63,18 +65,29 @@ pub(crate) enum RaftResponse {
     OutcomeUnknown(String),
 }
 
-fn vote_request(kind: u8, request: &VoteRequest<Types>) -> Writer {
+/// The response to [`RaftRequest::Append`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AppendOutcome {
+    /// The member has all entries of the request.
+    Success,
+    /// It has those up to this one.
+    PartialSuccess(Option<LogId>),
+    /// It lacks the entry before them.
+    Conflict,
+    HigherVote(Vote),
+}
+
+fn vote_request(kind: u8, request: &VoteRequest<Types>, is_transfer: bool) -> Writer {
     let mut out = Writer::new(kind, 0);
     out.vote(&request.vote);
     out.log_id(request.last_log_id);
-    out.flag(request.leadership_transfer);
+    out.flag(is_transfer);
     out
 }
 
-fn read_vote_request(message: &mut Reader<'_>) -> Result<VoteRequest<Types>, DecodeError> {
-    let mut request = VoteRequest::new(message.vote()?, message.log_id()?);
-    request.leadership_transfer = message.flag()?;
-    Ok(request)
+/// Also returns whether it follows a transfer.
+fn read_vote_request(message: &mut Reader<'_>) -> Result<(VoteRequest<Types>, bool), DecodeError> {
+    Ok((VoteRequest::new(message.vote()?, message.log_id()?), message.flag()?))
 }
 
 fn size_hint(entries: &[Entry]) -> usize {
@@ -96,8 +109,9 @@ impl RaftRequest {
                 out.list(entries, Writer::entry);
                 out
             }
-            RaftRequest::Vote(request) => vote_request(1, request),
-            RaftRequest::PreVote(request) => vote_request(2, request),
+            RaftRequest::Vote(request) => vote_request(1, request, false),
+            RaftRequest::VoteAfterTransfer(request) => vote_request(1, request, true),
+            RaftRequest::PreVote(request) => vote_request(2, request, false),
             RaftRequest::InstallSnapshot { vote, meta, offset, frame } => {
                 let mut out = Writer::new(3, frame.as_ref().map_or(0, Vec::len));
                 out.vote(vote);
@@ -149,8 +163,11 @@ impl RaftRequest {
                 leader_commit: message.log_id()?,
                 entries: message.list(Reader::entry)?,
             }),
-            1 => RaftRequest::Vote(read_vote_request(message)?),
-            2 => RaftRequest::PreVote(read_vote_request(message)?),
+            1 => match read_vote_request(message)? {
+                (request, false) => RaftRequest::Vote(request),
+                (request, true) => RaftRequest::VoteAfterTransfer(request),
+            },
+            2 => RaftRequest::PreVote(read_vote_request(message)?.0),
             3 => {
                 let vote = message.vote()?;
                 let last_log_id = message.log_id()?;
@@ -196,13 +213,13 @@ impl RaftResponse {
             RaftResponse::Append(response) => {
                 let mut out = Writer::new(0, 0);
                 match response {
-                    AppendEntriesResponse::Success => out.number(0),
-                    AppendEntriesResponse::PartialSuccess(upto) => {
+                    AppendOutcome::Success => out.number(0),
+                    AppendOutcome::PartialSuccess(upto) => {
                         out.number(1);
                         out.log_id(*upto);
                     }
-                    AppendEntriesResponse::Conflict => out.number(2),
-                    AppendEntriesResponse::HigherVote(vote) => {
+                    AppendOutcome::Conflict => out.number(2),
+                    AppendOutcome::HigherVote(vote) => {
                         out.number(3);
                         out.vote(vote);
                     }
@@ -252,10 +269,10 @@ impl RaftResponse {
         let message = &mut message;
         Ok(match kind {
             0 => RaftResponse::Append(match message.number()? {
-                0 => AppendEntriesResponse::Success,
-                1 => AppendEntriesResponse::PartialSuccess(message.log_id()?),
-                2 => AppendEntriesResponse::Conflict,
-                3 => AppendEntriesResponse::HigherVote(message.vote()?),
+                0 => AppendOutcome::Success,
+                1 => AppendOutcome::PartialSuccess(message.log_id()?),
+                2 => AppendOutcome::Conflict,
+                3 => AppendOutcome::HigherVote(message.vote()?),
                 other => return Err(DecodeError::AppendResult(other)),
             }),
             1 => RaftResponse::Vote(VoteResponse {
@@ -301,14 +318,14 @@ mod tests {
         let prev_log_id = Some(log_id(2, 6));
         let leader_commit = None;
         let append = AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: entries.collect() };
-        let mut elect = VoteRequest::new(vote, Some(log_id(1, 0)));
-        elect.leadership_transfer = true;
+        let elect = VoteRequest::new(vote, Some(log_id(1, 0)));
         let last_membership = StoredMembership::new(Some(log_id(1, 4)), members());
         let meta = SnapshotMeta { last_log_id: Some(log_id(2, 9)), last_membership };
         let frame = Some(b"frame".to_vec());
         for request in [
             RaftRequest::Append(append),
             RaftRequest::Vote(elect.clone()),
+            RaftRequest::VoteAfterTransfer(elect.clone()),
             RaftRequest::PreVote(elect),
             RaftRequest::InstallSnapshot { vote, meta: meta.clone(), offset: 5, frame },
             RaftRequest::InstallSnapshot { vote, meta, offset: 10, frame: None },
@@ -334,10 +351,10 @@ mod tests {
         let vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, committed: false };
         let status = GroupStatus { reported_by: 1, term: 2, leader: Some(1), members: Vec::new() };
         for reply in [
-            RaftResponse::Append(AppendEntriesResponse::Success),
-            RaftResponse::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2)))),
-            RaftResponse::Append(AppendEntriesResponse::Conflict),
-            RaftResponse::Append(AppendEntriesResponse::HigherVote(vote)),
+            RaftResponse::Append(AppendOutcome::Success),
+            RaftResponse::Append(AppendOutcome::PartialSuccess(Some(log_id(1, 2)))),
+            RaftResponse::Append(AppendOutcome::Conflict),
+            RaftResponse::Append(AppendOutcome::HigherVote(vote)),
             RaftResponse::Vote(VoteResponse { vote, vote_granted: true, last_log_id: None }),
             RaftResponse::SnapshotInstalled(vote),
             RaftResponse::Done,

@@ -2,7 +2,7 @@
 //! authentication.
 
 use crate::rpc::errors::{RpcError, Unreachable};
-use crate::rpc::messages::{RaftRequest, RaftResponse};
+use crate::rpc::messages::{AppendOutcome, RaftRequest, RaftResponse};
 use crate::runtime::Runtime;
 use crate::state_machine::SnapshotFile;
 use crate::types::{LogId, MemberId, Peer, Types, Vote};
@@ -11,7 +11,7 @@ use openraft::async_runtime::AsyncRuntime as _;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable as CannotReach};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
@@ -222,25 +222,29 @@ impl RaftNetworkV2<Types> for PeerConnection {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         // A late heartbeat is worthless. Entries are still useful, and get time for their size at
         // 10 MB a second or more.
         let is_heartbeat = request.entries.is_empty();
         let term = request.vote.leader_id.term;
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let previous = request.prev_log_id;
+        let last = request.last_log_id();
         let message = RaftRequest::Append(request).encode();
         let timeout = self.network.append_timeout + Duration::from_micros(message.len() as u64 / 10);
-        match self.rpc(message, if is_heartbeat { option.soft_ttl() } else { timeout }).await? {
-            RaftResponse::Append(response) => {
-                match &response {
-                    AppendEntriesResponse::Success => self.network.acknowledge(self.to, term, last),
-                    AppendEntriesResponse::PartialSuccess(upto) => self.network.acknowledge(self.to, term, *upto),
-                    AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => {}
-                }
-                Ok(response)
+        let response = self.rpc(message, if is_heartbeat { option.soft_ttl() } else { timeout }).await?;
+        let upto = match (response, previous) {
+            (RaftResponse::Append(AppendOutcome::Success), _) => last,
+            (RaftResponse::Append(AppendOutcome::PartialSuccess(upto)), _) => upto,
+            (RaftResponse::Append(AppendOutcome::Conflict), Some(log_id)) => {
+                return Ok(Err(AppendError::Conflict { log_id, hint: None }));
             }
-            _ => Err(self.unexpected_response().into()),
-        }
+            (RaftResponse::Append(AppendOutcome::HigherVote(vote)), _) => {
+                return Ok(Err(AppendError::HigherVote(vote)));
+            }
+            _ => return Err(self.unexpected_response().into()),
+        };
+        self.network.acknowledge(self.to, term, upto);
+        Ok(Ok(upto))
     }
 
     async fn vote(
@@ -249,7 +253,11 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let term = request.vote.leader_id.term;
-        match self.rpc(RaftRequest::Vote(request).encode(), option.soft_ttl()).await? {
+        let request = match request.leadership_transfer_from {
+            Some(_) => RaftRequest::VoteAfterTransfer(request),
+            None => RaftRequest::Vote(request),
+        };
+        match self.rpc(request.encode(), option.soft_ttl()).await? {
             RaftResponse::Vote(response) => {
                 if response.vote_granted {
                     self.network.votes.record(term, self.to);
