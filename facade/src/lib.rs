@@ -105,6 +105,7 @@ mod history;
 pub mod http;
 pub mod kubernetes;
 mod live;
+mod mocks;
 mod network;
 pub(crate) mod nodes;
 pub(crate) mod options;

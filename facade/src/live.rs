@@ -10,7 +10,7 @@ use steersman_driver::spawner::{SpawnHandle, Spawner, Task};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-/// The system clock, with tokio's timer.
+/// The system clock, with tokio's timer. If a test has paused tokio's clock, this one jumps ahead with it.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemClock {
     start: Instant,
@@ -37,16 +37,31 @@ impl Clock for SystemClock {
             // A system clock before 1970 is reported as it is.
             Err(before) => -i64::try_from(before.duration().as_micros()).unwrap_or(i64::MAX),
         };
-        Time::from_micros(micros)
+        Time::from_micros(micros).after(skipped_time())
     }
 
     fn monotonic(&self) -> Duration {
-        self.start.elapsed()
+        tokio::time::Instant::now().into_std().max(Instant::now()).saturating_duration_since(self.start)
     }
 
     async fn sleep(&self, duration: Duration) {
         tokio::time::sleep(duration).await;
     }
+}
+
+/// Returns the time by which tokio's clock is ahead. It is read first, so that this is zero unless it was paused.
+fn skipped_time() -> Duration {
+    tokio::time::Instant::now().into_std().saturating_duration_since(Instant::now())
+}
+
+/// Returns whether a test has paused the clock of the current runtime.
+pub(crate) fn is_time_paused() -> bool {
+    let before = tokio::time::Instant::now();
+    let real = Instant::now();
+    while Instant::now() == real {
+        std::hint::spin_loop();
+    }
+    tokio::time::Instant::now() == before
 }
 
 /// The random number generator of the operating system.

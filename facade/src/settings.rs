@@ -1,11 +1,15 @@
 //! The settings that select the adapters of a cluster, under the keys of `steersman.toml`.
 
+#[cfg(feature = "postgres")]
+use crate::cluster::host_ports::SecretUrl;
+use crate::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use crate::{ClusterBuilder, ClusterCidr, Storage};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Settings that serde reads from TOML, JSON or the [environment](Settings::from_env). Each is the
 /// method of [`ClusterBuilder`] that it names, and one that is missing leaves that as it is.
@@ -37,9 +41,19 @@ pub struct Settings {
     pub default_runtime: Option<String>,
     /// `cluster-cidr`: see [`ClusterBuilder::cluster_cidr`].
     pub cluster_cidr: Option<ClusterCidr>,
+    /// `repositories`: `memory` or `postgres://…`; see [`ClusterBuilder::repositories`].
+    repositories: Option<Repositories>,
     /// `redis`: see [`ClusterBuilder::redis`].
     #[cfg(feature = "redis")]
-    redis: Option<crate::cluster::host_ports::RedisUrl>,
+    redis: Option<SecretUrl>,
+}
+
+/// The value of the setting `repositories`.
+#[derive(Clone, Debug)]
+enum Repositories {
+    Memory,
+    #[cfg(feature = "postgres")]
+    Postgres(SecretUrl),
 }
 
 /// A variable with an invalid value.
@@ -50,7 +64,7 @@ pub struct SettingsError {
     problem: String,
 }
 
-const KEYS: [&str; 9] = [
+const KEYS: [&str; 10] = [
     "store",
     "data-dir",
     "encryption-keys",
@@ -59,6 +73,7 @@ const KEYS: [&str; 9] = [
     "server-name",
     "default-runtime",
     "cluster-cidr",
+    "repositories",
     "redis",
 ];
 
@@ -104,6 +119,38 @@ impl<'de> Deserialize<'de> for Storage {
     }
 }
 
+impl<'de> Deserialize<'de> for Repositories {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        match text.split("://").next() {
+            _ if text == "memory" => Ok(Repositories::Memory),
+            #[cfg(feature = "postgres")]
+            Some("postgres" | "postgresql") => Ok(Repositories::Postgres(SecretUrl(text))),
+            #[cfg(not(feature = "postgres"))]
+            Some("postgres" | "postgresql") => Err(D::Error::custom(
+                "`repositories`: build this program with the feature `postgres` of the crate `steersman`",
+            )),
+            _ => Err(D::Error::custom("`repositories`: use memory or postgres://USER@HOST/DATABASE")),
+        }
+    }
+}
+
+impl Repositories {
+    fn apply(builder: ClusterBuilder, repositories: Self) -> ClusterBuilder {
+        match repositories {
+            Repositories::Memory => {
+                builder.repositories(Arc::new(InMemoryPodRepository::new()), Arc::new(InMemoryNodeRepository::new()))
+            }
+            #[cfg(feature = "postgres")]
+            Repositories::Postgres(url) => {
+                let mut builder = builder;
+                builder.repositories_url = Some(url);
+                builder
+            }
+        }
+    }
+}
+
 impl ClusterBuilder {
     /// Applies the settings that are present.
     #[must_use]
@@ -115,6 +162,7 @@ impl ClusterBuilder {
         let builder = settings.advertise_address.into_iter().fold(builder, Self::address);
         let builder = settings.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
         let builder = settings.cluster_cidr.into_iter().fold(builder, Self::cluster_cidr);
+        let builder = settings.repositories.into_iter().fold(builder, Repositories::apply);
         #[cfg(feature = "redis")]
         let builder = settings.redis.iter().fold(builder, |builder, url| builder.redis(&url.0));
         settings.default_runtime.iter().fold(builder, |builder, handler| builder.default_runtime(handler))

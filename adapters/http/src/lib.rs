@@ -24,6 +24,7 @@ mod fair_queues;
 mod findings;
 mod gate;
 pub(crate) mod handlers;
+mod in_process;
 pub mod k4s;
 mod mirror;
 mod mount;
@@ -65,6 +66,8 @@ pub use client::{ClientError, RemoteClient, RemoteConfig, join_as_node, join_clu
 pub use client::{ForeignClient, Transport};
 #[doc(hidden)]
 pub use handlers::diagnosis::reader;
+#[doc(hidden)]
+pub use in_process::InProcess;
 pub use mount::HttpApi;
 pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::ports::{
-    Change, Committed, Head, ListPage, ListQuery, Op, Precondition, Rejected, Scope, Store, StoreError, Txn,
+    Change, Committed, Head, ListPage, ListQuery, Op, Precondition, Rejected, Scope, Store, StoreError, Txn, TxnError,
     WatchStream,
 };
 use steersman_domain::usage::USAGE;
@@ -232,6 +232,13 @@ impl Store for HeartbeatStore {
             }
         }
         Ok(results)
+    }
+
+    async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
+        if !txns.iter().any(changes_lease) {
+            return self.inner.commit_each(txns).await;
+        }
+        Ok(self.commit(txns).await?.into_iter().map(|result| result.map_err(TxnError::from)).collect())
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {

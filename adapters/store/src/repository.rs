@@ -2,6 +2,8 @@
 //! repositories.
 
 mod calls;
+mod content;
+mod failures;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
 pub(crate) mod write_through;
@@ -105,7 +107,7 @@ impl<T: Resource> InMemoryRepository<T> {
 
 /// Implements a port by the methods that are generic over the kind.
 macro_rules! implement {
-    ($port:ident, $entity:ident, $repository:ty $(, $hold:ident)?) => {
+    ($port:ident, $entity:ident, $repository:ty $(, $hold:ident $(, $has_lost:ident)?)?) => {
         #[async_trait::async_trait]
         impl $port for $repository {
             async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<$entity>>, RepositoryError> {
@@ -122,14 +124,17 @@ macro_rules! implement {
             }
             $(async fn acquire_lock(&self, lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
                 self.$hold(lock).await
-            })?
+            }
+            $(fn has_lost_lock(&self, lock: RepositoryLock) -> bool {
+                self.$has_lost(lock)
+            })?)?
         }
     };
 }
 implement!(PodRepository, Pod, InMemoryPodRepository, hold);
 implement!(NodeRepository, Node, InMemoryNodeRepository);
 #[cfg(feature = "postgres")]
-implement!(PodRepository, Pod, postgres::PostgresRepository, hold);
+implement!(PodRepository, Pod, postgres::PostgresRepository, hold, has_lost);
 #[cfg(feature = "postgres")]
 implement!(NodeRepository, Node, postgres::PostgresRepository);
 

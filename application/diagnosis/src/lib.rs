@@ -31,7 +31,7 @@ mod tracker;
 mod traffic;
 mod view;
 
-pub use checks::{server_not_live, server_trouble};
+pub use checks::{repository_failure, server_not_live, server_trouble};
 pub use coverage::Coverage;
 pub use edit::Edit;
 pub use examine::examine;

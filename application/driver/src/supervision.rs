@@ -17,7 +17,7 @@ use hangs::Activities;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 use steersman_domain::ports::Clock;
@@ -83,6 +83,8 @@ pub struct Supervisor {
     /// The first fault that nothing in this process can mend. Its receivers also see each change of the hangs.
     failure: watch::Sender<Option<Arc<str>>>,
     activities: Arc<Mutex<Activities>>,
+    /// Set once the executor has dropped the loops.
+    ended: Arc<OnceLock<Problem>>,
 }
 
 impl std::fmt::Debug for Supervisor {
@@ -98,10 +100,27 @@ pub struct Problem {
     _text: Arc<str>,
 }
 
+struct ReportOnDrop {
+    supervisor: Supervisor,
+    text: &'static str,
+}
+
+impl Drop for ReportOnDrop {
+    fn drop(&mut self) {
+        self.supervisor.ended.get_or_init(|| self.supervisor.report(self.text));
+    }
+}
+
 impl Supervisor {
     /// Creates a supervisor without loops.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Supervisor { clock, problems: Arc::default(), failure: watch::Sender::new(None), activities: Arc::default() }
+        Supervisor {
+            clock,
+            problems: Arc::default(),
+            failure: watch::Sender::new(None),
+            activities: Arc::default(),
+            ended: Arc::default(),
+        }
     }
 
     /// Returns the clock.
@@ -137,6 +156,15 @@ impl Supervisor {
             let Err(panic) = catch_async(this.watch_polls(name, task)).await else { return };
             tracing::error!(name, %panic, "a loop panicked, and cannot start again in this process");
             this.give_up(&format!("the loop {name} has ended with a panic")).await;
+        })
+    }
+
+    /// Returns a task that only waits. Once it is dropped, as with its executor, the server is not live for this reason.
+    pub fn report_when_dropped(&self, text: &'static str) -> Task {
+        let guard = ReportOnDrop { supervisor: self.clone(), text };
+        Box::pin(async move {
+            let _guard = guard;
+            pending().await
         })
     }
 

@@ -42,6 +42,8 @@ use load_balancer::LoadBalancers;
 use nodes::loopback::LoopbackAddresses;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, pod_ranges::PodRanges, recovery::Recoveries};
 pub use outcome::{Heal, Note, Outcome};
+#[doc(hidden)]
+pub use ownership::LOST_OWNER;
 pub use reconciler::{Moment, Reconciler};
 use set_aside::{Bounded, SetAside};
 pub use settings::Settings;

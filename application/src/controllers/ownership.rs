@@ -8,6 +8,9 @@ use std::sync::Arc;
 use steersman_domain::selector::Selector;
 use steersman_domain::{Object, OwnerReference, Pod, Resource};
 
+/// On a pod from the repository of a host program: the name of the controller that was lost with the store.
+pub const LOST_OWNER: &str = "steersman.io/lost-owner";
+
 /// Returns an owner reference with `controller: true`.
 pub(crate) fn controller_reference<T: Resource>(owner: &T) -> OwnerReference {
     let info = T::KIND.info();

@@ -1,10 +1,10 @@
 //! Mocks that cannot be derived: the runtime consists of three ports, the inputs of the
-//! decisions are borrowed, and a repository of pods keeps the default of its locks.
+//! decisions are borrowed, and stores and repositories keep the defaults of some methods.
 
 #![allow(missing_debug_implementations, reason = "mocks have nothing to display")]
 
 use super::*;
-use crate::{Condition, Pod, Str, Uid};
+use crate::{Condition, Key, Node, Pod, Revision, Stored, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,5 +86,38 @@ mockall::mock! {
         async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError>;
         async fn save(&self, object: Pod) -> Result<Arc<Pod>, RepositoryError>;
         async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
+    }
+}
+
+mockall::mock! {
+    /// A repository of nodes with test-defined behaviour.
+    pub NodeRepository {}
+
+    #[async_trait::async_trait]
+    impl NodeRepository for NodeRepository {
+        async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Node>>, RepositoryError>;
+        async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Node>>, RepositoryError>;
+        async fn save(&self, object: Node) -> Result<Arc<Node>, RepositoryError>;
+        async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
+    }
+}
+
+mockall::mock! {
+    /// A store with test-defined behaviour.
+    pub Store {}
+
+    #[async_trait::async_trait]
+    impl Store for Store {
+        async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
+        async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError>;
+        async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError>;
+        async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError>;
+        async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError>;
+        async fn fresh(&self) -> Result<bool, StoreError>;
+        async fn head(&self) -> Result<Head, StoreError>;
+        async fn compact(&self, before: Revision) -> Result<Revision, StoreError>;
+        async fn revision_at(&self, time: Time) -> Result<Revision, StoreError>;
+        async fn time_of(&self, revision: Revision) -> Result<Time, StoreError>;
+        async fn set_term(&self, term: u64) -> Result<(), StoreError>;
     }
 }

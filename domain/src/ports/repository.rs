@@ -1,8 +1,6 @@
 //! Repositories: typed access to objects for host programs and use cases. `testing::repository`
 //! contains the conformance suite.
 
-#![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
-
 use crate::{Node, Pod, Revision, Str};
 use std::fmt;
 use std::sync::Arc;
@@ -29,9 +27,8 @@ pub enum RepositoryError {
         /// Current revision.
         found: Revision,
     },
-    /// The store does not respond, and the outcome is unknown. Also the rejection of an object by the
-    /// API of a live cluster, whose message begins with `rejected`: ask
-    /// [`RepositoryError::is_rejection`] before a retry.
+    /// The store does not respond, and the outcome is unknown. A [`SaveError::Rejected`] also becomes this variant, with
+    /// a message that begins with `rejected`: ask [`RepositoryError::is_rejection`] before a retry.
     #[error("{}", describe_unavailable(.0))]
     Unavailable(String),
 }
@@ -52,6 +49,40 @@ impl RepositoryError {
 impl fmt::Debug for RepositoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+/// Reason why [`PodRepository::try_save`] or [`NodeRepository::try_save`] failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SaveError {
+    /// The repository does not take this object, for the given reason. Nothing was saved, and a retry fails again.
+    #[error("{REJECTED}: {0}")]
+    Rejected(String),
+    /// Any other failure.
+    #[error(transparent)]
+    Failed(RepositoryError),
+}
+
+/// Keeps a rejection recognizable for the callers of `save`.
+impl From<SaveError> for RepositoryError {
+    fn from(error: SaveError) -> Self {
+        match error {
+            SaveError::Rejected(_) => RepositoryError::Unavailable(error.to_string()),
+            SaveError::Failed(error) => error,
+        }
+    }
+}
+
+/// Finds the rejections of a repository that implements only `save`.
+impl From<RepositoryError> for SaveError {
+    fn from(error: RepositoryError) -> Self {
+        if let RepositoryError::Unavailable(message) = &error
+            && let Some(reason) = message.strip_prefix(REJECTED)
+        {
+            return SaveError::Rejected(reason.trim_start_matches([':', ' ']).to_owned());
+        }
+        SaveError::Failed(error)
     }
 }
 
@@ -81,7 +112,13 @@ pub trait PodRepository: Send + Sync {
     /// Removes an object immediately; fails with `NotFound` if it does not exist.
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
 
-    /// Waits until nobody else holds a lock, and returns a guard that releases it when dropped. Reads and
+    /// Saves as [`Self::save`] does, and tells a rejection from a failure. Clusters call this method. A repository that
+    /// rejects objects implements it, and `save` as `Ok(self.try_save(object).await?)`.
+    async fn try_save(&self, object: Pod) -> Result<Arc<Pod>, SaveError> {
+        Ok(self.save(object).await?)
+    }
+
+    /// Waits until no other caller holds a lock, and returns a guard that releases it when dropped. Reads and
     /// writes do not wait for locks.
     ///
     /// The default locks nothing. A repository that several programs share must implement this method, and
@@ -89,10 +126,15 @@ pub trait PodRepository: Send + Sync {
     async fn acquire_lock(&self, _lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
         Ok(Box::new(()))
     }
+
+    /// Returns whether another program has taken a lock whose guard this one still has, as after a restart of the
+    /// database. A cluster then stops writing, and is not live. A wrapper must forward this method.
+    fn has_lost_lock(&self, _lock: RepositoryLock) -> bool {
+        false
+    }
 }
 
 /// Nodes; the namespace is empty. Revisions work as in a [`PodRepository`].
-#[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait NodeRepository: Send + Sync {
     /// Returns the object, or `None` if it does not exist.
@@ -103,4 +145,9 @@ pub trait NodeRepository: Send + Sync {
     async fn save(&self, object: Node) -> Result<Arc<Node>, RepositoryError>;
     /// Removes an object immediately; fails with `NotFound` if it does not exist.
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
+
+    /// See [`PodRepository::try_save`].
+    async fn try_save(&self, object: Node) -> Result<Arc<Node>, SaveError> {
+        Ok(self.save(object).await?)
+    }
 }

@@ -177,6 +177,31 @@ pub enum Rejected {
     },
 }
 
+/// Reason why one transaction of [`Store::commit_each`] was not applied.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TxnError {
+    /// A precondition does not hold.
+    #[error(transparent)]
+    Rejected(#[from] Rejected),
+    /// The store does not take an object, and a retry with it fails again.
+    #[error("{key}: {reason}")]
+    Refused {
+        /// Key of the object.
+        key: Key,
+        /// The reason.
+        reason: String,
+    },
+    /// The store has failed.
+    #[error("{error}")]
+    Failed {
+        /// The object without which the transaction may succeed, if there is one.
+        key: Option<Key>,
+        /// The failure.
+        error: StoreError,
+    },
+}
+
 /// Reason why a store operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -335,11 +360,16 @@ pub struct Head {
 ///   store. Commits of other writers arrive with a delay; [`Store::fresh`] waits for them.
 /// - **Equivalence**: all stores return equal results for equal commands (`testing::store` contains
 ///   the conformance suite).
-#[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Store: Send + Sync + 'static {
     /// Applies transactions in order and returns one result for each.
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
+
+    /// Commits as [`Self::commit`] does, but lets a transaction fail alone. Only a store for which that can happen
+    /// implements this method. A wrapper of such a store must forward it.
+    async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
+        Ok(self.commit(txns).await?.into_iter().map(|result| result.map_err(TxnError::from)).collect())
+    }
 
     /// Returns an object, at the latest or at a retained revision.
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError>;

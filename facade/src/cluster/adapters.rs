@@ -3,10 +3,41 @@
 use super::ClusterBuilder;
 use super::host_ports::HostConsensus;
 use super::repositories::HostRepositories;
+use crate::Provisioner;
+use crate::mocks::{HostAdapters, Loans};
 use std::sync::Arc;
 use steersman_domain::ports::{Consensus, HealthMonitor, NodeRepository, PodRepository, Runtime};
 
 impl ClusterBuilder {
+    /// Replaces the adapters of the host program by loans.
+    pub(crate) fn lend_adapters(&mut self) -> Loans {
+        Loans::of(HostAdapters {
+            scheduling: &mut self.scheduling,
+            autoscaling: &mut self.autoscaling,
+            healing: &mut self.healing,
+            metrics: &mut self.metrics,
+            nodes: &mut self.adapters,
+            repositories: self.repositories.as_mut(),
+            consensus: self.consensus.as_mut().map(|consensus| &mut consensus.0),
+            provisioner: match &mut self.provisioned {
+                Some((_, Provisioner::Own(provisioner))) => Some(provisioner),
+                Some((_, Provisioner::Processes(_))) | None => None,
+            },
+        })
+    }
+
+    /// Connects to the database of the setting `repositories`.
+    #[cfg(feature = "postgres")]
+    pub(super) async fn connect_repositories(&mut self) -> Result<(), steersman_application::client::ApiError> {
+        use steersman_application::client::ApiError;
+        let Some(url) = self.repositories_url.take() else { return Ok(()) };
+        let connected = steersman_store::PostgresRepository::connect(&url.0).await;
+        let repository =
+            Arc::new(connected.map_err(|error| ApiError::Unavailable(format!("`repositories`: {error}")))?);
+        self.repositories = Some(HostRepositories { pods: repository.clone(), nodes: repository });
+        Ok(())
+    }
+
     /// Keeps the pods and nodes of the cluster in these repositories, also in virtual time. All other objects
     /// stay in its store.
     ///
@@ -32,6 +63,8 @@ impl ClusterBuilder {
     #[must_use]
     pub fn repositories(mut self, pods: Arc<dyn PodRepository>, nodes: Arc<dyn NodeRepository>) -> Self {
         self.repositories = Some(HostRepositories { pods, nodes });
+        #[cfg(feature = "postgres")]
+        self.repositories_url.take();
         self
     }
 
@@ -88,7 +121,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB`, for
+    /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB` or `rediss://…`, for
     /// servers that share a PostgreSQL database. Terms still come from the database, so Redis needs no
     /// persistence.
     ///
@@ -96,7 +129,7 @@ impl ClusterBuilder {
     #[cfg(feature = "redis")]
     #[must_use]
     pub fn redis(mut self, url: &str) -> Self {
-        self.redis = Some(super::host_ports::RedisUrl(url.to_owned()));
+        self.redis = Some(super::host_ports::SecretUrl(url.to_owned()));
         self
     }
 }

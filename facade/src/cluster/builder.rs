@@ -11,6 +11,7 @@ use crate::functions::Registry;
 use crate::history::HistoryLimits;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, BackupRepository, Backups, Healing, Metrics, Provisioner, Scheduling};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -43,10 +44,14 @@ pub struct ClusterBuilder {
     pub(crate) data_dir: Option<PathBuf>,
     pub(super) store: Option<HostStore>,
     pub(crate) repositories: Option<HostRepositories>,
+    /// The database of the setting `repositories`.
+    #[cfg(feature = "postgres")]
+    pub(crate) repositories_url: Option<super::host_ports::SecretUrl>,
+    pub(crate) controllers: ControllerChoice,
     pub(super) clock: Option<HostClock>,
     pub(crate) consensus: Option<HostConsensus>,
     #[cfg(feature = "redis")]
-    pub(super) redis: Option<super::host_ports::RedisUrl>,
+    pub(super) redis: Option<super::host_ports::SecretUrl>,
     pub(crate) adapters: NodeAdapters,
     pub(crate) storage: Storage,
     pub(super) encryption_keys: Option<PathBuf>,
@@ -108,6 +113,9 @@ impl ClusterBuilder {
             data_dir: None,
             store: None,
             repositories: None,
+            #[cfg(feature = "postgres")]
+            repositories_url: None,
+            controllers: ControllerChoice::default(),
             clock: None,
             consensus: None,
             #[cfg(feature = "redis")]
@@ -323,6 +331,26 @@ impl ClusterBuilder {
     #[must_use]
     pub fn scheduling(mut self, scheduling: Scheduling) -> Self {
         self.scheduling = scheduling;
+        self
+    }
+
+    /// Chooses the controllers that run, as `--controllers` of kube-controller-manager does: `*` stands for the usual
+    /// ones, a name adds a controller, and `-` before a name leaves it out. By default `["*"]`.
+    ///
+    /// The controllers of the API server run unless they are left out by name. The start fails for an unknown name, with
+    /// a list of all.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), steersman::StartError> {
+    /// // Dependents are collected, and a Deployment keeps the status that a test gives it.
+    /// let builder = steersman::Cluster::builder().controllers(&["*", "-deployment-controller"]);
+    /// builder.start().await?.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn controllers(mut self, items: &[&str]) -> Self {
+        self.controllers = ControllerChoice::new(items);
         self
     }
 

@@ -33,14 +33,14 @@ impl std::fmt::Debug for HostConsensus {
     }
 }
 
-/// The URL of a Redis server, which may contain a password.
-#[cfg(feature = "redis")]
+/// The URL of a database, which may contain a password.
+#[cfg(feature = "postgres")]
 #[derive(Clone, serde::Deserialize)]
-pub(crate) struct RedisUrl(pub(crate) String);
+pub(crate) struct SecretUrl(pub(crate) String);
 
-#[cfg(feature = "redis")]
-impl std::fmt::Debug for RedisUrl {
+#[cfg(feature = "postgres")]
+impl std::fmt::Debug for SecretUrl {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RedisUrl").finish_non_exhaustive()
+        f.debug_struct("SecretUrl").finish_non_exhaustive()
     }
 }

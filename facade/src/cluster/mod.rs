@@ -23,6 +23,7 @@ mod migration;
 mod node_holders;
 mod nodes;
 mod old_state;
+mod registration;
 pub(crate) mod repositories;
 mod restore;
 #[cfg(feature = "raft")]
@@ -38,6 +39,7 @@ mod tls_san;
 use crate::Handle;
 use crate::error::StartError;
 use crate::functions::{Functions, Registry};
+use crate::mocks::Loans;
 use crate::network::HostNetwork;
 use crate::nodes::local::{KILL_TIMEOUT, RunningNode};
 use crate::nodes::provisioned::ProvisionedNodes;
@@ -69,7 +71,8 @@ use tokio::task::JoinHandle;
 /// `cluster.list::<Pod>(…)`, `cluster.until(…)`.
 ///
 /// [`Cluster::stop`] shuts it down in order. Dropping it ends everything in this process at once
-/// and leaves the processes of pods running, as a crash would.
+/// and leaves the processes of pods running, as a crash would. With the feature `testing`, both panic if the
+/// expectation of a mock among its adapters was violated or is not met.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -100,6 +103,7 @@ pub struct Cluster {
     // Released last.
     storage: lease::StoreLease,
     data_dir: Option<DataDirLease>,
+    loans: Loans,
 }
 
 /// The endpoint of a cluster's API.
@@ -201,7 +205,7 @@ impl Cluster {
     #[cfg(feature = "kube")]
     pub fn kube_client(&self) -> kube::Client {
         let api = self.http().as_user(steersman_http::User::master("steersman-kube-client"));
-        kube::Client::new(api, "default")
+        kube::Client::new(steersman_http::InProcess(api), "default")
     }
 
     /// Returns the content of `/metrics`: all metrics in the Prometheus text format.

@@ -50,8 +50,8 @@ impl HostRepositories {
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
     ) -> Result<OpenRepositories, ApiError> {
-        let store = WriteThroughStore::new(inner.clone(), self.pods.clone(), self.nodes.clone(), clock.clone());
-        let objects = store.open().await?;
+        let (store, objects) =
+            WriteThroughStore::open(inner.clone(), self.pods.clone(), self.nodes.clone(), clock.clone()).await?;
         let revision = objects.iter().map(|object| object.meta().resource_version.0).max().unwrap_or_default();
         restore::restore(&*inner, objects, clock.now(), entropy).await?;
         Ok(OpenRepositories { store: Arc::new(store), revision })

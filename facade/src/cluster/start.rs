@@ -11,17 +11,18 @@ use super::endpoint::{open, show_wait};
 use super::kubeconfig::Kubeconfig;
 use super::node_holders::hold_nodes;
 use super::nodes::{node_names, start_nodes};
+use super::registration::await_nodes;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 use super::shared_config;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 use super::storage::is_replicated;
 use super::storage::{self, OpenStore, Opener};
 use super::{ApiListener, Cluster, ClusterBuilder, DataDirLease, StartError};
-use crate::Handle;
 use crate::certificates::Certificates;
 use crate::core::{Core, CorePorts, custom_loops};
 use crate::functions::Functions;
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
+use crate::mocks::Loans;
 use crate::nodes::machine;
 use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "raft")]
@@ -44,16 +45,32 @@ use steersman_store::SingleMemberGroup;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+const ENDED: &str = "its loops have ended, with the cluster or with the tokio runtime that has started it";
+
 impl ClusterBuilder {
-    /// Starts the cluster. Returns once the API responds and the nodes are registered or about to
-    /// register.
+    /// Starts the cluster. Returns once the API responds and the nodes of this process are registered.
     ///
     /// # Errors
     /// When the data directory, an address or a key is unavailable. Nothing is left running.
     pub async fn start(mut self) -> Result<Cluster, StartError> {
         self.history.memory = steersman_runtime::available_memory();
         let tls = self.api_server.tls.clone();
-        let cluster = Box::pin(start(self)).await?;
+        #[cfg(feature = "postgres")]
+        self.connect_repositories().await?;
+        let own_consensus = self.consensus.clone();
+        let loans = self.lend_adapters();
+        let mut cluster = match Box::pin(start(self)).await {
+            Ok(cluster) => cluster,
+            Err(error) => {
+                loans.end_quietly();
+                return Err(error);
+            }
+        };
+        cluster.loans = loans;
+        // The host program may use it after the end of the loan.
+        if let Some(own) = own_consensus {
+            cluster.consensus = own.0;
+        }
         if let Some(tls) = &tls {
             cluster.serve_with(tls).await;
         }
@@ -81,6 +98,7 @@ impl ClusterBuilder {
         core.settings.autoscaler_sync = self.autoscaling.sync;
         core.settings.rebalancing = self.rebalancing;
         core.custom_loops = custom_loops(&self.scheduling, &self.autoscaling, &self.healing);
+        core.controller_choice = self.controllers.clone();
         core.retention = self.retention;
         core.is_api_server_only = self.api_server.is_alone;
         core.counts_servers = self.consensus.is_none() && !self.shares_database();
@@ -114,6 +132,7 @@ impl ClusterBuilder {
 
 async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     storage::check_repositories(&options)?;
+    options.controllers.check()?;
     let data_dir = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
     let socket = bind_api(options.listen, options.network.is_routed).await?;
     let local = member(&options, socket.as_ref());
@@ -127,13 +146,13 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let opener = opener(local, &clock, socket.as_ref().zip(authority.as_ref()), &options);
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
-    let OpenStore { store, meter, lease: storage, group, membership, backend, .. } = objects;
+    let OpenStore { store, meter, lease: storage, group, membership, backend, repositories, .. } = objects;
     let servers = PeerLinks::new(store, group.clone(), authority.as_deref(), data_dir.is_some())?;
     schedule_renewals(&mut certificates, &servers, authority.as_ref(), &backend)?;
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, data_dir.as_ref(), &*servers.heartbeats, &clock).await?;
     let store = servers.heartbeats.clone();
-    let core = core(&options, data_dir.as_ref(), authority.as_ref(), store, clock, consensus).await?;
+    let core = core(&options, data_dir.as_ref(), authority.as_ref(), store, clock, consensus, repositories).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
     let cluster_cidr = create_initial_objects(&core, &options).await?;
     let functions = functions(&options, &core);
@@ -155,8 +174,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let (api, kubeconfig) = opened.transpose()?.unzip();
     let access = api.as_ref().map(|api| EndpointPublisher::new(api, &core));
     let mut cluster = Cluster {
-        handle: Handle::new(core.host_client(), core.clock.clone(), Some(functions.board.clone()))
-            .with_reader(steersman_http::reader(core.server.clone())),
+        handle: core.handle(server.clone(), Some(functions.board.clone())),
         api: core.api.clone(),
         consensus: core.consensus.clone(),
         admin,
@@ -173,6 +191,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         authority,
         storage,
         data_dir,
+        loans: Loans::default(),
     };
     watch_servers(&mut cluster, &core);
     // Before any pod of this process gets a token.
@@ -184,6 +203,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.service.clone())));
     send_findings(&mut cluster, &core, &options);
     backups.start(&mut cluster, &core, &options)?;
+    await_nodes(&cluster, cluster.nodes.iter().map(|node| node.name.clone()).collect()).await;
     Ok(cluster)
 }
 
@@ -235,8 +255,13 @@ fn send_findings(cluster: &mut Cluster, core: &Arc<Core>, options: &ClusterBuild
 fn watch_servers(cluster: &mut Cluster, core: &Arc<Core>) {
     let service = cluster.service.clone();
     let membership = cluster.membership.clone();
-    let conditions =
-        ConditionReporter { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
+    let conditions = ConditionReporter {
+        consensus: core.consensus.clone(),
+        membership,
+        repositories: core.repositories.clone(),
+        clock: core.clock.clone(),
+        service,
+    };
     cluster.loops.push(tokio::spawn(core.supervised("readiness", move |_| Box::pin(conditions.clone().watch()))));
 }
 
@@ -313,6 +338,7 @@ async fn core(
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
     consensus: Arc<dyn Consensus>,
+    repositories: Option<Arc<steersman_store::WriteThroughStore>>,
 ) -> Result<Arc<Core>, StartError> {
     let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
     let service_cidr = match (data_dir, authority) {
@@ -332,7 +358,16 @@ async fn core(
     let supervisor = Supervisor::new(clock.clone());
     let store = supervisor.watch_store(store);
     let consensus = supervisor.watch_consensus(consensus);
-    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network, supervisor };
+    let ports = CorePorts {
+        store,
+        clock,
+        entropy,
+        consensus,
+        authority: authority.cloned(),
+        has_network,
+        supervisor,
+        repositories,
+    };
     Ok(options.core(ports, options.pod_runtime(), service_cidr))
 }
 
@@ -393,6 +428,7 @@ fn spawn_loops(
     let functions = functions.clone();
     let has_peers = servers.peers.is_some();
     let mut tasks = vec![
+        core.supervisor.report_when_dropped(ENDED),
         core.supervisor.find_hangs(),
         core.supervised("leader", move |core| core.run_when_leader(spawner.clone())),
         core.supervised("routes", move |_| functions.route()),
@@ -402,6 +438,7 @@ fn spawn_loops(
             Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()))
         }),
     ];
+    tasks.extend(core.repair_repositories());
     // Without other servers the file never changes.
     if has_peers && let Some(kubeconfig) = kubeconfig {
         tasks.push(core.supervised("kubeconfig", move |core| kubeconfig.clone().run(core)));

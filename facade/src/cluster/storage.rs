@@ -28,7 +28,7 @@ use steersman_store::DatabaseGroup;
 use steersman_store::JournalError;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 use steersman_store::SqlStore;
-use steersman_store::{InitialState, KeyRing, MemoryStore};
+use steersman_store::{InitialState, KeyRing, MemoryStore, WriteThroughStore};
 #[cfg(feature = "raft")]
 use steersman_store::{Replica, SingleMemberGroup};
 
@@ -77,6 +77,8 @@ pub(super) struct OpenStore {
     pub(super) membership: Option<Arc<dyn Membership>>,
     /// Names of other servers of the same store, as its files list them.
     pub(super) others: Vec<String>,
+    /// The part of the store that writes to the repositories of the host program.
+    pub(super) repositories: Option<Arc<WriteThroughStore>>,
 }
 
 /// The server that opens a store.
@@ -106,6 +108,7 @@ fn memory(store: MemoryStore, keys: Option<KeyRing>) -> OpenStore {
         group: None,
         membership: None,
         others: Vec::new(),
+        repositories: None,
     }
 }
 
@@ -162,6 +165,7 @@ pub(super) async fn open(
         match repositories.open(objects.store.clone(), opener.clock, &OsEntropy).await {
             Ok(open) => {
                 objects.store = open.store.clone();
+                objects.repositories = Some(open.store.clone());
                 objects.lease = std::mem::take(&mut objects.lease).with(open.close());
                 return Ok(objects);
             }
@@ -317,6 +321,7 @@ async fn open_replicated(
         group: Some(member),
         membership: Some(group),
         others: Vec::new(),
+        repositories: None,
     })
 }
 
@@ -342,6 +347,7 @@ pub(super) async fn open_local(
             group: None,
             membership: None,
             others: Vec::new(),
+            repositories: None,
         });
     }
     let keys = keys(options).transpose()?;
@@ -395,6 +401,7 @@ fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
         group: None,
         membership: None,
         others: Vec::new(),
+        repositories: None,
     }
 }
 

@@ -50,6 +50,7 @@ mod scale;
 mod schedule;
 
 use crate::functions::Registry;
+use crate::mocks::Loans;
 use crate::simulation::SimulatedNode;
 use crate::{Cluster, ClusterBuilder, Handle, WaitError};
 pub use asynchronous::AsyncOrchestrator;
@@ -118,6 +119,8 @@ pub fn default_nodes() -> [SimulatedNode; 3] {
 pub struct KubernetesOrchestrator {
     orchestrator: AsyncOrchestrator,
     driver: ClusterDriver,
+    /// The cluster ends on another thread, where the failure of a mock would not fail its test.
+    _loans: Loans,
 }
 
 impl std::fmt::Debug for KubernetesOrchestrator {
@@ -165,9 +168,17 @@ impl KubernetesOrchestrator {
     ///
     /// # Errors
     /// When the cluster cannot start.
-    pub fn start(node_id: &str, cluster: ClusterBuilder) -> Result<Self, StartError> {
-        let (orchestrator, live) = Live::start(with_compat_defaults(node_id, cluster))?;
-        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live) })
+    pub fn start(node_id: &str, mut cluster: ClusterBuilder) -> Result<Self, StartError> {
+        let loans = cluster.lend_adapters();
+        match Live::start(with_compat_defaults(node_id, cluster)) {
+            Ok((orchestrator, live)) => {
+                Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live), _loans: loans })
+            }
+            Err(error) => {
+                loans.end_quietly();
+                Err(error)
+            }
+        }
     }
 
     /// Drives an existing cluster of Kubernetes or Steersman, which [`Handle::connect`] selects. Pods run their images
@@ -181,7 +192,7 @@ impl KubernetesOrchestrator {
     #[cfg(feature = "kube")]
     pub fn connect(kubeconfig: Option<&std::path::Path>, context: Option<&str>) -> Result<Self, StartError> {
         let (orchestrator, live) = Live::connect(kubeconfig.map(Into::into), context.map(Into::into))?;
-        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live) })
+        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live), _loans: Loans::default() })
     }
 
     /// Starts a cluster in virtual time, as a deterministic function of `seed`, for tests of
@@ -204,7 +215,11 @@ impl KubernetesOrchestrator {
     /// When the configuration needs the machine; see [`ClusterBuilder::simulated_time`].
     pub fn simulated(node_id: &str, cluster: ClusterBuilder, seed: u64) -> Result<Self, StartError> {
         let (orchestrator, simulated) = Simulated::start(with_compat_defaults(node_id, cluster).simulated_time(seed))?;
-        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Simulated(simulated) })
+        Ok(KubernetesOrchestrator {
+            orchestrator,
+            driver: ClusterDriver::Simulated(simulated),
+            _loans: Loans::default(),
+        })
     }
 
     /// Shuts down as [`Cluster::stop`] does, and blocks until that is done: each pod has its grace period.

@@ -6,8 +6,10 @@ mod gateway;
 mod own_thread;
 mod servers;
 
+use crate::handle::Troubles;
 use crate::history::HistoryLimits;
-use crate::{Autoscaling, Healing, Scheduling};
+use crate::options::controllers::ControllerChoice;
+use crate::{Autoscaling, Handle, Healing, Scheduling};
 use explain::{MAX_DRY_RUNS, RecordExplainer};
 use gateway::GatewayCertificates;
 use own_thread::on_own_thread;
@@ -20,9 +22,9 @@ use steersman_application::controllers::cluster::housekeeping::Retention;
 use steersman_application::controllers::{Reconciler, Settings};
 use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_application::scheduling::SchedulingContext;
-use steersman_domain::Key;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Consensus, Entropy, Spawner, Store};
+use steersman_domain::{Key, Str};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts};
 use steersman_driver::controllers::{self, ControllerHost, ControllerMeter, ReasonLog};
@@ -32,9 +34,11 @@ use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use steersman_driver::volume_jobs::VolumeJobs;
+use steersman_functions::Switchboard;
 use steersman_gateway::acme;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{PodAuthority, User};
+use steersman_store::WriteThroughStore;
 use tokio::sync::Semaphore;
 
 /// The users whose writes are those of the controllers and of the scheduler.
@@ -74,6 +78,8 @@ pub(crate) struct CorePorts {
     /// False in virtual time, where no webhook can be called.
     pub(crate) has_network: bool,
     pub(crate) supervisor: Supervisor,
+    /// The part of the store that writes to the repositories of the host program.
+    pub(crate) repositories: Option<Arc<WriteThroughStore>>,
 }
 
 /// The parts that the components of a cluster share.
@@ -106,6 +112,8 @@ pub(crate) struct Core {
     /// Metrics of this process.
     pub(crate) meters: Meters,
     pub(crate) supervisor: Supervisor,
+    pub(crate) repositories: Option<Arc<WriteThroughStore>>,
+    pub(crate) controller_choice: ControllerChoice,
     /// The loops that get a thread each in a live cluster; see [`custom_loops`].
     pub(crate) custom_loops: Vec<&'static str>,
     scheduling: Scheduling,
@@ -124,7 +132,7 @@ impl Core {
         acme: Option<acme::AcmeSettings>,
         configure: impl FnOnce(ApiBuilder) -> ApiBuilder,
     ) -> Self {
-        let CorePorts { store, clock, entropy, consensus, authority, has_network, supervisor } = ports;
+        let CorePorts { store, clock, entropy, consensus, authority, has_network, supervisor, repositories } = ports;
         let logs = Arc::new(LogRegistry::default());
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
@@ -176,6 +184,8 @@ impl Core {
             is_mirror: false,
             meters,
             supervisor,
+            repositories,
+            controller_choice: ControllerChoice::default(),
             custom_loops: Vec::new(),
             scheduling,
             records,
@@ -199,6 +209,22 @@ impl Core {
         self.server.client(User::new("system:steersman", &[]).into())
     }
 
+    /// Returns the handle of the host program. `server` names this server in findings.
+    pub(crate) fn handle(&self, server: Str, board: Option<Switchboard>) -> Handle {
+        let troubles =
+            Troubles { server, supervisor: self.supervisor.clone(), repositories: self.repositories.clone() };
+        let handle = Handle::new(self.host_client(), self.clock.clone(), board);
+        handle.with_reader(steersman_http::reader(self.server.clone())).with_troubles(troubles)
+    }
+
+    /// Returns the task that looks after the repositories of the host program, if there are any. It ends the life of a
+    /// server that has lost them.
+    pub(crate) fn repair_repositories(&self) -> Option<Task> {
+        let repositories = self.repositories.clone()?;
+        let supervisor = self.supervisor.clone();
+        Some(Box::pin(async move { supervisor.give_up(repositories.repair().await).await }))
+    }
+
     /// Returns the client of a control loop, whose writes count only in the term of its leader, if it has one.
     pub(crate) fn control_client(&self, user: &str, term: Option<u64>) -> Arc<dyn Client> {
         let client = self.server.control_client(user);
@@ -218,11 +244,11 @@ impl Core {
             }
             let controllers = self.supervised("controllers", move |core| core.controllers_of(None, term));
             let mut tasks = vec![("controllers", controllers), housekeeping];
-            if self.is_api_server_only {
-                return tasks;
-            }
             for name in self.custom_loops.iter().copied().filter(|name| *name != SCHEDULER) {
                 tasks.push((name, self.supervised(name, move |core| core.controllers_of(Some(name), term))));
+            }
+            if self.is_api_server_only {
+                return tasks;
             }
             let scheduler = self.supervised(SCHEDULER, move |core| core.scheduler(Some(term), core.entropy.clone()));
             tasks.push((SCHEDULER, scheduler));
@@ -280,10 +306,8 @@ impl Core {
     }
 
     pub(crate) fn reconcilers(&self) -> Vec<Box<dyn Reconciler>> {
-        let mut all = match self.is_api_server_only {
-            true => steersman_application::controllers::of_api_server(&self.api_access),
-            false => steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
-        };
+        let all = steersman_application::controllers::all_with_api(&self.settings, &self.api_access);
+        let mut all = self.controller_choice.select(all, self.is_api_server_only);
         // The released `Settings` cannot take the limits of Events.
         let housekeeping = self.history.housekeeping();
         if let Some(default) = all.iter_mut().find(|reconciler| reconciler.name() == housekeeping.name()) {

@@ -4,6 +4,7 @@
 //! The task still uses the timers and sockets of the runtime. A thread cannot be killed: a blocked one is
 //! left behind, and ends when the decision returns.
 
+use crate::live::is_time_paused;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
@@ -16,10 +17,14 @@ const STACK_SIZE: usize = 16 << 20;
 /// Returns a task that stands for `task` on another thread: it ends and panics with it, and dropping it drops
 /// `task`. The server is not live while that thread is blocked.
 ///
-/// A simulation has no runtime and must stay on one thread, so there `task` runs in place.
+/// A simulation has no runtime and must stay on one thread, so there `task` runs in place. So it does under tokio's
+/// paused clock, which would jump ahead while the thread works.
 pub(crate) fn on_own_thread(name: &'static str, task: Task, supervisor: Supervisor) -> Task {
     Box::pin(async move {
         let Ok(runtime) = Handle::try_current() else { return task.await };
+        if is_time_paused() {
+            return task.await;
+        }
         let task = Box::pin(supervisor.watch_polls(name, task));
         if let Ok(Err(panic)) = start_thread(name, task, runtime).await {
             resume_unwind(panic);

@@ -1,21 +1,65 @@
 //! The causes of failures, for host programs and tests.
 
-use super::{Handle, key};
+use super::{Handle, Timeout, key};
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_diagnosis::{Diagnosis, Reader, Subject, examine};
-use steersman_domain::Resource;
+use steersman_application::snapshot::Snapshot;
+use steersman_diagnosis::{Diagnosis, Finding, Reader, Subject, examine, repository_failure, server_not_live};
+use steersman_domain::{Resource, Str};
+use steersman_driver::supervision::Supervisor;
+use steersman_store::WriteThroughStore;
+
+/// The sources of the troubles of a server, which it may be unable to write to any object.
+#[derive(Clone)]
+pub(crate) struct Troubles {
+    pub(crate) server: Str,
+    pub(crate) supervisor: Supervisor,
+    pub(crate) repositories: Option<Arc<WriteThroughStore>>,
+}
+
+impl Troubles {
+    fn findings(&self) -> Vec<Finding> {
+        let problems = self.supervisor.problems();
+        let mut findings = Vec::new();
+        if !problems.is_empty() {
+            findings.push(server_not_live(&self.server, &problems.join("; ")));
+        }
+        let failure = self.repositories.as_ref().and_then(|repositories| repositories.recent_failure());
+        findings.extend(failure.map(|error| repository_failure(&self.server, &error)));
+        findings
+    }
+}
 
 impl Handle {
     pub(crate) fn with_reader(self, reader: Arc<dyn Reader + Send>) -> Self {
         Handle { reader: Some(reader), ..self }
     }
 
+    pub(crate) fn with_troubles(self, troubles: Troubles) -> Self {
+        Handle { troubles: Some(troubles), ..self }
+    }
+
+    fn server_findings(&self) -> Vec<Finding> {
+        self.troubles.as_ref().map(Troubles::findings).unwrap_or_default()
+    }
+
+    /// Returns the error of a wait, which begins with the troubles of the server.
+    pub(super) fn timeout(&self, description: &str, within: Duration, snapshot: &Snapshot) -> Timeout {
+        let mut timeout = Timeout::new(description, within, snapshot, "");
+        for finding in self.server_findings() {
+            timeout.state.insert_str(0, &format!("the server: {}\n", finding.cause));
+        }
+        timeout
+    }
+
     async fn examine(&self, subject: Subject) -> Diagnosis {
-        match &self.reader {
+        let mut diagnosis = match &self.reader {
             Some(reader) => examine(&**reader, &subject, self.clock.now()).await,
             None => examine(&*self.client, &subject, self.clock.now()).await,
-        }
+        };
+        diagnosis.findings.splice(..0, self.server_findings());
+        diagnosis
     }
 
     /// Returns what is wrong in the cluster, worst first, as `steer why` does.

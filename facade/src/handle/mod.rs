@@ -11,6 +11,7 @@ mod query;
 mod timeout;
 mod watch;
 
+pub(crate) use diagnosis::Troubles;
 pub use manifest::ApplyError;
 pub(crate) use manifest::with_defaults;
 pub use query::Query;
@@ -62,6 +63,8 @@ pub struct Handle {
     board: Option<Switchboard>,
     /// Also reads history and logs for a diagnosis, which the client cannot.
     reader: Option<Arc<dyn steersman_diagnosis::Reader + Send>>,
+    /// `None` for a cluster in another process.
+    troubles: Option<Troubles>,
 }
 
 impl std::fmt::Debug for Handle {
@@ -90,7 +93,7 @@ pub(crate) fn options() -> WriteOptions {
 
 impl Handle {
     pub(crate) fn new(client: Arc<dyn Client>, clock: Arc<dyn Clock>, board: Option<Switchboard>) -> Self {
-        Handle { client, clock, board, reader: None }
+        Handle { client, clock, board, reader: None, troubles: None }
     }
 
     /// Creates a handle on a cluster in another process, through any client of its API. It cannot
@@ -273,7 +276,7 @@ impl Handle {
                     let description = format!("the condition on {} {}", T::KIND.info().singular, key.name);
                     // The user may be allowed to read this object only.
                     let snapshot = self.snapshot().await.unwrap_or_default();
-                    return Err(Timeout::new(&description, timeout, &snapshot, "").into());
+                    return Err(self.timeout(&description, timeout, &snapshot).into());
                 }
             }
         }
@@ -318,7 +321,7 @@ impl Handle {
                 let changed = tokio::select! {
                     biased;
                     changed = changes.next() => changed,
-                    () = self.clock.sleep(remaining) => return Err(Timeout::new(description, timeout, &snapshot, "").into()),
+                    () = self.clock.sleep(remaining) => return Err(self.timeout(description, timeout, &snapshot).into()),
                 };
                 match changed {
                     Ok(changed) => changed.iter().for_each(|change| snapshot.apply(change)),

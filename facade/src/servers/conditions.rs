@@ -7,6 +7,7 @@ use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Consensus, GroupStatus, Leadership, Membership, ServerRole};
 use steersman_http::ApiService;
+use steersman_store::WriteThroughStore;
 
 /// Log target of these lines, which is enabled by default.
 const EVENTS: &str = "steersman::events";
@@ -22,6 +23,7 @@ pub(crate) struct ConditionReporter {
     pub(crate) consensus: Arc<dyn Consensus>,
     /// `None`: the store is not replicated.
     pub(crate) membership: Option<Arc<dyn Membership>>,
+    pub(crate) repositories: Option<Arc<WriteThroughStore>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) service: ApiService,
 }
@@ -142,6 +144,9 @@ impl ConditionReporter {
             if status.servers.len() == 1 {
                 health.problem = group.troubles().await.into_values().next();
             }
+        }
+        if let Some(repositories) = self.repositories.as_ref().filter(|repositories| repositories.has_outage()) {
+            health.problem = repositories.recent_failure();
         }
         health
     }

@@ -9,8 +9,10 @@ use crate::core::{Core, CorePorts};
 use crate::error::describe_bootstrap;
 use crate::functions::{self, FunctionEnvironment, Functions, Registry};
 use crate::history::HistoryLimits;
+use crate::mocks::{HostAdapters, Loans};
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, Healing, Metrics, Scheduling, Timeout};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -92,6 +94,7 @@ pub struct SimulationBuilder {
     default_runtime: Str,
     pub(super) exempts_host: bool,
     pub(super) history: HistoryLimits,
+    pub(super) controllers: ControllerChoice,
     pub(super) repositories: Option<HostRepositories>,
     /// A setting that cannot be simulated.
     pub(super) needs_machine: Option<&'static str>,
@@ -135,6 +138,7 @@ impl SimulationBuilder {
             default_runtime: "simulated".into(),
             exempts_host: false,
             history: HistoryLimits::default(),
+            controllers: ControllerChoice::default(),
             repositories: None,
             needs_machine: None,
             adapters: NodeAdapters::default(),
@@ -339,7 +343,31 @@ impl SimulationBuilder {
     /// # Errors
     /// When the nodes do not become ready, because of a setting of the builder, or when a setting
     /// needs the machine.
-    pub fn start(self) -> Result<Simulation, StartError> {
+    pub fn start(mut self) -> Result<Simulation, StartError> {
+        let loans = Loans::of(HostAdapters {
+            scheduling: &mut self.scheduling,
+            autoscaling: &mut self.autoscaling,
+            healing: &mut self.healing,
+            metrics: &mut self.metrics,
+            nodes: &mut self.adapters,
+            repositories: self.repositories.as_mut(),
+            consensus: self.consensus.as_mut(),
+            provisioner: None,
+        });
+        match self.start_cluster() {
+            Ok(mut simulation) => {
+                simulation._loans = loans;
+                Ok(simulation)
+            }
+            Err(error) => {
+                loans.end_quietly();
+                Err(error)
+            }
+        }
+    }
+
+    fn start_cluster(self) -> Result<Simulation, StartError> {
+        self.controllers.check()?;
         if let Some(setting) = self.needs_machine {
             return Err(StartError::NeedsMachine(setting));
         }
@@ -355,7 +383,7 @@ impl SimulationBuilder {
         let recorder = Arc::new(Recorder::new(executor.clock().clone(), self.recording.clone()));
         let repositories = self.open_repositories(&mut executor, &recorder)?;
         let cluster = self.cluster(&executor, recorder, repositories.as_ref());
-        let mut simulation = Simulation { executor, cluster, _repositories: repositories };
+        let mut simulation = Simulation { executor, cluster, _repositories: repositories, _loans: Loans::default() };
         simulation.run(async |cluster| {
             cluster.api().bootstrap().await?;
             cluster.api().ensure_storage_class().await?;
@@ -418,6 +446,7 @@ impl SimulationBuilder {
             authority: None,
             has_network: false,
             supervisor: Supervisor::new(Arc::new(clock.clone())),
+            repositories: repositories.map(|open| open.store.clone()),
         };
         let service_cidr =
             ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
@@ -429,6 +458,7 @@ impl SimulationBuilder {
         core.counts_servers = !is_gated;
         core.exempts_host = self.exempts_host;
         core.history = self.history;
+        core.controller_choice = self.controllers;
         core.settings.node_grace = grace;
         core.settings.healer = self.healing.healer.clone();
         core.settings.recovery = self.healing.recovery;
@@ -461,7 +491,8 @@ impl SimulationBuilder {
             stands_in_for: self.stands_in_for,
             adapters: self.adapters,
         };
-        SimulatedCluster::new(core, recorder, functions, Nodes::new(shared), executor, self.seed, is_gated)
+        let handle = core.handle(self.member, functions.as_ref().map(|functions| functions.board.clone()));
+        SimulatedCluster::new(handle, core, recorder, functions, Nodes::new(shared), is_gated)
     }
 }
 

@@ -2,7 +2,7 @@
 //! snapshots, and fault injection.
 
 use super::Resources;
-use super::nodes::{FaultError, Nodes};
+use super::nodes::{FaultError, Nodes, SharedNodeConfig};
 use super::provisioner::SimulatedProvisioner;
 use super::record::Recorder;
 use super::trace::{Names, Trace};
@@ -21,7 +21,7 @@ use steersman_driver::api::Api;
 use steersman_driver::node_agent::SimulatedDirectories;
 use steersman_driver::provisioning::{NoInvitations, Provisioning};
 use steersman_driver::spawner::{SpawnHandle, Spawner, Task};
-use steersman_driver::virtual_time::{Executor, SeededRng, TaskSpawner, VirtualClock};
+use steersman_driver::virtual_time::{SeededRng, TaskSpawner, VirtualClock};
 
 /// The tasks of the leader. Dropping a handle kills one.
 #[derive(Default)]
@@ -32,6 +32,7 @@ struct Loops {
     _housekeeping: Option<SpawnHandle>,
     _history: Option<SpawnHandle>,
     _routes: Option<SpawnHandle>,
+    _repairs: Option<SpawnHandle>,
     _provisioning: Vec<SpawnHandle>,
     /// Number of schedulers started so far. Each has its own random number generator.
     schedulers: u64,
@@ -102,18 +103,17 @@ const RNG_STREAM_TESTS: u64 = 1;
 
 impl SimulatedCluster {
     pub(super) fn new(
+        handle: Handle,
         core: Core,
         recorder: Arc<Recorder>,
         functions: Option<Functions>,
         nodes: Nodes,
-        executor: &Executor,
-        seed: u64,
         is_gated: bool,
     ) -> Self {
-        let clock = executor.clock().clone();
-        let board = functions.as_ref().map(|functions| functions.board.clone());
-        let handle = Handle::new(core.host_client(), Arc::new(clock.clone()), board);
-        let handle = handle.with_reader(steersman_http::reader(core.server.clone()));
+        let SharedNodeConfig { clock, spawner, seed, .. } = nodes.shared();
+        let clock = clock.clone();
+        let spawner = spawner.clone();
+        let seed = *seed;
         SimulatedCluster(Arc::new(Inner {
             handle,
             core: Arc::new(core),
@@ -123,7 +123,7 @@ impl SimulatedCluster {
             nodes: Arc::new(nodes),
             loops: Mutex::default(),
             clock,
-            spawner: executor.spawner(),
+            spawner,
             seed,
         }))
     }
@@ -155,6 +155,13 @@ impl SimulatedCluster {
         self.loops()._history = Some(self.0.spawner.spawn("history", self.0.core.limit_history()));
         let routes = self.0.functions.as_ref().map(|functions| self.0.spawner.spawn("routes", functions.route()));
         self.loops()._routes = routes;
+        self.loops()._repairs =
+            self.0.core.repair_repositories().map(|task| self.0.spawner.spawn("repositories", task));
+    }
+
+    /// Cuts the references from the API to the agents, which refer to it in turn.
+    pub(super) fn disconnect_agents(&self) {
+        self.0.core.logs.clear();
     }
 
     /// Returns the handle with the operations on objects. Clones are cheap and can be passed

@@ -11,6 +11,8 @@ impl ClusterBuilder {
             () if self.data_dir.is_some() => Some("a data directory"),
             () if self.listen.is_some() => Some("an address to listen on"),
             () if !matches!(self.storage, Storage::DataDir | Storage::Memory) => Some("a database"),
+            #[cfg(feature = "postgres")]
+            () if self.repositories_url.is_some() => Some("a database"),
             () => None,
         }
     }
@@ -30,6 +32,7 @@ impl ClusterBuilder {
         let mut builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
         builder.exempts_host = self.api_server.exempts_host;
         builder.history = self.history;
+        builder.controllers = self.controllers.clone();
         let builder = if self.declared.is_empty() {
             let provisioned = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);
             let nodes = if self.simulated_nodes > 0 { self.simulated_nodes } else { self.nodes + provisioned };

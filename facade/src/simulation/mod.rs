@@ -97,6 +97,13 @@ pub struct Simulation {
     executor: Executor,
     cluster: SimulatedCluster,
     _repositories: Option<crate::cluster::repositories::OpenRepositories>,
+    _loans: crate::mocks::Loans,
+}
+
+impl Drop for Simulation {
+    fn drop(&mut self) {
+        self.cluster.disconnect_agents();
+    }
 }
 
 impl std::fmt::Debug for Simulation {

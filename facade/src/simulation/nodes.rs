@@ -145,6 +145,10 @@ impl Nodes {
         }
     }
 
+    pub(super) fn shared(&self) -> &SharedNodeConfig {
+        &self.shared
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Machine>> {
         self.machines.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -6,7 +6,7 @@ use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{Clock, NodeRepository, PodRepository, RepositoryError, RepositoryLock};
+use steersman_domain::ports::{Clock, NodeRepository, PodRepository, RepositoryError, RepositoryLock, SaveError};
 use steersman_domain::{Key, Kind, Object, Revision};
 
 /// Time that a repository has for one call. It is far above that of a busy database, and below the time
@@ -18,6 +18,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum CallError {
     #[error("failed: {0}")]
     Returned(RepositoryError),
+    #[error("rejects it: {0}")]
+    Rejected(String),
     #[error("panicked: {0}")]
     Panicked(String),
     #[error("did not respond within {} s", CALL_TIMEOUT.as_secs())]
@@ -72,14 +74,21 @@ impl Repositories {
     /// Saves an object that the repository has at revision `expected`, and returns its new revision.
     pub(super) async fn save(&self, mut object: Object, expected: Revision) -> Result<Revision, CallError> {
         object.meta_mut().resource_version = expected;
-        self.call(async {
+        let save = async {
             Ok(match object {
-                Object::Pod(pod) => self.pods.save(Arc::unwrap_or_clone(pod)).await?.metadata.resource_version,
-                Object::Node(node) => self.nodes.save(Arc::unwrap_or_clone(node)).await?.metadata.resource_version,
+                Object::Pod(pod) => {
+                    self.pods.try_save(Arc::unwrap_or_clone(pod)).await.map(|it| it.metadata.resource_version)
+                }
+                Object::Node(node) => {
+                    self.nodes.try_save(Arc::unwrap_or_clone(node)).await.map(|it| it.metadata.resource_version)
+                }
                 other => return Err(RepositoryError::Unavailable(format!("{} has no repository", other.key()))),
             })
+        };
+        self.call(save).await?.map_err(|error| match error {
+            SaveError::Rejected(reason) => CallError::Rejected(reason),
+            other => CallError::Returned(other.into()),
         })
-        .await
     }
 
     /// Removes an object unless it is gone already.

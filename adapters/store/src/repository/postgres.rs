@@ -1,12 +1,16 @@
 //! Repositories in a table of their own, so that they can share a database with anything else.
 
+mod locks;
+
 use super::{LocalLocks, check_revision, stamped};
+use locks::{Ownership, State};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::postgres::{PgArguments, PgPoolOptions, PgRow};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool, Postgres, Row as _, Transaction};
+use sqlx::{Executor as _, PgPool, Postgres, Row as _};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use steersman_domain::ports::{RepositoryError, RepositoryLock, SpawnHandle, Task};
 use steersman_domain::{Key, Resource, Revision, Str};
@@ -15,20 +19,24 @@ use tokio::sync::oneshot;
 
 /// Time to wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to wait for a lock, so that a program which hangs while it holds one makes others fail instead of hang.
-const LOCK_TIMEOUT_SECONDS: u32 = 30;
 
 /// The lock orders programs that start at once. The collation gives the order of keys.
 const SCHEMA: &str = r#"SELECT pg_advisory_xact_lock(hashtext('steersman_repository'));
     CREATE SEQUENCE IF NOT EXISTS steersman_repository_revision;
     CREATE TABLE IF NOT EXISTS steersman_repository (kind text, namespace text COLLATE "C", name text COLLATE "C",
-        revision bigint NOT NULL, object text NOT NULL, PRIMARY KEY (kind, namespace, name))"#;
+        revision bigint NOT NULL, object text NOT NULL, PRIMARY KEY (kind, namespace, name));
+    CREATE TABLE IF NOT EXISTS steersman_repository_owner (is_only boolean PRIMARY KEY, number bigint NOT NULL)"#;
 const GET: &str = "SELECT object FROM steersman_repository WHERE kind = $1 AND namespace = $2 AND name = $3";
 const LIST: &str = "SELECT object FROM steersman_repository WHERE kind = $1 AND ($2::text IS NULL OR namespace = $2) ORDER BY namespace, name";
-const INSERT: &str = "INSERT INTO steersman_repository SELECT $1, $2, $3, $4, $5 WHERE $6 = 0 ON CONFLICT DO NOTHING";
+// The last parameter of a write is the number of the cluster that has the repository, if one has it in this program.
+const INSERT: &str = "INSERT INTO steersman_repository SELECT $1, $2, $3, $4, $5 WHERE $6 = 0 \
+    AND ($7::bigint IS NULL OR EXISTS (SELECT FROM steersman_repository_owner WHERE number = $7 FOR SHARE)) \
+    ON CONFLICT DO NOTHING";
 const UPDATE: &str = "UPDATE steersman_repository SET revision = $4, object = $5 \
-    WHERE kind = $1 AND namespace = $2 AND name = $3 AND revision = $6";
-const DELETE: &str = "DELETE FROM steersman_repository WHERE kind = $1 AND namespace = $2 AND name = $3";
+    WHERE kind = $1 AND namespace = $2 AND name = $3 AND revision = $6 \
+    AND ($7::bigint IS NULL OR EXISTS (SELECT FROM steersman_repository_owner WHERE number = $7 FOR SHARE))";
+const DELETE: &str = "DELETE FROM steersman_repository WHERE kind = $1 AND namespace = $2 AND name = $3 \
+    AND ($4::bigint IS NULL OR EXISTS (SELECT FROM steersman_repository_owner WHERE number = $4 FOR SHARE))";
 
 type Statement = sqlx::query::Query<'static, Postgres, PgArguments>;
 type PendingQuery<T> = Pin<Box<dyn Future<Output = Result<T, sqlx::Error>> + Send>>;
@@ -48,6 +56,8 @@ struct Shared {
     thread: Arc<IoThread>,
     /// Keeps callers that wait for a lock from using up the connections that its holder needs.
     locks: Arc<LocalLocks>,
+    /// Alive while a cluster of this program has the lock.
+    ownership: Arc<Mutex<Weak<Arc<Ownership>>>>,
 }
 
 /// A runtime on a thread that ends when this value is dropped.
@@ -115,7 +125,8 @@ impl PostgresRepository {
             pool.execute(sqlx::raw_sql(SCHEMA)).await?;
             Ok(pool)
         });
-        Ok(PostgresRepository(Shared { pool: thread.run(connect).await?, thread, locks: Arc::default() }))
+        let pool = thread.run(connect).await?;
+        Ok(PostgresRepository(Shared { pool, thread, locks: Arc::default(), ownership: Arc::default() }))
     }
 
     fn fetch(&self, query: Statement) -> impl Future<Output = Result<Vec<PgRow>, RepositoryError>> + Send {
@@ -123,10 +134,24 @@ impl PostgresRepository {
         self.0.thread.run(Box::pin(async move { pool.fetch_all(query).await }))
     }
 
-    /// Returns the number of changed rows.
-    fn execute(&self, query: Statement) -> impl Future<Output = Result<u64, RepositoryError>> + Send {
+    /// Runs a write, unless the cluster of this program lacks its lock. Returns the number of changed rows.
+    async fn execute(&self, write: Statement) -> Result<u64, RepositoryError> {
         let pool = self.0.pool.clone();
-        self.0.thread.run(Box::pin(async move { pool.execute(query).await.map(|done| done.rows_affected()) }))
+        let ownership = self.0.ownership.lock().upgrade().map(Arc::unwrap_or_clone);
+        ensure_held(ownership.as_deref())?;
+        let write = write.bind(ownership.as_ref().map(|ownership| ownership.number));
+        let checked = ownership.clone();
+        let query = async move {
+            let rows = pool.execute(write).await?.rows_affected();
+            if let (0, Some(ownership)) = (rows, checked) {
+                ownership.check(&pool).await?;
+            }
+            Ok(rows)
+        };
+        match self.0.thread.run(Box::pin(query)).await? {
+            0 => ensure_held(ownership.as_deref()).and(Ok(0)),
+            rows => Ok(rows),
+        }
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, key: Key) -> Result<Option<Arc<T>>, RepositoryError> {
@@ -171,34 +196,51 @@ impl PostgresRepository {
         }
     }
 
-    /// Takes an advisory lock in a transaction that stays open until the guard is dropped. The database
-    /// releases the lock of a program that has crashed.
+    /// Takes a lock, and keeps it until the guard is dropped.
     pub(super) async fn hold(&self, lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
         let local = self.0.locks.acquire(lock).await;
         let pool = self.0.pool.clone();
+        let take = async move {
+            let holder = locks::take(&pool, lock).await?;
+            let ownership = if lock == RepositoryLock::Cluster { Some(Ownership::begin(&pool).await?) } else { None };
+            Ok::<_, sqlx::Error>((holder, ownership.map(Arc::new), pool))
+        };
         let (reply, locked) = oneshot::channel();
-        let holder = self.0.thread.spawn(Box::pin(async move {
-            match begin_with_lock(&pool, lock).await {
-                Ok(_transaction) => {
-                    let _ignored = reply.send(Ok(()));
-                    std::future::pending::<()>().await;
+        let task = self.0.thread.spawn(Box::pin(async move {
+            match take.await {
+                Ok((holder, ownership, pool)) => {
+                    let _ignored = reply.send(Ok(ownership.clone()));
+                    match ownership {
+                        Some(ownership) => ownership.keep(&pool, holder).await,
+                        None => std::future::pending().await,
+                    }
                 }
                 Err(error) => drop(reply.send(Err(error))),
             }
         }));
         let locked = locked.await.map_err(unavailable)?;
-        locked.map_err(|error| unavailable(format!("waiting for the lock {lock:?} of the repository: {error}")))?;
-        Ok(Box::new((holder, local)))
+        let ownership =
+            locked.map_err(|error| unavailable(format!("waiting for the lock {lock:?} of the repository: {error}")))?;
+        // The task ends a moment after the guard, so the guard has a reference of its own.
+        let ownership = ownership.map(Arc::new);
+        if let Some(ownership) = &ownership {
+            *self.0.ownership.lock() = Arc::downgrade(ownership);
+        }
+        Ok(Box::new((task, ownership, local)))
+    }
+
+    pub(super) fn has_lost(&self, lock: RepositoryLock) -> bool {
+        let ownership = self.0.ownership.lock().upgrade();
+        lock == RepositoryLock::Cluster && ownership.is_some_and(|ownership| ownership.state() == State::Lost)
     }
 }
 
-async fn begin_with_lock(pool: &PgPool, lock: RepositoryLock) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
-    let mut transaction = pool.begin().await?;
-    // Not a prepared statement, whose snapshot would keep the database from removing dead rows.
-    let statements = AssertSqlSafe(format!(
-        "SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS} s'; SET LOCAL idle_in_transaction_session_timeout = 0; \
-        SELECT pg_advisory_xact_lock('steersman_repository'::regclass::oid::integer, hashtext('{lock:?}'))"
-    ));
-    transaction.execute(sqlx::raw_sql(statements)).await?;
-    Ok(transaction)
+fn ensure_held(ownership: Option<&Ownership>) -> Result<(), RepositoryError> {
+    match ownership.map(Ownership::state) {
+        None | Some(State::Held) => Ok(()),
+        Some(State::Interrupted) => {
+            Err(unavailable("the database has dropped the lock of this cluster, which is taking it again"))
+        }
+        Some(State::Lost) => Err(unavailable("another cluster has taken over the repository")),
+    }
 }

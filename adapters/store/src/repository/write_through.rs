@@ -1,47 +1,82 @@
 //! Writes the pods and nodes of any store through to the repositories of a host program.
 //!
-//! A commit is tried on a copy of the objects that it concerns, then saved in the repositories object by
+//! A transaction is tried on a copy of the objects that it concerns, then saved in the repositories object by
 //! object, and only then applied to the store. Readers therefore never see what a repository lacks.
 //!
-//! Repositories have no transactions. If a commit fails halfway, or its caller drops it, they may be ahead
-//! of the store. Its keys then stay *unsettled* until the repositories have the store's version again. That
-//! is attempted at once, after each later write of a pod or node, and when the cluster stops.
+//! What a failed transaction has left in the repositories is taken back at once or after the next write, then at
+//! intervals, and when the cluster stops.
 
 use super::calls::{CallError, Repositories, port_of};
+use super::content::Content;
+use super::failures::{Failure, Failures, Subject};
 use crate::memory::CurrentState;
 use async_trait::async_trait;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_domain::ports::{
-    Clock, Committed, Head, ListPage, ListQuery, NodeRepository, Op, PodRepository, Precondition, Rejected, Scope,
-    Store, StoreError, Txn, WatchStream,
+    Clock, Committed, Head, ListPage, ListQuery, NodeRepository, Op, PodRepository, Precondition, Rejected,
+    RepositoryLock, Scope, Store, StoreError, Txn, TxnError, WatchStream,
 };
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Time};
-use tokio::sync::{Mutex, watch};
+use steersman_domain::{Backoff, Key, Kind, Object, Revision, Stored, Time};
+use tokio::sync::{Mutex, MutexGuard, watch};
+
+/// The duration from which a failed call counts as slow. The rest of its commit then fails with it.
+const SLOW_CALL: Duration = Duration::from_secs(1);
+/// The interval between attempts to take back failed writes, and between checks of the lock.
+const REPAIR: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(30));
+const LOST_LOCK: &str = "another cluster has taken over the repositories: stop this one";
 
 fn has_repository(key: &Key) -> bool {
     matches!(key.kind, Kind::Pod | Kind::Node)
 }
 
-/// What is known about the content of the repositories.
-#[derive(Default)]
-struct Content {
-    /// The revisions that the repositories have assigned. They are unrelated to those of the store.
-    revisions: BTreeMap<Key, Revision>,
-    /// Keys for which a repository may have a change that the store lacks.
-    unsettled: BTreeSet<Key>,
+fn repository_ops(txn: &Txn) -> impl Iterator<Item = &Op> {
+    txn.ops.iter().filter(|op| has_repository(op.key()))
+}
+
+/// The reason why transactions were not applied.
+enum WriteError {
+    Store(StoreError),
+    Call { key: Key, error: CallError, was_slow: bool },
+}
+
+impl From<StoreError> for WriteError {
+    fn from(error: StoreError) -> Self {
+        WriteError::Store(error)
+    }
+}
+
+impl From<WriteError> for StoreError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Store(error) => error,
+            WriteError::Call { key, error, .. } => StoreError::Unavailable(describe(&key, &error)),
+        }
+    }
+}
+
+fn describe(key: &Key, error: &CallError) -> String {
+    let mut message = format!("cannot write {key} to the {}, which {error}", port_of(key.kind));
+    if error.is_conflict() {
+        message
+            .push_str(". A running cluster must be its only writer: restart the cluster to take over the other change");
+    }
+    message
 }
 
 /// A store whose pods and nodes are also in repositories.
 pub struct WriteThroughStore {
     inner: Arc<dyn Store>,
-    repositories: Repositories,
+    pods: Arc<dyn PodRepository>,
+    clock: Arc<dyn Clock>,
     /// Locked during each commit with pods or nodes. Other commits do not wait for it.
     content: Mutex<Content>,
+    failures: parking_lot::Mutex<Failures>,
     /// Announces a call that has timed out. The commits that wait behind it fail with it, instead of
     /// using up their time one after the other.
     timeouts: watch::Sender<String>,
-    /// The lock that keeps other clusters away. `None` before the store is opened and after it is closed.
+    /// The lock that keeps other clusters away. `None` after the store is closed.
     lock: parking_lot::Mutex<Option<Box<dyn Send + Sync>>>,
 }
 
@@ -52,51 +87,68 @@ impl std::fmt::Debug for WriteThroughStore {
 }
 
 impl WriteThroughStore {
-    /// Creates a store that accepts pods and nodes after [`WriteThroughStore::open`].
-    pub fn new(
-        inner: Arc<dyn Store>,
-        pods: Arc<dyn PodRepository>,
-        nodes: Arc<dyn NodeRepository>,
-        clock: Arc<dyn Clock>,
-    ) -> Self {
-        WriteThroughStore {
-            inner,
-            repositories: Repositories { pods, nodes, clock },
-            content: Mutex::default(),
-            timeouts: watch::Sender::default(),
-            lock: parking_lot::Mutex::default(),
-        }
-    }
-
-    /// Locks the repositories for this cluster, and returns their objects. The caller must put them into the
+    /// Locks the repositories for this cluster, and also returns their objects. The caller must put them into the
     /// underlying store.
     ///
     /// # Errors
     /// When a repository fails, or another cluster uses it.
-    pub async fn open(&self) -> Result<Vec<Object>, StoreError> {
-        let lock = self.repositories.lock().await.map_err(|error| {
+    pub async fn open(
+        inner: Arc<dyn Store>,
+        pods: Arc<dyn PodRepository>,
+        nodes: Arc<dyn NodeRepository>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<(Self, Vec<Object>), StoreError> {
+        let repositories = Repositories { pods: pods.clone(), nodes, clock: clock.clone() };
+        let lock = repositories.lock().await.map_err(|error| {
             let hint = match error {
                 CallError::TimedOut => ": if another cluster uses these `repositories`, stop it first",
-                CallError::Returned(_) | CallError::Panicked(_) => "",
+                CallError::Returned(_) | CallError::Rejected(_) | CallError::Panicked(_) => "",
             };
             StoreError::Unavailable(format!("cannot take the lock of the PodRepository, which {error}{hint}"))
         })?;
         let mut objects = Vec::new();
         for kind in [Kind::Node, Kind::Pod] {
-            let listed = self.repositories.list(kind).await;
-            objects.extend(listed.map_err(|error| {
+            objects.extend(repositories.list(kind).await.map_err(|error| {
                 StoreError::Unavailable(format!("cannot list the objects of the {}, which {error}", port_of(kind)))
             })?);
         }
-        self.content.lock().await.revisions =
-            objects.iter().map(|object| (object.key(), object.meta().resource_version)).collect();
-        *self.lock.lock() = Some(lock);
-        Ok(objects)
+        let store = WriteThroughStore {
+            inner,
+            pods,
+            clock,
+            content: Mutex::new(Content::new(repositories, &objects)),
+            failures: parking_lot::Mutex::default(),
+            timeouts: watch::Sender::default(),
+            lock: parking_lot::Mutex::new(Some(lock)),
+        };
+        Ok((store, objects))
+    }
+
+    /// Takes back at intervals what failed commits have left in the repositories, which also notices the end of an
+    /// outage. Returns the reason once the cluster has lost them.
+    pub async fn repair(&self) -> &'static str {
+        let mut pause = REPAIR.first;
+        while !self.pods.has_lost_lock(RepositoryLock::Cluster) {
+            self.clock.sleep(pause).await;
+            let is_settled = self.settle(&mut *self.content.lock().await, true).await;
+            pause = if is_settled { REPAIR.first } else { REPAIR.after(pause) };
+        }
+        LOST_LOCK
+    }
+
+    /// Returns the last error of the repositories, unless its object has been written since, or it is long ago.
+    pub fn recent_failure(&self) -> Option<String> {
+        self.failures.lock().current(self.clock.monotonic()).next().map(|failure| failure.message.clone())
+    }
+
+    /// Returns whether no call of the repositories has succeeded since the last one that has failed.
+    pub fn has_outage(&self) -> bool {
+        self.failures.lock().is_outage
     }
 
     /// Waits for the running commit, and takes back what failed commits have left in the repositories.
     pub async fn flush(&self) {
-        self.settle(&mut *self.content.lock().await).await;
+        self.settle(&mut *self.content.lock().await, true).await;
     }
 
     /// Leaves the repositories to the next cluster. Later writes of pods and nodes are rejected.
@@ -104,17 +156,87 @@ impl WriteThroughStore {
         *self.lock.lock() = None;
     }
 
+    fn ensure_owned(&self) -> Result<(), StoreError> {
+        if self.lock.lock().is_none() {
+            return Err(StoreError::Unavailable("the cluster has stopped, and has left its repositories".into()));
+        }
+        if self.pods.has_lost_lock(RepositoryLock::Cluster) {
+            return Err(StoreError::Unavailable(LOST_LOCK.into()));
+        }
+        Ok(())
+    }
+
+    /// Waits for the turn of a commit.
+    async fn begin(&self, timeouts: &watch::Receiver<String>) -> Result<MutexGuard<'_, Content>, StoreError> {
+        let content = self.content.lock().await;
+        if timeouts.has_changed().unwrap_or_default() {
+            return Err(StoreError::Unavailable(timeouts.borrow().clone()));
+        }
+        self.ensure_owned()?;
+        Ok(content)
+    }
+
+    async fn end(&self, content: &mut Content, timeouts: &watch::Receiver<String>) {
+        // The caller has waited long enough for a repository that hangs.
+        if !timeouts.has_changed().unwrap_or_default() {
+            self.settle(content, false).await;
+        }
+    }
+
+    /// Applies transactions one by one, so that each can fail alone. While the commit has other objects, it does not
+    /// try those that have kept it waiting before.
+    async fn commit_singly(&self, content: &mut Content, txns: Vec<Txn>) -> Vec<Result<Committed, TxnError>> {
+        let mut slow: Vec<Failure> = self.failures.lock().current(self.clock.monotonic()).cloned().collect();
+        slow.retain(|failure| failure.was_slow);
+        if txns.iter().flat_map(repository_ops).all(|op| slow.iter().any(|it| it.subject == Subject::of(op))) {
+            slow.clear();
+        }
+        let earlier_failure = |op: &Op| {
+            let failure = slow.iter().find(|failure| failure.subject == Subject::of(op))?;
+            Some(TxnError::Failed {
+                key: Some(op.key().clone()),
+                error: StoreError::Unavailable(failure.message.clone()),
+            })
+        };
+        let mut results = Vec::with_capacity(txns.len());
+        let mut for_the_rest = None::<TxnError>;
+        for txn in txns {
+            let known = repository_ops(&txn).find_map(|op| for_the_rest.clone().or_else(|| earlier_failure(op)));
+            if let Some(error) = known {
+                results.push(Err(error));
+                continue;
+            }
+            match self.commit_through(content, vec![txn]).await {
+                Ok(applied) => results.extend(applied.into_iter().map(|result| result.map_err(TxnError::from))),
+                Err(WriteError::Call { key, error: error @ CallError::Rejected(_), .. }) => {
+                    let reason = format!("the {} {error}", port_of(key.kind));
+                    results.push(Err(TxnError::Refused { key, reason }));
+                }
+                Err(WriteError::Call { key, error, was_slow: false }) => {
+                    let error = StoreError::Unavailable(describe(&key, &error));
+                    results.push(Err(TxnError::Failed { key: Some(key), error }));
+                }
+                Err(error) => {
+                    results.push(Err(for_the_rest.insert(TxnError::Failed { key: None, error: error.into() }).clone()));
+                }
+            }
+        }
+        results
+    }
+
+    /// Applies transactions if the repositories take all their objects.
     async fn commit_through(
         &self,
         content: &mut Content,
         mut txns: Vec<Txn>,
-    ) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
+    ) -> Result<Vec<Result<Committed, Rejected>>, WriteError> {
         let predicted = self.predict(&txns).await?;
         let accepted = txns.iter().zip(&predicted).filter(|(_, rejected)| rejected.is_none());
-        let ops: Vec<&Op> = accepted.flat_map(|(txn, _)| &txn.ops).filter(|op| has_repository(op.key())).collect();
+        let ops: Vec<&Op> = accepted.flat_map(|(txn, _)| repository_ops(txn)).collect();
         let mut written = Vec::new();
         for op in ops {
-            self.write(content, op).await.map_err(|error| self.failed(op.key(), &error))?;
+            self.observe(op.key(), Subject::of(op), content.write(op)).await?;
+            self.failures.lock().forget(&Subject::of(op));
             written.push(op.key().clone());
         }
         // The store must not apply what the repositories lack. It still checks the preconditions, since
@@ -132,9 +254,7 @@ impl WriteThroughStore {
             }
         }
         if is_as_predicted {
-            for key in &written {
-                content.unsettled.remove(key);
-            }
+            written.iter().for_each(|key| content.confirm(key));
         }
         Ok(results)
     }
@@ -158,122 +278,88 @@ impl WriteThroughStore {
         Ok(predicted)
     }
 
-    /// Performs an operation in its repository, and leaves the key unsettled unless nothing has changed.
-    async fn write(&self, content: &mut Content, op: &Op) -> Result<(), CallError> {
-        let key = op.key();
-        let was_settled = content.unsettled.insert(key.clone());
-        let object = match op {
-            Op::Put(_, object) => Some(object),
-            Op::Delete(_) => None,
-        };
-        match self.store(content, key, object).await {
-            // The version in the repository belongs to another writer, and must not be taken back.
-            Err(error) if error.is_conflict() && was_settled => {
-                content.unsettled.remove(key);
-                Err(error)
-            }
-            // An earlier write has taken effect although it was reported as failed.
-            Err(error) if error.is_conflict() => {
-                self.refresh(content, key).await?;
-                self.store(content, key, object).await
-            }
-            result => result,
-        }
-    }
-
-    /// Saves the object of a key, or removes it for `None`.
-    async fn store(&self, content: &mut Content, key: &Key, object: Option<&Object>) -> Result<(), CallError> {
-        match object {
-            Some(object) => {
-                let expected = content.revisions.get(key).copied().unwrap_or_default();
-                content.revisions.insert(key.clone(), self.repositories.save(object.clone(), expected).await?);
-            }
-            None => {
-                self.repositories.remove(key).await?;
-                content.revisions.remove(key);
+    /// Runs calls for a key, notes their outcome, and passes a timeout on to the commits that wait.
+    async fn observe(
+        &self,
+        key: &Key,
+        subject: Subject,
+        calls: impl Future<Output = Result<(), CallError>>,
+    ) -> Result<(), WriteError> {
+        let began = self.clock.monotonic();
+        let result = calls.await;
+        let at = self.clock.monotonic();
+        let was_slow = at.saturating_sub(began) >= SLOW_CALL;
+        let mut failures = self.failures.lock();
+        match &result {
+            Ok(()) | Err(CallError::Rejected(_)) => failures.is_outage = false,
+            Err(error) => {
+                failures.add(Failure { subject, message: describe(key, error), was_slow, at });
+                failures.is_outage = !error.is_conflict();
             }
         }
-        Ok(())
-    }
-
-    /// Reads an object from its repository, and notes its revision.
-    async fn refresh(&self, content: &mut Content, key: &Key) -> Result<Option<Object>, CallError> {
-        let found = self.repositories.find(key).await?;
-        match &found {
-            Some(object) => content.revisions.insert(key.clone(), object.meta().resource_version),
-            None => content.revisions.remove(key),
-        };
-        Ok(found)
-    }
-
-    /// Gives the repositories the store's version of the unsettled keys. It stops at the first failure.
-    async fn settle(&self, content: &mut Content) {
-        if !content.unsettled.is_empty()
-            && let Err(error) = self.try_settle(content).await
-        {
-            let objects = content.unsettled.len();
-            tracing::warn!(%error, objects, "the repositories may still have changes of failed writes");
-        }
-    }
-
-    async fn try_settle(&self, content: &mut Content) -> Result<(), StoreError> {
-        // A commit whose caller has dropped it may still be in the queue of the store.
-        self.inner.commit(Vec::new()).await?;
-        while let Some(key) = content.unsettled.first().cloned() {
-            let stored = self.inner.get(&key, None).await?;
-            let wanted = stored.as_ref().map(|stored| &stored.object);
-            let found = self.refresh(content, &key).await.map_err(|error| self.failed(&key, &error))?;
-            if found.as_ref().map(without_revision) != wanted.map(without_revision) {
-                self.store(content, &key, wanted).await.map_err(|error| self.failed(&key, &error))?;
-            }
-            content.unsettled.remove(&key);
-        }
-        Ok(())
-    }
-
-    /// Returns the error for a failed call, and passes a timeout on to the commits that wait.
-    fn failed(&self, key: &Key, error: &CallError) -> StoreError {
-        let mut message = format!("cannot write {key} to the {}, which {error}", port_of(key.kind));
-        if error.is_conflict() {
-            message.push_str(
-                ". A running cluster must be its only writer: restart the cluster to take over the other change",
-            );
-        }
-        if matches!(error, CallError::TimedOut) {
+        if let Err(error @ CallError::TimedOut) = &result {
             self.timeouts.send_replace(format!("the {} {error}", port_of(key.kind)));
         }
-        StoreError::Unavailable(message)
+        result.map_err(|error| WriteError::Call { key: key.clone(), error, was_slow })
     }
-}
 
-/// Returns the JSON of an object without its revision. Times in memory are more precise than in JSON.
-fn without_revision(object: &Object) -> Vec<u8> {
-    let mut object = object.clone();
-    object.meta_mut().resource_version = Revision(0);
-    object.encode()
+    /// Gives the repositories the store's version of unsettled keys. Returns whether that has succeeded.
+    async fn settle(&self, content: &mut Content, includes_failed: bool) -> bool {
+        let keys = content.unsettled(includes_failed);
+        if keys.is_empty() {
+            return true;
+        }
+        let result = self.try_settle(content, &keys).await.map_err(StoreError::from);
+        if let Err(error) = &result {
+            tracing::warn!(%error, objects = keys.len(), "the repositories may still have changes of failed writes");
+        }
+        result.is_ok()
+    }
+
+    /// Goes on after a failure, unless that was slow.
+    async fn try_settle(&self, content: &mut Content, keys: &[Key]) -> Result<(), WriteError> {
+        self.ensure_owned()?;
+        // A commit whose caller has dropped it may still be in the queue of the store.
+        self.inner.commit(Vec::new()).await?;
+        let mut result = Ok(());
+        for key in keys {
+            let stored = self.inner.get(key, None).await?;
+            let settled = content.settle(key, stored.as_ref().map(|stored| &stored.object));
+            match self.observe(key, Subject::Leftovers, settled).await {
+                Err(error @ WriteError::Call { was_slow: true, .. }) => return Err(error),
+                Err(error) => result = Err(error),
+                Ok(()) => {}
+            }
+        }
+        if content.unsettled(true).is_empty() {
+            self.failures.lock().forget(&Subject::Leftovers);
+        }
+        result
+    }
 }
 
 #[async_trait]
 impl Store for WriteThroughStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        if !txns.iter().flat_map(|txn| &txn.ops).any(|op| has_repository(op.key())) {
+        if txns.iter().flat_map(repository_ops).next().is_none() {
             return self.inner.commit(txns).await;
         }
         let timeouts = self.timeouts.subscribe();
-        let has_timed_out = || timeouts.has_changed().unwrap_or_default();
-        let mut content = self.content.lock().await;
-        if has_timed_out() {
-            return Err(StoreError::Unavailable(timeouts.borrow().clone()));
-        }
-        if self.lock.lock().is_none() {
-            return Err(StoreError::Unavailable("the cluster has stopped, and has left its repositories".into()));
-        }
+        let mut content = self.begin(&timeouts).await?;
         let results = self.commit_through(&mut content, txns).await;
-        // The caller has waited long enough for a repository that hangs.
-        if !has_timed_out() {
-            self.settle(&mut content).await;
+        self.end(&mut content, &timeouts).await;
+        Ok(results?)
+    }
+
+    async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
+        if txns.iter().flat_map(repository_ops).next().is_none() {
+            return self.inner.commit_each(txns).await;
         }
-        results
+        let timeouts = self.timeouts.subscribe();
+        let mut content = self.begin(&timeouts).await?;
+        let results = self.commit_singly(&mut content, txns).await;
+        self.end(&mut content, &timeouts).await;
+        Ok(results)
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
@@ -326,9 +412,9 @@ mod tests {
 
     async fn open(pods: Arc<InMemoryPodRepository>) -> WriteThroughStore {
         let nodes = Arc::new(InMemoryNodeRepository::new());
-        let store = WriteThroughStore::new(Arc::new(MemoryStore::new()), pods, nodes, Arc::new(ManualClock::default()));
-        store.open().await.expect("the repositories are free");
-        store
+        let opened =
+            WriteThroughStore::open(Arc::new(MemoryStore::new()), pods, nodes, Arc::new(ManualClock::default()));
+        opened.await.expect("the repositories are free").0
     }
 
     fn create(name: &str) -> Txn {

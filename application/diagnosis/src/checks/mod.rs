@@ -59,7 +59,7 @@ mod workloads;
 
 use crate::finding::{Finding, merge};
 use crate::view::View;
-pub use servers::{server_not_live, server_trouble};
+pub use servers::{repository_failure, server_not_live, server_trouble};
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
 

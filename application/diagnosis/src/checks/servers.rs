@@ -21,6 +21,12 @@ pub fn server_not_live(name: &str, problems: &str) -> Finding {
         .remedy("See its log. If this lasts, restart it.")
 }
 
+/// Returns the finding for an error of the repositories of a host program.
+pub fn repository_failure(name: &str, error: &str) -> Finding {
+    Finding::error(&key_of(name), "RepositoryFailed", error)
+        .remedy("Repair that repository, or its database. The controllers repeat their writes.")
+}
+
 /// Returns the finding for the message that the list of servers has for one of them. Returns `None` for a state that
 /// passes by itself, such as catching up after a restart.
 pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {

@@ -58,6 +58,13 @@ impl LogRegistry {
         }
     }
 
+    /// Removes all sources. Each refers to the API that has this registry, so neither would be freed.
+    pub fn clear(&self) {
+        let sources = std::mem::take(&mut *self.sources.write().unwrap_or_else(PoisonError::into_inner));
+        // Outside the lock.
+        drop(sources);
+    }
+
     fn connected(&self, node: &str) -> Result<Arc<dyn LogSource>, ApiError> {
         let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
         source.ok_or_else(|| ApiError::Unavailable(format!("the agent of node {node} is not connected")))

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_domain::ports::{
     Committed, Consensus, ConsensusError, ConsensusState, Head, Leadership, ListPage, ListQuery, LogEntry, Member,
-    Rejected, Scope, Store, StoreError, Txn, WatchStream,
+    Rejected, Scope, Store, StoreError, Txn, TxnError, WatchStream,
 };
 use steersman_domain::{Key, Revision, Stored, Time};
 
@@ -35,6 +35,10 @@ impl Supervisor {
 impl Store for Watched<dyn Store> {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         self.supervisor.watch_call(STORE, self.port.commit(txns)).await
+    }
+
+    async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
+        self.supervisor.watch_call(STORE, self.port.commit_each(txns)).await
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {

@@ -1,10 +1,11 @@
 //! The Deployment controller: rolls out a new template through ReplicaSets. Each template has one
 //! ReplicaSet. The newest is scaled up and the others down, within the limits of the strategy. The
-//! controller does not access pods directly. Source of the algorithm: Kubernetes
+//! controller changes no pod itself. Source of the algorithm: Kubernetes
 //! `pkg/controller/deployment` (1.32).
 
 mod bounds;
 mod conditions;
+mod lost_sets;
 mod proportion;
 pub(crate) mod revision;
 mod rolling;
@@ -77,7 +78,9 @@ impl Reconciler for Deployments {
             outcome: Outcome::default(),
         };
         rollout.claim(&selector);
-        rollout.sync();
+        if !rollout.restore_lost_sets(&selector) {
+            rollout.sync();
+        }
         rollout.finish()
     }
 

@@ -5,6 +5,7 @@ use crate::handle::with_defaults;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_application::controllers::LOST_OWNER;
 use steersman_domain::ports::{Entropy, ListQuery, Op, Store, Txn};
 use steersman_domain::validate::validate_update;
 use steersman_domain::{Key, Kind, Namespace, NodeLedger, Object, Resource, Revision, Str, Time, Uid, ledger, quota};
@@ -85,14 +86,18 @@ fn complete(mut object: Object, now: Time, entropy: &dyn Entropy) -> Result<Obje
 }
 
 /// Removes references to owners that were lost with a store in memory. The garbage collector would delete
-/// their pods, which now run on, and which a new owner can adopt. A reference that the store has too is to
+/// their pods, which now run on, and which a new owner can adopt or replace. A reference that the store has too is to
 /// an owner that was deleted, and stays.
 fn drop_lost_owners(old: &Objects, new: &mut Objects) {
     let present: BTreeSet<Uid> = new.values().map(|object| object.meta().uid.clone()).collect();
     for (key, object) in new.iter_mut().filter(|(key, _)| matches!(key.kind, Kind::Pod | Kind::Node)) {
         let known = old.get(key).map_or(&[][..], |old| &old.meta().owner_references[..]);
-        let owners = &mut object.meta_mut().owner_references;
-        owners.retain(|owner| present.contains(&owner.uid) || known.iter().any(|known| known.uid == owner.uid));
+        let is_kept = |owner: &Uid| present.contains(owner) || known.iter().any(|known| known.uid == *owner);
+        let metadata = object.meta_mut();
+        if let Some(lost) = metadata.controller().filter(|owner| !is_kept(&owner.uid)).map(|owner| owner.name.clone()) {
+            metadata.annotations.insert(LOST_OWNER, lost);
+        }
+        metadata.owner_references.retain(|owner| is_kept(&owner.uid));
     }
 }
 

@@ -4,7 +4,7 @@ use super::{NodePorts, NodeRuntimes};
 use crate::live::spawn;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::Backoff;
+use steersman_domain::{Backoff, Str};
 use steersman_driver::api::logs::LogSource;
 use steersman_driver::node_agent::{Agent, AgentConfig, AgentPorts, Ended, Stop};
 use steersman_http::PodKeys;
@@ -19,6 +19,7 @@ const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 
 /// A running agent.
 pub(crate) struct RunningNode {
+    pub(crate) name: Str,
     task: JoinHandle<()>,
     ended: bool,
 }
@@ -79,6 +80,7 @@ impl NodePorts {
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
         let supervisor = self.supervisor.clone();
+        let node = name.clone();
         let task = spawn(async move {
             let mut agent = first;
             let mut source = first_logs;
@@ -110,7 +112,7 @@ impl NodePorts {
                 logs.register(&name, source.clone());
             }
         });
-        RunningNode { task, ended: false }
+        RunningNode { name: node, task, ended: false }
     }
 }
 

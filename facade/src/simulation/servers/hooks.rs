@@ -1,5 +1,5 @@
-//! Hooks that only the simulator of this project needs: to observe the parts of servers, to plant bugs in
-//! them, and to change the members of the group. It is no part of the public API.
+//! Hooks that only the simulator of this project needs: to observe the parts of servers, and to plant bugs in
+//! them. It is no part of the public API.
 
 pub use super::network::Network;
 pub use super::server::{Server, member_id, peer};
@@ -76,7 +76,7 @@ pub fn simulation(options: ClusterBuilder, seed: u64, executor: Executor, hooks:
         hooks,
         seed,
     };
-    RaftSimulation { servers, executor }
+    RaftSimulation { servers, executor, _loans: Default::default() }
 }
 
 #[doc(hidden)]

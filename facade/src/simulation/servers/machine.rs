@@ -122,6 +122,7 @@ impl SimulatedServers {
             authority: None,
             has_network: false,
             supervisor: Supervisor::new(clock.clone()),
+            repositories: None,
         };
         let cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
         let core = self.options.core(ports, self.options.pod_runtime(), cidr);

@@ -7,11 +7,13 @@ mod heartbeats;
 #[doc(hidden)]
 pub mod hooks;
 mod machine;
+mod members;
 mod network;
 mod server;
 
 use super::{StartError, on_large_stack};
 use crate::functions::Registry;
+use crate::mocks::Loans;
 use crate::{ClusterBuilder, Handle, ServersBuilder};
 use acknowledged::Acknowledged;
 use hooks::{Hooks, NoHooks};
@@ -51,6 +53,7 @@ const WAIT_LIMIT: Duration = Duration::from_secs(600);
 pub struct RaftSimulation {
     servers: SimulatedServers,
     executor: Executor,
+    _loans: Loans,
 }
 
 impl Drop for RaftSimulation {
@@ -71,7 +74,7 @@ impl ServersBuilder {
 }
 
 impl RaftSimulation {
-    fn start(options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
+    fn start(mut options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
         if options.repositories.is_some() {
             let problem = "`repositories` are for a single server: leave out `servers`, or the repositories";
             return Err(ApiError::BadRequest(problem.into()).into());
@@ -85,7 +88,10 @@ impl RaftSimulation {
         if options.consensus.is_some() {
             return Err(StartError::NeedsMachine("a consensus other than Raft for several servers"));
         }
+        options.controllers.check()?;
+        let loans = options.lend_adapters();
         let mut simulation = hooks::simulation(options, seed, Executor::new(Order::Seeded(seed)), Arc::new(NoHooks));
+        simulation._loans = loans;
         simulation.set_wait_limit(WAIT_LIMIT);
         simulation.run(async |servers| servers.bootstrap(count).await)??;
         Ok(simulation)
@@ -102,7 +108,7 @@ impl RaftSimulation {
     /// # Errors
     /// When the test waits for something that does not happen; see [`Self::set_wait_limit`].
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedServers) -> T + Send) -> Result<T, Stalled> {
-        let RaftSimulation { servers, executor } = self;
+        let RaftSimulation { servers, executor, .. } = self;
         on_large_stack(move || executor.run(test(servers)))
     }
 }
@@ -193,7 +199,7 @@ impl SimulatedServers {
 
     fn leader_with_majority(&self) -> Option<usize> {
         let leader = self.network.server(self.leader()?)?;
-        (self.network.reach(&leader) > self.numbers().len() / 2).then_some(leader.number)
+        (self.network.reach(&leader) > members::members_of(&leader).len() / 2).then_some(leader.number)
     }
 
     /// Lets virtual time pass.

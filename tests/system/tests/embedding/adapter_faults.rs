@@ -69,7 +69,7 @@ async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
     tokio::time::timeout(TIMEOUT, wait).await.expect(what);
 }
 
-async fn health(cluster: &Cluster, path: &str) -> (u16, String) {
+pub(crate) async fn health(cluster: &Cluster, path: &str) -> (u16, String) {
     let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
     let response = cluster.http().call(request).await.expect("infallible");
     let code = response.status().as_u16();
@@ -383,5 +383,18 @@ fn a_move_to_a_node_that_cannot_take_the_pod_changes_nothing() {
                 has_warning(cluster, "p", "InvalidDecision", words).await;
             }
         }
+    });
+}
+
+#[test]
+fn a_cluster_whose_runtime_has_ended_says_so() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let cluster = runtime().block_on(builder().start()).expect("starts");
+    runtime().block_on(async {
+        let (code, text) = health(&cluster, "/livez").await;
+        assert!(code == 503 && text.contains("tokio runtime"), "{text}");
+        let waited = cluster.until("anything happens", Duration::from_millis(10), |_| false).await;
+        let error = waited.expect_err("nothing runs").to_string();
+        assert!(error.contains("tokio runtime"), "{error}");
     });
 }

@@ -193,3 +193,26 @@ fn ten_minutes_pass_without_a_lost_write() {
     three_servers(1).run(scenario).expect("ends");
     eprintln!("ten simulated minutes took {:.1?}", began.elapsed());
 }
+
+#[test]
+fn members_join_and_leave_without_a_lost_write() {
+    let scenario = async |servers: &SimulatedServers| {
+        write(&servers.server(0), "before").await?;
+        servers.crash(2);
+        servers.remove_member(2).await?;
+        assert_eq!([servers.add_member().await?, servers.add_member().await?], [3, 4]);
+        let leader = servers.wait_for_leader().await;
+        servers.remove_member(leader).await?;
+        let members = servers.members();
+        assert!(members.len() == 3 && !members.contains(&leader) && !members.contains(&2), "{members:?}");
+
+        // Two of these three are a majority.
+        servers.crash(members[0]);
+        write(&servers.server(servers.wait_for_leader().await), "after").await?;
+        assert_eq!(servers.lost_writes().await?, []);
+        servers.crash(members[1]);
+        assert!(servers.add_member().await.is_err());
+        Ok::<(), ApiError>(())
+    };
+    three_servers(3).run(scenario).expect("ends").expect("succeeds");
+}

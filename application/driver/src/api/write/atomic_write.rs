@@ -3,13 +3,15 @@
 
 use crate::api::Api;
 use crate::api::read::freshness::Freshness;
-use crate::api::write::batch::{Extras, MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, WriteResult, stale_leader_error};
+use crate::api::write::batch::{
+    Extras, MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, WriteResult, failed_write, stale_leader_error,
+};
 use crate::api::write::keys::{key_of_write, unchanged};
 use crate::api::write::perform::plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
-use steersman_domain::ports::{Op, Rejected};
+use steersman_domain::ports::{Op, Rejected, TxnError};
 use steersman_domain::{Key, Stored};
 
 /// Performs independent writes, some of which need a transaction across several ledgers. Those run
@@ -142,7 +144,7 @@ async fn try_once(
     if changed.is_empty() {
         return Attempt::ReadOnly(outcomes.into_iter().map(|o| o.map_err(ApiError::NotFound)).collect());
     }
-    let result = match api.store.commit(vec![txn]).await {
+    let result = match api.store.commit_each(vec![txn]).await {
         Ok(results) => results.into_iter().next(),
         Err(error) => {
             let error = ApiError::from(error);
@@ -159,7 +161,8 @@ async fn try_once(
             };
             Attempt::Done(outcomes.into_iter().map(resolve).collect())
         }
-        Some(Err(rejected)) => after_rejection(api, writes, rejected).await,
+        Some(Err(TxnError::Rejected(rejected))) => after_rejection(api, writes, rejected).await,
+        Some(Err(failure)) => Attempt::Done(writes.iter().map(|_| Err(failed_write(&failure))).collect()),
         None => Attempt::Conflict,
     }
 }

@@ -8,7 +8,7 @@ use crate::api::{Api, FieldTracker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
-use steersman_domain::ports::{Op, Precondition, Rejected, Txn};
+use steersman_domain::ports::{Op, Precondition, Rejected, Txn, TxnError};
 use steersman_domain::{Key, LimitRange, Map, Object, PriorityClass, Stored, Str, Time};
 
 /// Maximum number of attempts per write after concurrent changes. After the first conflict writers
@@ -265,7 +265,7 @@ impl<'a> WriteBatch<'a> {
         if txns.is_empty() {
             return Vec::new();
         }
-        let results = match self.api.store.commit(txns).await {
+        let results = match self.api.store.commit_each(txns).await {
             Ok(results) => results,
             Err(error) => {
                 for item in groups.into_iter().flat_map(|(writes, _)| writes) {
@@ -282,14 +282,18 @@ impl<'a> WriteBatch<'a> {
                         outcomes[item.index] = Some(Ok(stored));
                     }
                 }
-                Err(Rejected::Done { revision, .. }) => {
+                Err(TxnError::Rejected(Rejected::Done { revision, .. })) => {
                     for (item, key) in writes.into_iter().zip(keys) {
                         outcomes[item.index] = Some(self.api.object_after(&key, revision).await);
                     }
                 }
-                Err(rejected) => {
+                Err(error) => {
                     for (item, key) in writes.into_iter().zip(keys) {
-                        match retry_or_fail(item, key, &rejected) {
+                        let next = match &error {
+                            TxnError::Rejected(rejected) => retry_or_fail(item, key, rejected),
+                            failure => retry_others(item, &key, failure),
+                        };
+                        match next {
                             Ok(item) => retries.push(item),
                             Err((at, error)) => outcomes[at] = Some(Err(error)),
                         }
@@ -333,5 +337,29 @@ fn retry_or_fail(mut item: PendingWrite, key: Key, rejected: &Rejected) -> Resul
             }
             Ok(item)
         }
+    }
+}
+
+/// Handles a write whose transaction has failed. One that only shares it with the object at fault is retried.
+fn retry_others(mut item: PendingWrite, key: &Key, failure: &TxnError) -> Result<PendingWrite, (usize, ApiError)> {
+    let (TxnError::Refused { key: at_fault, .. } | TxnError::Failed { key: Some(at_fault), .. }) = failure else {
+        return Err((item.index, failed_write(failure)));
+    };
+    item.attempts += 1;
+    if at_fault == key {
+        Err((item.index, failed_write(failure)))
+    } else if item.attempts >= MAX_ATTEMPTS {
+        Err((item.index, ApiError::Unavailable(failure.to_string())))
+    } else {
+        Ok(item)
+    }
+}
+
+/// Returns the error of a write that the store has refused, or has failed at.
+pub(super) fn failed_write(failure: &TxnError) -> ApiError {
+    match failure {
+        TxnError::Refused { key, reason } => ApiError::Forbidden { key: key.clone(), message: reason.clone() },
+        TxnError::Failed { error, .. } => error.clone().into(),
+        other => ApiError::Unavailable(other.to_string()),
     }
 }

@@ -175,7 +175,7 @@ impl Rollout<'_> {
 }
 
 /// Returns a ReplicaSet with the current template and 0 replicas.
-fn new_set(deployment: &Deployment, hash: &str, name: Str) -> ReplicaSet {
+pub(super) fn new_set(deployment: &Deployment, hash: &str, name: Str) -> ReplicaSet {
     let mut template = PodTemplateSpec::clone(&deployment.spec.template);
     template.metadata.labels.insert(HASH, hash.into());
     let mut set = ReplicaSet::default();

@@ -118,7 +118,7 @@ impl StoreOptions {
 /// When a file or store cannot be read or written, or is invalid.
 pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
     match state {
-        State::Save(arguments) => save(arguments).await?,
+        State::Save(arguments) => Box::pin(save(arguments)).await?,
         State::Load(arguments) => load(arguments).await?,
         State::Move(arguments) => Box::pin(move_to(arguments)).await?,
         State::Recover(arguments) => Box::pin(recover::run(arguments)).await?,

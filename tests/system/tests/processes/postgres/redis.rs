@@ -31,6 +31,10 @@ impl Redis {
 
     /// Starts it empty.
     fn restart(&mut self) {
+        self.restart_with(&[]);
+    }
+
+    fn restart_with(&mut self, arguments: &[&str]) {
         self.server = None;
         let roots = std::env::var_os("STEERSMAN_IMAGE_PACKAGES").expect("run `cargo xtask test --all`");
         // Debian's `redis-server` is a link to this program, which acts by its name.
@@ -39,7 +43,10 @@ impl Redis {
         let link = self.dir.path().join("redis-server");
         let _exists = std::os::unix::fs::symlink(program(&root), &link);
         let mut command = Command::new(link);
-        command.args(["--port", "0", "--save", "", "--unixsocket", "socket"]).current_dir(self.dir.path());
+        command
+            .args(["--port", "0", "--save", "", "--unixsocket", "socket"])
+            .args(arguments)
+            .current_dir(self.dir.path());
         set_library_path(&mut command, &root);
         self.server.insert(Running::start(command)).wait_for_output(TIMEOUT, "to accept connections");
     }
@@ -198,4 +205,26 @@ async fn the_start_names_a_redis_that_is_down() {
     let error = joined.expect_err("down").to_string();
     assert!(error.contains(&format!("Redis at {socket}")) && error.contains("the setting `redis`"), "{error}");
     assert!(!error.contains("secret") && !error.contains("quorum"), "{error}");
+}
+
+#[tokio::test]
+async fn redis_with_tls_needs_a_trusted_certificate() {
+    let postgres = Postgres::start();
+    let url = database(&postgres, "public").await;
+    let mut redis = Redis { dir: tempfile::tempdir().expect("a folder"), server: None };
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let certificate = redis.dir.path().join("tls.crt");
+    std::fs::write(&certificate, own.cert.pem()).expect("written");
+    std::fs::write(redis.dir.path().join("tls.key"), own.signing_key.serialize_pem()).expect("written");
+    let port = steersman_tests::steer::free_port().to_string();
+    let files = ["--tls-cert-file", "tls.crt", "--tls-key-file", "tls.key", "--tls-auth-clients", "no"];
+    redis.restart_with(&[&["--bind", "127.0.0.1", "--tls-port", &port], &files[..]].concat());
+
+    let address = format!("rediss://127.0.0.1:{port}/0");
+    let untrusted =
+        DatabaseGroup::join_with_redis(&url, &address, Member::default(), Arc::new(SystemClock::new())).await;
+    let error = untrusted.map(drop).expect_err("not trusted").to_string();
+    assert!(error.contains("certificate"), "{error}");
+    let member = join_at(&url, &format!("{address}?sslrootcert={}", certificate.display()), "a").await;
+    watch_terms(&[member], 0, 1).await;
 }

@@ -1,13 +1,15 @@
 //! Repositories in PostgreSQL: alone, shared by two programs, and below a cluster.
 
+use super::TIMEOUT;
 use futures_util::future::join_all;
 use std::sync::Arc;
-use steersman::Cluster;
+use std::time::{Duration, Instant};
 use steersman::compat::{self, KubernetesOrchestrator};
-use steersman::domain::ports::{NodeRepository, PodRepository};
+use steersman::domain::ports::{NodeRepository, PodRepository, RepositoryLock};
 use steersman::domain::testing::{node, pod, repository};
 use steersman::repositories::PostgresRepository;
 use steersman::services::{PodScheduler, ScheduleError};
+use steersman::{Cluster, Settings};
 use steersman_tests::postgres::Postgres;
 
 async fn connect(postgres: &Postgres, schema: &str) -> Arc<PostgresRepository> {
@@ -56,4 +58,51 @@ async fn an_orchestrator_starts_with_the_saved_pods_and_restarts_with_its_own() 
     assert!(k8s.schedule_pod(large("third")));
     assert!(!k8s.schedule_pod(large("fourth")), "each node has one");
     assert_eq!(PodRepository::list(&*repository, None).await.expect("listed").len(), 3);
+}
+
+async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_takes_its_lock_again_after_a_restart_of_the_database() {
+    let mut postgres = Postgres::start();
+    let settings: Settings = toml::from_str(&format!("repositories = '{}'", postgres.url("public"))).expect("valid");
+    let cluster = Cluster::builder().nodes(0).settings(settings).start().await.expect("starts");
+    cluster.create(pod("before", 1)).await.expect("created");
+    postgres.crash();
+    postgres.restart();
+    let held = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted";
+    eventually("the lock", async || postgres.run("public", held) == ["1"]).await;
+    eventually("a write", async || cluster.create(pod("after", 1)).await.is_ok()).await;
+    cluster.stop().await;
+    assert_eq!(PodRepository::list(&*connect(&postgres, "public").await, None).await.expect("listed").len(), 2);
+}
+
+#[tokio::test]
+async fn a_cluster_stops_writing_when_another_has_got_its_lock() {
+    let postgres = Postgres::start();
+    let own = connect(&postgres, "public").await;
+    let cluster = Cluster::builder().nodes(0).repositories(own.clone(), own).start().await.expect("starts");
+    let other = connect(&postgres, "public").await;
+    let end_holder = async {
+        let waiting = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
+        eventually("the other waits", async || postgres.run("public", waiting) == ["1"]).await;
+        postgres
+            .run("public", "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted");
+    };
+    let (lock, ()) = tokio::join!(other.acquire_lock(RepositoryLock::Cluster), end_holder);
+    drop(lock.expect("taken"));
+
+    let error = cluster.create(pod("late", 1)).await.expect_err("refused").to_string();
+    assert!(error.contains("another cluster") || error.contains("dropped the lock"), "{error}");
+    let is_dead =
+        async || cluster.diagnose().await.findings.iter().any(|it| it.cause.contains("not live: another cluster"));
+    eventually("the server is not live", is_dead).await;
+    cluster.stop().await;
+    assert_eq!(PodRepository::list(&*other, None).await, Ok(Vec::new()));
 }

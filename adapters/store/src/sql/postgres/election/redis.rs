@@ -48,7 +48,8 @@ pub(super) struct RedisLease {
 
 impl DatabaseGroup {
     /// Joins as [`DatabaseGroup::join`] does, with the lease in the Redis server at
-    /// `redis://[USER:PASSWORD@]HOST:PORT/DB`.
+    /// `redis://[USER:PASSWORD@]HOST:PORT/DB`. With `rediss://`, it uses TLS, and trusts the authorities of the system, or
+    /// those in the file of the parameter `sslrootcert`.
     ///
     /// # Errors
     /// If the database or Redis is unreachable.
@@ -59,9 +60,9 @@ impl DatabaseGroup {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, SqlError> {
         // The URL may contain a password, so errors show the address only.
-        let client = redis::Client::open(redis).map_err(|error| SqlError::Unavailable {
+        let client = client(redis).map_err(|error| SqlError::Unavailable {
             place: "of the setting `redis`".into(),
-            what: format!("{error}; expected redis://[USER:PASSWORD@]HOST:PORT/DB"),
+            what: format!("{error}; expected redis://[USER:PASSWORD@]HOST:PORT/DB, or rediss:// for TLS"),
         })?;
         let connection = client.get_multiplexed_async_connection().await.map_err(|error| SqlError::Unavailable {
             place: format!("Redis at {}", client.get_connection_info().addr()),
@@ -70,6 +71,16 @@ impl DatabaseGroup {
         let lease = RedisLease { connection: Some(connection), ..RedisLease::new(client) };
         Self::start(url, member, clock, |task| task.redis = Some(lease)).await
     }
+}
+
+fn client(url: &str) -> Result<redis::Client, String> {
+    let parsed = redis::parse_redis_url(url).ok_or("the URL is invalid")?;
+    let Some((_, file)) = parsed.query_pairs().find(|(name, _)| name == "sslrootcert") else {
+        return redis::Client::open(url).map_err(|error| error.to_string());
+    };
+    let authorities = std::fs::read(&*file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let certificates = redis::TlsCertificates { client_tls: None, root_cert: Some(authorities) };
+    redis::Client::build_with_tls(url, certificates).map_err(|error| error.to_string())
 }
 
 impl RedisLease {

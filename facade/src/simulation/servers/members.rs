@@ -1,0 +1,50 @@
+//! Changes of the members of a simulated Raft group.
+
+use super::SimulatedServers;
+use super::server::{Server, member_id, number_of, peer};
+use steersman_application::client::ApiError;
+
+impl SimulatedServers {
+    /// Starts a further server with its nodes, makes it a voter once it has caught up, and returns its number.
+    ///
+    /// # Errors
+    /// When the group does not commit the change in time, as without a majority. The new server is then crashed.
+    pub async fn add_member(&self) -> Result<usize, ApiError> {
+        let asked = self.best_informed(None)?;
+        let number = self.add_server();
+        self.start(number).await?;
+        if let Err(error) = asked.member.add_voter(member_id(number), peer(number)).await {
+            self.crash(number);
+            return Err(ApiError::Unavailable(format!("server {number} cannot join: {error}")));
+        }
+        Ok(number)
+    }
+
+    /// Removes a server from the group, whether it runs or not, and then ends it. Its number is not used again.
+    ///
+    /// # Errors
+    /// When it is the last voter, or the group does not commit the change in time.
+    pub async fn remove_member(&self, number: usize) -> Result<(), ApiError> {
+        let removed = self.best_informed(Some(number))?.member.remove_member(member_id(number)).await;
+        removed.map_err(|error| ApiError::Unavailable(format!("server {number} cannot be removed: {error}")))?;
+        self.crash(number);
+        Ok(())
+    }
+
+    /// Returns the numbers of the members, as the leader knows them, or else another running server.
+    pub fn members(&self) -> Vec<usize> {
+        self.best_informed(None).map(|server| members_of(&server)).unwrap_or_default()
+    }
+
+    /// Returns the leader if it has a majority, or else the running server that reaches most others.
+    fn best_informed(&self, except: Option<usize>) -> Result<Server, ApiError> {
+        let leader = self.leader_with_majority();
+        let others = self.network.running().into_iter().filter(|server| Some(server.number) != except);
+        let best = others.max_by_key(|server| (Some(server.number) == leader, self.network.reach(server)));
+        best.ok_or_else(|| ApiError::Unavailable("no other server is running".into()))
+    }
+}
+
+pub(super) fn members_of(server: &Server) -> Vec<usize> {
+    server.member.peers().into_keys().map(number_of).collect()
+}
