@@ -1,5 +1,25 @@
 """The module name that the k4s documentation uses."""
 
-from steersman import Container, KubernetesAPI, KubernetesCluster, ReplicaSet, Resource, Service
+from steersman import (
+    ApiError,
+    Container,
+    Controller,
+    KubernetesAPI,
+    KubernetesCluster,
+    ReplicaSet,
+    Resource,
+    ResourceStore,
+    Service,
+)
 
-__all__ = ["Container", "KubernetesAPI", "KubernetesCluster", "ReplicaSet", "Resource", "Service"]
+__all__ = [
+    "ApiError",
+    "Container",
+    "Controller",
+    "KubernetesAPI",
+    "KubernetesCluster",
+    "ReplicaSet",
+    "Resource",
+    "ResourceStore",
+    "Service",
+]

@@ -12,8 +12,10 @@ import yaml
 
 from .api import KubernetesAPI
 from .client import NOTHING, ApiError, Client
-from .resources import KINDS, WORKER, Resource, read
+from .controller import Controller
+from .resources import KINDS, WORKER, Resource
 from .server import Server
+from .store import ResourceStore
 from .terminal import TERMINAL, Terminal
 from .values import KEY_FILE, Values
 
@@ -35,6 +37,8 @@ class KubernetesCluster:
         if kubeconfig is True and not self._kubeconfig:
             raise ValueError("$KUBECONFIG is not set")
         self.api: Optional[KubernetesAPI] = None
+        self.store = ResourceStore(self)
+        self.controllers = {kind: Controller(self.store, kind) for kind in KINDS}
         self._client: Optional[Client] = None
         self._server: Optional[Server] = None
         self._terminal: Optional[Terminal] = None
@@ -80,44 +84,46 @@ class KubernetesCluster:
                 print(f"Skipped {kind} {name}: use Container, ReplicaSet or Service", flush=True)
                 continue
             try:
-                applied = self._request("POST", "/k4s/apply", self._with_program(document))["items"][0]
+                change = self._apply(document)
             except ApiError as error:
                 print(f"Refused {kind} {name}: {error}", flush=True)
                 continue
-            self._applied.append((kind, name))
-            print(f"{'Created' if applied['change'] == 'created' else 'Updated'} {kind}: {name}", flush=True)
+            print(f"{'Created' if change == 'created' else 'Updated'} {kind}: {name}", flush=True)
 
     def get_resource(self, kind: str, name: str) -> Optional[Resource]:
         """Returns a resource, or None."""
-        if kind not in KINDS:
-            return None
-        for resource in self.list_resources(kind):
-            if resource.name == name:
-                return resource
-        return None
+        return self.store.get(kind, name) if kind in KINDS else None
 
     def list_resources(self, kind: str) -> List[Resource]:
         """Returns all resources of a kind, in order of creation."""
-        if kind not in KINDS:
-            return []
-        return [read(document) for document in self._request("GET", f"/k4s/{kind}")["items"]]
+        return self.store.list(kind) if kind in KINDS else []
 
     def delete_resource(self, kind: str, name: str) -> None:
         """Deletes a resource and stops its workers."""
-        if self.get_resource(kind, name) is None:
+        if kind in KINDS and self.store.delete(kind, name):
+            print(f"Deleted {kind}: {name}", flush=True)
+        else:
             print(f"{kind} {name} not found", flush=True)
-            return
-        self._request("DELETE", f"/k4s/{kind}/{name}")
-        print(f"Deleted {kind}: {name}", flush=True)
 
     @property
     def _key_file(self) -> str:
         return os.path.join(self._directory, "key")
 
-    def _request(self, method: str, path: str, body: Any = NOTHING) -> Any:
+    def _started_client(self) -> Client:
         if self._client is None:
             raise RuntimeError("the cluster is not started: call start() first")
-        return self._client.request(method, path, body, namespace=self._client.namespace)
+        return self._client
+
+    def _request(self, method: str, path: str, body: Any = NOTHING) -> Any:
+        client = self._started_client()
+        return client.request(method, path, body, namespace=client.namespace)
+
+    def _apply(self, document: Dict[str, Any]) -> str:
+        """Applies a document, and returns the change that the cluster reports."""
+        client = self._started_client()
+        response = client.request("POST", "/k4s/apply", self._with_program(document), namespace=client.namespace)
+        self._applied.append((document["kind"], document["metadata"]["name"]))
+        return response["items"][0]["change"]
 
     def _with_program(self, document: Dict[str, Any]) -> Dict[str, Any]:
         """Sets the Python command for the function of a container, unless the document has a command."""

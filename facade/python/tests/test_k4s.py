@@ -13,7 +13,7 @@ import yaml
 PACKAGE = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(PACKAGE), str(PACKAGE / "tests")]
 
-from k4s import KubernetesCluster  # noqa: E402
+from k4s import ApiError, Controller, KubernetesCluster, Resource, ResourceStore  # noqa: E402
 
 #: Far above what anything here takes, in seconds.
 TIMEOUT = 60
@@ -51,6 +51,37 @@ def eventually(look, what):
         if time.monotonic() > end:
             raise AssertionError(f"not within {TIMEOUT} s: {what}")
         time.sleep(0.05)
+
+
+class Views(unittest.TestCase):
+    def test_the_store_writes_and_reads_the_cluster(self) -> None:
+        store = ResourceStore(CLUSTER)
+        service = Resource("Service", "stored", {"selector": "a-*"})
+        with self.assertRaisesRegex(ValueError, "not found"):
+            store.update(service)
+        store.create(service)
+        with self.assertRaisesRegex(ValueError, "exists already"):
+            store.create(service)
+        store.update(Resource("Service", "stored", {"selector": "b-*"}))
+        self.assertEqual(CLUSTER.get_resource("Service", "stored").selector, "b-*")
+        self.assertEqual([store.delete("Service", "stored"), store.delete("Service", "stored")], [True, False])
+        with self.assertRaisesRegex(ApiError, "nothing to run"):
+            store.create(Resource("Container", "hollow"))
+        with self.assertRaisesRegex(ValueError, "unknown kind"):
+            store.list("Pod")
+
+    def test_a_controller_waits_for_the_workers(self) -> None:
+        sets = Controller(CLUSTER.store, "ReplicaSet")
+        pair = Resource("ReplicaSet", "pair", {"container": "pattern", "replicas": 2})
+        with self.assertRaisesRegex(TimeoutError, "ReplicaSet pair"):
+            sets.reconcile(pair, timeout=0)
+        self.assertIn("pair", sets.pending())
+
+        pattern = Resource("Container", "pattern", {"module": "workers", "function": "echo_worker"})
+        CLUSTER.controllers["Container"].reconcile(pattern, timeout=TIMEOUT)
+        sets.reconcile(pair, timeout=TIMEOUT)
+        self.assertEqual(sets.status()["pair"], {"ready": 2})
+        self.assertTrue(CLUSTER.store.delete("ReplicaSet", "pair") and CLUSTER.store.delete("Container", "pattern"))
 
 
 class Documents(unittest.TestCase):
