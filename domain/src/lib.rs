@@ -11,6 +11,7 @@
 
 #![warn(missing_docs)]
 
+mod address_range;
 pub mod amounts;
 mod auto_traits;
 mod backoff;
@@ -66,6 +67,7 @@ pub mod volume_copies;
 #[doc(hidden)]
 pub mod volume_settings;
 
+pub use address_range::AddressRange;
 pub use backoff::Backoff;
 pub use docker_config::DockerConfig;
 pub use entity::Extra;

@@ -85,104 +85,13 @@
 //! | `kube` | `Cluster::kube_client`, a [kube-rs](https://docs.rs/kube) client of the cluster |
 //! | `cli` (default) | The binary `steer`, with `sqlite`, `postgres` and `raft` |
 //!
-//! Programs that embed a cluster set `default-features = false`.
+//! Programs that embed a cluster set `default-features = false`. Those that need neither containers nor the HTTP API can
+//! take the crate [`steersman-core`](guides::small_library), which is the same code with half the dependencies.
 
 #![warn(missing_docs)]
 
-pub mod application;
-mod backups;
-mod certificates;
-mod cluster;
-pub mod compat;
-mod core;
-mod data_dir;
-mod deprecated;
-pub mod domain;
-mod error;
-pub mod functions;
-mod handle;
-mod history;
-pub mod http;
-pub mod kubernetes;
-mod live;
-mod mocks;
-mod network;
-pub(crate) mod nodes;
-pub(crate) mod options;
-#[cfg(feature = "raft")]
-pub(crate) mod replication;
-pub mod repositories;
-mod servers;
-pub mod services;
-mod settings;
-pub mod simulation;
-
-pub use crate::backups::Backups;
-pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
-pub use crate::nodes::provisioned::Provisioner;
-pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};
-pub use crate::options::autoscaling::Autoscaling;
-pub use crate::options::healing::Healing;
-pub use crate::options::metrics::Metrics;
-pub use crate::options::scheduling::Scheduling;
-pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, InvalidTlsSan, Restored, Storage, TlsSan};
-#[cfg(feature = "raft")]
-pub use cluster::{Servers, ServersBuilder};
-pub use compat as orchestrator;
-pub use data_dir::DataDirError;
-#[cfg(feature = "raft")]
-pub use error::GroupError;
-pub use error::StartError;
-pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
-pub use live::{OsEntropy, SystemClock, TokioSpawner};
-#[doc(hidden)]
-pub use network::{NETWORK_ARGUMENT, serve_network};
-pub use network::{NetworkSettings, PathError};
-pub use settings::{Settings, SettingsError};
-#[doc(hidden)]
-pub use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest, RestoreRequest};
-pub use steersman_application::controllers::cluster::housekeeping::Retention;
-pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
-pub use steersman_application::healing::RecoveryRules;
-#[doc(inline)]
-pub use steersman_application::pod_security::PodSecurity;
-pub use steersman_application::sandbox::{AllowedSysctl, InvalidSysctl};
-pub use steersman_application::scheduling::Rebalancing;
-pub use steersman_application::snapshot::Snapshot;
-pub use steersman_backup::{Backup, BackupFolder, BackupRepository, BackupRepositoryError};
-#[doc(hidden)]
-pub use steersman_backup::{ClusterArchive, VolumeArchives};
-pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
-pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
-#[doc(hidden)]
-pub use steersman_domain::backups::{RepositoryBackup, VolumeCopy};
-pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
-pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
-pub use steersman_gateway::acme::AcmeSettings;
-pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
-#[doc(hidden)]
-pub use steersman_store::write_whole;
-pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};
-
-/// Turns this process into a shim if it was started as one. Call it first in `main` of any program
-/// whose clusters run processes or containers.
-///
-/// Pods are supervised by shims: small processes of this same program, which outlive it. In any
-/// other process the call does nothing.
-pub fn init() {
-    steersman_runtime::init();
-}
-
-/// Reaps child processes if this process is PID 1 of a container. Call it in `main` after [`init`].
-///
-/// The shims that supervise pods become children of PID 1 there. In any other process the call does
-/// nothing.
-///
-/// # Errors
-/// When the program cannot fork.
-pub fn serve_as_first_process() -> std::io::Result<()> {
-    steersman_runtime::serve_as_first_process()
-}
+// The core lists its names one by one.
+pub use steersman_core::*;
 
 /// Guides to embedding a cluster and to testing against one.
 ///
@@ -195,6 +104,9 @@ pub mod guides {
     #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/embed.md")]
     pub mod embed {}
+    #[doc = include_str!("guide_links.md")]
+    #[doc = include_str!("../guides/small-library.md")]
+    pub mod small_library {}
     #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/host-service.md")]
     pub mod host_service {}

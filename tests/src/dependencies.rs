@@ -15,7 +15,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It has no transport, so that it runs in virtual time; ADR 0002.
     (
         "steersman-apiserver",
-        &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes", "steersman-cel"],
+        &[
+            "steersman-domain",
+            "steersman-application",
+            "steersman-diagnosis",
+            "steersman-driver",
+            "steersman-kubernetes",
+            "steersman-cel",
+        ],
     ),
     // The atomic replacement of files, which several adapters share; ADR 0045.
     ("steersman-files", &[]),
@@ -28,7 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It serves the routing table on the endpoints of the proxy; ADR 0041.
     ("steersman-gateway", &["steersman-domain", "steersman-application", "steersman-network"]),
     // Both runtimes probe their pods and forward ports.
-    ("steersman-runtime", &["steersman-domain", "steersman-files", "steersman-network"]),
+    ("steersman-runtime", &["steersman-domain", "steersman-files", "steersman-network", "steersman-system"]),
     ("steersman-functions", &["steersman-domain", "steersman-network"]),
     // It verifies servers as Go's clients do.
     (
@@ -66,25 +73,77 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     // A second listener, which forwards to the API; ADR 0029.
     ("steersman-dashboard", &["steersman-http", "steersman-network"]),
+    // The clock, entropy and tasks of the machine, which the small library needs without a runtime of containers.
+    ("steersman-system", &["steersman-domain"]),
+    // It keeps the proxy, the gateway and the devices in step with the API; ADR 0061.
+    (
+        "steersman-data-path",
+        &[
+            "steersman-application",
+            "steersman-domain",
+            "steersman-driver",
+            "steersman-gateway",
+            "steersman-http",
+            "steersman-network",
+            "steersman-runtime",
+            "steersman-system",
+        ],
+    ),
+    // The library, its command-line parts, and the crate that turns everything on; ADR 0061.
+    (
+        "steersman-core",
+        &[
+            "steersman-apiserver",
+            "steersman-application",
+            "steersman-backup",
+            "steersman-data-path",
+            "steersman-diagnosis",
+            "steersman-domain",
+            "steersman-driver",
+            "steersman-functions",
+            "steersman-gateway",
+            "steersman-http",
+            "steersman-kubernetes",
+            "steersman-network",
+            "steersman-raft",
+            "steersman-runtime",
+            "steersman-store",
+            "steersman-system",
+        ],
+    ),
+    ("steersman-serving", &["steersman-cli", "steersman-core", "steersman-dashboard", "steersman-files"]),
+    (
+        "steersman-earlier",
+        &[
+            "steersman-cli",
+            "steersman-core",
+            "steersman-dashboard",
+            "steersman-files",
+            "steersman-network",
+            "steersman-runtime",
+            "steersman-serving",
+        ],
+    ),
+    ("steersman-simulate", &["steersman-application", "steersman-cli", "steersman-core", "steersman-kubernetes"]),
     (
         "steersman",
         &[
-            "steersman-domain",
             "steersman-application",
-            "steersman-apiserver",
             "steersman-backup",
             "steersman-cli",
-            "steersman-dashboard",
+            "steersman-core",
             "steersman-diagnosis",
+            "steersman-domain",
             "steersman-driver",
+            "steersman-earlier",
             "steersman-files",
-            "steersman-functions",
             "steersman-gateway",
-            "steersman-network",
             "steersman-http",
             "steersman-kubernetes",
-            "steersman-raft",
+            "steersman-network",
             "steersman-runtime",
+            "steersman-serving",
+            "steersman-simulate",
             "steersman-store",
         ],
     ),
@@ -96,6 +155,30 @@ const UNRESTRICTED: &[&str] =
 
 /// Crates that the domain must not use, not even indirectly: an executor would allow I/O and time.
 const FORBIDDEN_IN_DOMAIN: &[&str] = &["tokio", "async-std", "smol", "hyper", "rustix", "libc"];
+
+/// The maximum number of third-party crates that `steersman-core` compiles without features.
+const MAX_CRATES_OF_THE_CORE: usize = 120;
+
+/// Crates that run a C compiler for others.
+const C_BUILDERS: [&str; 2] = ["cc", "cmake"];
+
+/// Returns a sentence for each way in which the small library is too heavy. `tree` is the output of `cargo tree
+/// --prefix none`.
+#[must_use]
+pub fn excess_of_the_core(tree: &str) -> Vec<String> {
+    let crates = tree.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next().zip(words.next())
+    });
+    let crates: BTreeSet<(&str, &str)> = crates.filter(|(name, _)| !name.starts_with("steersman")).collect();
+    let builders = crates.iter().filter(|(name, _)| C_BUILDERS.contains(name));
+    let mut errors: Vec<String> =
+        builders.map(|(name, _)| format!("steersman-core compiles C, through {name}")).collect();
+    if crates.len() > MAX_CRATES_OF_THE_CORE {
+        errors.push(format!("steersman-core has {} third-party crates, above {MAX_CRATES_OF_THE_CORE}", crates.len()));
+    }
+    errors
+}
 
 /// Returns all forbidden dependencies and unknown crates as sentences; empty if there are none.
 #[must_use]
@@ -223,6 +306,14 @@ mod tests {
             .collect();
         let own: Vec<&&str> = names.iter().filter(|name| name.starts_with("steersman") || **name == "xtask").collect();
         json!({"packages": packages, "workspace_members": own, "resolve": {"nodes": nodes}})
+    }
+
+    #[test]
+    fn a_heavy_core_is_found() {
+        let tree = |count| (0..count).map(|minor| format!("a v0.{minor}.0\na v0.{minor}.0 (*)\n")).collect::<String>();
+        assert!(excess_of_the_core(&(tree(120) + "steersman-domain v0.1.0")).is_empty());
+        assert_eq!(excess_of_the_core(&tree(121)), ["steersman-core has 121 third-party crates, above 120"]);
+        assert_eq!(excess_of_the_core("cc v1.0.0"), ["steersman-core compiles C, through cc"]);
     }
 
     #[test]

@@ -119,8 +119,9 @@ impl Visit<'_> for TupleBindings {
     }
 }
 
-/// The one permitted glob, with its file. The comment beside it gives the reason.
-const PERMITTED_GLOB: (&str, &str) = ("facade/src/domain.rs", "steersman_domain::optional");
+/// The permitted globs, with their files. The comment beside each gives the reason.
+const PERMITTED_GLOBS: [(&str, &str); 2] =
+    [("facade/core/src/domain.rs", "steersman_domain::optional"), ("facade/src/lib.rs", "steersman_core")];
 
 /// Returns a sentence for each `pub use …::*` in the facade, unless the glob names a module that the same file
 /// declares. Any other glob can lead to another crate, and would release each name that the crate gains.
@@ -130,12 +131,12 @@ const PERMITTED_GLOB: (&str, &str) = ("facade/src/domain.rs", "steersman_domain:
 #[must_use]
 pub fn glob_exports(files: &[File]) -> Vec<String> {
     let mut errors = Vec::new();
-    for file in sources(files).filter(|file| file.path.starts_with("facade/src/")) {
+    for file in sources(files).filter(|file| file.path.starts_with("facade/")) {
         let mut found = GlobExports::default();
         found.visit_file(&parse(file));
         for path in found.globs {
             let is_own = found.modules.iter().any(|module| module == path.trim_start_matches("self::"));
-            if !is_own && (file.path.as_str(), path.as_str()) != PERMITTED_GLOB {
+            if !is_own && !PERMITTED_GLOBS.contains(&(file.path.as_str(), path.as_str())) {
                 errors.push(format!("{}: `pub use {path}::*` releases every later name: list the names", file.path));
             }
         }

@@ -7,17 +7,18 @@ use std::sync::OnceLock;
 use steersman_tests::tree::{self, File};
 use steersman_tests::{cycles, dependencies, links, messages, style, tree::root};
 
+/// Returns the output of a command of cargo in the workspace.
+fn cargo(args: &[&str]) -> String {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let output = Command::new(cargo).args(args).arg("--locked").current_dir(root()).output().expect("cargo starts");
+    assert!(output.status.success(), "cargo {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("cargo prints text")
+}
+
 fn metadata() -> &'static Value {
     static METADATA: OnceLock<Value> = OnceLock::new();
     METADATA.get_or_init(|| {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let output = Command::new(cargo)
-            .args(["metadata", "--locked", "--format-version", "1"])
-            .current_dir(root())
-            .output()
-            .expect("cargo starts");
-        assert!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON")
+        serde_json::from_str(&cargo(&["metadata", "--format-version", "1"])).expect("cargo metadata is JSON")
     })
 }
 
@@ -37,6 +38,13 @@ fn crates_have_only_allowed_dependencies() {
 }
 
 #[test]
+fn the_small_library_has_few_crates_and_no_c_code() {
+    let tree = cargo(&["tree", "--package=steersman-core", "--edges=normal,build", "--prefix=none"]);
+    assert!(tree.contains("\ntokio v"), "{tree}");
+    assert_none(&dependencies::excess_of_the_core(&tree));
+}
+
+#[test]
 fn there_are_no_large_import_cycles() {
     let roots = files().iter().map(|file| file.path.as_str()).filter(|path| {
         !path.starts_with("tests/") && (path.ends_with("/src/lib.rs") || path.ends_with("/steer/main.rs"))
@@ -47,7 +55,7 @@ fn there_are_no_large_import_cycles() {
 
 #[test]
 fn top_level_modules_of_the_facade_and_the_client_have_one_direction() {
-    for root in ["facade/src/lib.rs", "facade/src/bin/steer/main.rs", "adapters/cli/src/lib.rs"] {
+    for root in ["facade/core/src/lib.rs", "facade/src/bin/steer/main.rs", "adapters/cli/src/lib.rs"] {
         assert_none(&cycles::top_level_cycles(files(), root));
     }
 }

@@ -7,6 +7,7 @@ pub mod authority;
 pub mod cluster;
 pub mod compose;
 pub mod convert;
+pub mod dashboard;
 pub mod delete;
 pub mod describe;
 pub mod develop;

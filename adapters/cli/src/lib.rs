@@ -12,11 +12,13 @@
 #![warn(clippy::print_stderr)]
 #![allow(missing_debug_implementations, reason = "only the binary uses this crate")]
 
+pub mod check;
 pub mod client;
 pub mod commands;
 mod diagnosis;
 pub mod dump;
 pub mod errors;
+pub mod example;
 pub mod files;
 pub mod follow;
 mod lists;
@@ -30,3 +32,15 @@ mod project;
 pub mod settings;
 pub mod sources;
 pub mod table;
+
+use std::pin::Pin;
+
+/// Runs a client command on this thread.
+///
+/// # Errors
+/// When the command fails, or the runtime cannot be created.
+pub fn run_client<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    // The runtime is compiled again for each type of future that it runs.
+    let work: Pin<Box<dyn Future<Output = anyhow::Result<T>> + '_>> = Box::pin(work);
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}

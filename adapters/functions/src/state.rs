@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::AddressRange;
 use steersman_domain::ports::{ContainerRecord, RuntimeEvent, SandboxSpec, SpawnHandle};
 use steersman_domain::{Str, Uid};
-use steersman_network::AddressRange;
 use tokio::sync::{mpsc, watch};
 
 /// Number of attempts per container whose logs are kept: the current and the previous one.

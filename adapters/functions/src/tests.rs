@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use steersman_domain::AddressRange;
 use steersman_domain::ports::{
     Clock, ContainerSpec, HealthAction, HealthCheck, HealthMonitor as _, Identity, Limits, LogQuery, MessageError,
     Messenger as _, Recipient, Runtime as _, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxSpec, SpawnHandle,
@@ -15,7 +16,6 @@ use steersman_domain::ports::{
 };
 use steersman_domain::testing::SeededEntropy;
 use steersman_domain::{Time, Uid};
-use steersman_network::AddressRange;
 
 pub(crate) struct RealClock(pub(crate) Instant);
 

@@ -7,7 +7,7 @@
 //! both sides. Bodies are streamed (`upload`, `download`), and when the response ends, its `record` goes to the metrics
 //! and the access log.
 //!
-//! It runs on the threads of the proxy and reads no API: `facade/src/network/gateway.rs` gives it the entries. Only
+//! It runs on the threads of the proxy and reads no API: `adapters/data-path/src/gateway.rs` gives it the entries. Only
 //! [`acme`], which runs on the leader, has a client.
 
 #![warn(missing_docs)]

@@ -6,7 +6,7 @@
 //! namespace. The same sockets serve probes ([`health`]) and port forwarding ([`port_stream`]).
 //! On a host with a [`router`], the kernel carries the traffic of containers, and the proxy only the rest.
 //!
-//! Nothing here reads the API. `facade/src/network` turns Services and EndpointSlices into the specs
+//! Nothing here reads the API. `adapters/data-path` turns Services and EndpointSlices into the specs
 //! of the proxy and the zone of the name server. To support a further field of a Service, add it to
 //! the spec in `proxy/spec.rs`, fill it in there, and test it in `proxy/tests`.
 //!
@@ -15,7 +15,6 @@
 
 #![warn(missing_docs)]
 
-mod address_range;
 pub mod descriptors;
 pub mod dns;
 pub mod echo;
@@ -36,4 +35,4 @@ pub mod retries;
 pub mod router;
 pub mod tls;
 
-pub use address_range::AddressRange;
+pub use steersman_domain::AddressRange;

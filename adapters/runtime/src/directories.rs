@@ -51,12 +51,6 @@ const SCRATCH: &str = ".rounds";
 /// The directory with the generation of each volume that has come from another node.
 const GENERATIONS: &str = ".generations";
 
-/// Returns the size in bytes of the file system of a directory, or `None` if it is unknown.
-pub fn disk_size(directory: &Path) -> Option<u64> {
-    let system = rustix::fs::statvfs(directory).ok()?;
-    system.f_blocks.checked_mul(system.f_frsize)
-}
-
 fn usage_of(volume: &Path, helper: Option<&Helper>) -> Option<VolumeUsage> {
     if !volume.is_dir() {
         return None;
@@ -417,7 +411,7 @@ mod tests {
         std::os::unix::fs::symlink(dir.path().join("b"), dir.path().join("a/link")).unwrap();
         let usage = directories.usage("a").await.unwrap().unwrap();
         assert_eq!((usage.size.bytes >> 20, usage.size.inodes), (1, 3));
-        assert_eq!(usage.disk.map(|disk| disk.capacity), disk_size(dir.path()));
+        assert_eq!(usage.disk.map(|disk| disk.capacity), steersman_system::disk_size(dir.path()));
     }
 
     #[tokio::test]

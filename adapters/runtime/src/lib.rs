@@ -14,7 +14,6 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "its callers need Linux"))]
 
-mod available_memory;
 mod csi;
 mod device_setting;
 mod directories;
@@ -31,11 +30,9 @@ mod time_sync;
 mod tree_removal;
 mod tree_size;
 
-#[doc(hidden)]
-pub use available_memory::available_memory;
 pub use csi::CsiDrivers;
 pub use device_setting::{DeviceSetting, InvalidDeviceSetting};
-pub use directories::{Directories, disk_size};
+pub use directories::Directories;
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
 pub use kubelet_directory::KubeletDirectory;
 #[cfg(target_os = "linux")]

@@ -2,19 +2,17 @@
 //! separate file, the key ring: the first one encrypts, the others only decrypt older data.
 //! Ciphertext is stored as a JSON string in place of the object's JSON, so every storage format
 //! supports it. Other kinds are not encrypted and have no overhead.
-//!
-//! Each object has its own key, derived with HKDF from a key of the ring and 24 random bytes that
-//! precede the ciphertext. Nonces therefore never repeat, however many objects there are. Kind,
-//! namespace and name are authenticated data, so ciphertext is invalid under another name.
+
+#[cfg_attr(not(feature = "encryption"), path = "keys/no_cipher.rs")]
+mod cipher;
 
 use crate::whole_file::write_whole;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use cipher::Cipher;
 use parking_lot::{Mutex, RwLock};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::rand::{SecureRandom as _, SystemRandom};
-use ring::{digest, hkdf};
+use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use std::fs;
 use std::io::{self, Write as _};
@@ -22,9 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::{Key, Kind};
 
-/// Length of a key in bytes, and of the random salt before the ciphertext.
+/// Length of a key in bytes.
 const KEY_BYTES: usize = 32;
-const SALT_BYTES: usize = 24;
 
 /// Prefix of an encrypted object: the opening quote, a tag, and the format version. The key ID and
 /// the base64 data follow.
@@ -80,42 +77,26 @@ struct SealingKey {
     /// Derived from the key itself, so that an ID identifies exactly one key.
     id: String,
     text: String,
-    source: hkdf::Prk,
+    cipher: Cipher,
 }
 
 impl SealingKey {
-    fn new() -> Self {
-        Self::read(&STANDARD.encode(random::<KEY_BYTES>())).expect("the length is that of a key")
+    /// Returns a random key for the file at `path`.
+    fn new(path: &Path) -> Result<Self, KeyError> {
+        let bytes = cipher::random::<KEY_BYTES>().map_err(|source| KeyError::Io { path: path.to_owned(), source })?;
+        Self::read(&STANDARD.encode(bytes)).ok_or(KeyError::NoKey)
     }
 
     fn read(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text).ok().filter(|bytes| bytes.len() == KEY_BYTES)?;
-        let digest = digest::digest(&digest::SHA256, &[b"steersman key id ", &bytes[..]].concat());
-        let id = digest.as_ref()[..6].iter().map(|byte| format!("{byte:02x}")).collect();
-        Some(SealingKey { id, text: text.to_owned(), source: hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, &bytes) })
-    }
-
-    /// Returns the cipher of one object.
-    fn cipher(&self, salt: &[u8]) -> LessSafeKey {
-        let info = [b"steersman sealed object ".as_slice(), salt];
-        let derived = self.source.expand(&info, &AES_256_GCM).expect("the key is within the maximum length of HKDF");
-        LessSafeKey::new(UnboundKey::from(derived))
+        let digest = Sha256::digest([b"steersman key id ", &bytes[..]].concat());
+        let id = digest[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(SealingKey { id, text: text.to_owned(), cipher: Cipher::new(&bytes)? })
     }
 }
 
-fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
-    bytes
-}
-
-/// Each cipher is used only once, so a constant nonce is safe.
-fn nonce() -> Nonce {
-    Nonce::assume_unique_for_key([0; NONCE_LEN])
-}
-
-fn associated_data(key: &Key) -> Aad<String> {
-    Aad::from(format!("{}\n{}\n{}", key.kind.info().kind, key.namespace, key.name))
+fn associated_data(key: &Key) -> String {
+    format!("{}\n{}\n{}", key.kind.info().kind, key.namespace, key.name)
 }
 
 /// Encryption keys of a store, from a file with one key per line. The first one encrypts. Clones
@@ -230,7 +211,11 @@ impl KeyRing {
         // Another store may have created it in the meantime.
         let on_disk = read(&self.0.path)?;
         Ok(self.set_keys(
-            if on_disk.is_empty() { prepend_key(&self.0.path, SealingKey::new(), on_disk)? } else { on_disk },
+            if on_disk.is_empty() {
+                prepend_key(&self.0.path, SealingKey::new(&self.0.path)?, on_disk)?
+            } else {
+                on_disk
+            },
             "",
         ))
     }
@@ -247,7 +232,7 @@ impl KeyRing {
         let active_id = self.active_id();
         let on_disk = read(&self.0.path)?;
         let waiting = on_disk.into_iter().next().filter(|key| key.id != active_id);
-        Ok(waiting.unwrap_or_else(SealingKey::new).text)
+        Ok(waiting.map_or_else(|| SealingKey::new(&self.0.path), Ok)?.text)
     }
 
     /// Stores the next encryption key. Until it is activated, it only decrypts.
@@ -334,11 +319,8 @@ impl KeyRing {
         }
         let keys = self.keys();
         let first = keys.first().expect("stores call `ready` before they write");
-        let salt = random::<SALT_BYTES>();
-        let mut sealed = json.to_vec();
-        let done = first.cipher(&salt).seal_in_place_append_tag(nonce(), associated_data(key), &mut sealed);
-        done.expect("the object is within the maximum length of the cipher");
-        Bytes::from(format!("{SEALED_PREFIX}{}:{}\"", first.id, STANDARD.encode([&salt[..], &sealed].concat())))
+        let sealed = first.cipher.seal(&associated_data(key), &json);
+        Bytes::from(format!("{SEALED_PREFIX}{}:{}\"", first.id, STANDARD.encode(sealed)))
     }
 
     /// Returns the JSON of an object from its stored form.
@@ -352,17 +334,9 @@ impl KeyRing {
         let (id, text) = rest.split_once(':').ok_or_else(altered)?;
         self.check_key(id)?;
         let bytes = STANDARD.decode(text).map_err(|_| altered())?;
-        let (salt, sealed) = bytes.split_at_checked(SALT_BYTES).ok_or_else(altered)?;
-        let mut sealed = sealed.to_vec();
         let keys = self.keys();
         let sealing_key = keys.iter().find(|key| key.id == id).ok_or_else(altered)?;
-        let length = sealing_key
-            .cipher(salt)
-            .open_in_place(nonce(), associated_data(key), &mut sealed)
-            .map_err(|_| altered())?
-            .len();
-        sealed.truncate(length);
-        Ok(Cow::Owned(sealed))
+        sealing_key.cipher.open(&associated_data(key), &bytes).map(Cow::Owned).ok_or_else(altered)
     }
 
     /// Returns whether the stored form uses the current key, if it needs one.

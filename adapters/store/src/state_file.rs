@@ -5,9 +5,9 @@
 use crate::keys::{KeyError, KeyRing};
 use crate::memory::{CurrentState, InitialState, State};
 use bytes::{Bytes, BytesMut};
-use ring::digest::{Context, SHA256};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use std::sync::Arc;
 use steersman_domain::ports::ListPage;
@@ -90,8 +90,8 @@ struct Line {
     object: Box<RawValue>,
 }
 
-fn hexadecimal(context: Context) -> String {
-    context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+fn hexadecimal(checksum: Sha256) -> String {
+    checksum.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Writer that returns the text in chunks.
@@ -100,7 +100,7 @@ pub struct StateText {
     items: std::vec::IntoIter<Arc<Stored>>,
     /// Keys that encrypt Secrets; `None`: Secrets are in plain text.
     keys: Option<KeyRing>,
-    checksum: Option<Context>,
+    checksum: Option<Sha256>,
 }
 
 impl std::fmt::Debug for StateText {
@@ -122,12 +122,7 @@ impl StateText {
         let header = format!(
             "{{\"steersman\":\"state\",\"format\":{FORMAT},\"revision\":{revision},\"time\":\"{time}\",\"objects\":{objects}}}\n"
         );
-        Ok(StateText {
-            header: Some(header),
-            items: page.items.into_iter(),
-            keys,
-            checksum: Some(Context::new(&SHA256)),
-        })
+        Ok(StateText { header: Some(header), items: page.items.into_iter(), keys, checksum: Some(Sha256::new()) })
     }
 
     fn line(&self, stored: &Stored, into: &mut BytesMut) {
@@ -241,7 +236,7 @@ impl StateFile {
         let (body, footer) =
             text.strip_suffix('\n').and_then(|text| text.rsplit_once('\n')).ok_or(StateFileError::Cut)?;
         let Footer { sha256: expected } = serde_json::from_str(footer).map_err(|_| StateFileError::Cut)?;
-        let mut checksum = Context::new(&SHA256);
+        let mut checksum = Sha256::new();
         checksum.update(&text.as_bytes()[..=body.len()]);
         let found = hexadecimal(checksum);
         if found != expected {

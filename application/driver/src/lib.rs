@@ -19,6 +19,8 @@ pub mod backups;
 pub mod controllers;
 mod deprecated;
 mod events;
+#[doc(hidden)]
+pub mod host_network;
 pub mod housekeeping;
 pub mod leadership;
 pub mod node_agent;

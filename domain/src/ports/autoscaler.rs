@@ -68,6 +68,40 @@ pub struct ScaleDecision {
 }
 
 /// Decides how many replicas a workload needs. Host programs can provide their own implementation.
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use steersman::domain::ports::{AutoScaler, ScaleDecision, ScaleInput};
+///
+/// struct AlwaysMaximum;
+///
+/// impl AutoScaler for AlwaysMaximum {
+///     fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision {
+///         ScaleDecision {
+///             replicas: Some(input.autoscaler.spec.max_replicas),
+///             recommendation: None,
+///             reason: "the sale has begun".into(),
+///             conditions: vec![],
+///             current: vec![],
+///             failures: vec![],
+///         }
+///     }
+/// }
+///
+/// let mut autoscaler = steersman::domain::HorizontalPodAutoscaler::default();
+/// autoscaler.spec.max_replicas = 5;
+/// let input = ScaleInput {
+///     autoscaler: &autoscaler,
+///     spec_replicas: 1,
+///     status_replicas: 1,
+///     pods: &[],
+///     metrics: &[],
+///     reported: &Default::default(),
+///     history: &Default::default(),
+///     now: Default::default(),
+/// };
+/// assert_eq!(AlwaysMaximum.decide(&input).replicas, Some(5));
+/// ```
 pub trait AutoScaler: Send + Sync {
     /// Returns the decision. It is a pure function of the input.
     fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision;

@@ -124,6 +124,63 @@ pub enum ConsensusError {
 /// - **Cancellation**: dropping the future of an append leaves its outcome unknown.
 ///
 /// `testing::consensus` contains the conformance suite.
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use serde_json::Value;
+/// use steersman::domain::ports::*;
+///
+/// /// The only member, which always leads and keeps no log.
+/// struct Alone(Member);
+///
+/// #[async_trait::async_trait]
+/// impl Consensus for Alone {
+///     async fn state(&self) -> ConsensusState {
+///         let name = self.0.name.clone();
+///         ConsensusState {
+///             member: name.clone(),
+///             role: ConsensusRole::Leader,
+///             term: 1,
+///             voted_for: Some(name.clone()),
+///             votes: [name.clone()].into(),
+///             leader: Some(name),
+///             commit_index: 0,
+///             last_applied: 0,
+///             oldest: 0,
+///             election_timeout: Default::default(),
+///             last_heard: Default::default(),
+///         }
+///     }
+///
+///     fn leadership(&self) -> Leadership {
+///         Leadership { term: 1, leader: Some(self.0.clone()), is_self: true }
+///     }
+///
+///     async fn changed(&self, known: &Leadership) -> Leadership {
+///         if *known == self.leadership() { std::future::pending().await } else { self.leadership() }
+///     }
+///
+///     async fn members(&self) -> Vec<Member> {
+///         vec![self.0.clone()]
+///     }
+///
+///     async fn append(&self, _: Value) -> Result<u64, ConsensusError> {
+///         Err(ConsensusError::Unavailable("there is no log".into()))
+///     }
+///
+///     async fn entries(&self, _: u64, _: usize) -> Result<Vec<LogEntry>, ConsensusError> {
+///         Ok(Vec::new())
+///     }
+/// }
+///
+/// # let example = async {
+/// let alone = Alone(Member { name: "a".into(), address: "".into() });
+/// let unknown = Leadership { term: 0, leader: None, is_self: false };
+/// assert!(alone.changed(&unknown).await.is_self);
+/// # };
+/// # let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+/// # assert!(std::pin::pin!(example).poll(&mut context).is_ready());
+/// ```
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Consensus: Send + Sync + 'static {

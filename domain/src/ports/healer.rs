@@ -97,6 +97,37 @@ pub struct EvictionRate {
 ///
 /// Both decisions are pure functions of their input. Callers apply them with preconditions and
 /// record them as [healing events](crate::healing::HealingEvent).
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use std::time::Duration;
+/// use steersman::domain::ports::{EvictionRate, HealDecision, HealInput, Remedy, SelfHealer, ZoneHealth};
+///
+/// struct MoveAtOnce;
+///
+/// impl SelfHealer for MoveAtOnce {
+///     fn heal(&self, input: &HealInput<'_>) -> HealDecision {
+///         match input.budget.clone().and_then(|()| (input.elsewhere)()) {
+///             Ok(node) => HealDecision { remedy: Remedy::Move(node), reason: "it has failed here".into() },
+///             Err(reason) => HealDecision { remedy: Remedy::Restart, reason },
+///         }
+///     }
+///
+///     fn pace(&self, _: &ZoneHealth) -> EvictionRate {
+///         EvictionRate { every: Some(Duration::from_secs(10)), reason: "one node at a time".into() }
+///     }
+/// }
+///
+/// let input = HealInput {
+///     pod: &Default::default(),
+///     failures: &[],
+///     departures: &[],
+///     budget: &Ok(()),
+///     elsewhere: &|| Ok("b".into()),
+///     now: Default::default(),
+/// };
+/// assert_eq!(MoveAtOnce.heal(&input).remedy, Remedy::Move("b".into()));
+/// ```
 pub trait SelfHealer: Send + Sync {
     /// Decides what happens to a pod with a failed container. Called once per failure.
     fn heal(&self, input: &HealInput<'_>) -> HealDecision;

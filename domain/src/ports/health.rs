@@ -67,6 +67,38 @@ pub struct Unhealthy(pub String);
 /// Checks never connect to link-local addresses or those of metadata services, regardless of the
 /// host in a probe, and never follow redirects to other hosts. They return within the timeout.
 /// Dropping the future cancels the check.
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use std::net::Ipv4Addr;
+/// use std::time::Duration;
+/// use steersman::domain::ports::{HealthAction, HealthCheck, HealthMonitor, Unhealthy};
+///
+/// struct NoCommands;
+///
+/// #[async_trait::async_trait]
+/// impl HealthMonitor for NoCommands {
+///     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
+///         match check.action {
+///             HealthAction::Exec(_) => Err(Unhealthy(format!("{} may run no command", check.container))),
+///             _ => Ok(()),
+///         }
+///     }
+/// }
+///
+/// # let example = async {
+/// let check = HealthCheck {
+///     pod: Default::default(),
+///     container: "web".into(),
+///     ip: Ipv4Addr::LOCALHOST,
+///     action: HealthAction::Exec(vec!["true".into()]),
+///     timeout: Duration::from_secs(1),
+/// };
+/// assert_eq!(NoCommands.check(&check).await, Err(Unhealthy("web may run no command".into())));
+/// # };
+/// # let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+/// # assert!(std::pin::pin!(example).poll(&mut context).is_ready());
+/// ```
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait HealthMonitor: Send + Sync + 'static {

@@ -101,6 +101,59 @@ pub enum RepositoryLock {
 /// Reads return the latest state. Writes use the revision in the object's metadata. Revision 0
 /// creates the object or fails with `AlreadyExists`. Any other revision replaces it, or fails with
 /// `Conflict` if it has changed.
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use std::collections::BTreeMap;
+/// use std::sync::{Arc, Mutex};
+/// use steersman::domain::ports::{PodRepository, RepositoryError};
+/// use steersman::domain::{Pod, Revision, Str};
+///
+/// #[derive(Default)]
+/// struct Table(Mutex<BTreeMap<(Str, Str), Arc<Pod>>>);
+///
+/// #[async_trait::async_trait]
+/// impl PodRepository for Table {
+///     async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Pod>>, RepositoryError> {
+///         Ok(self.0.lock().unwrap().get(&(namespace.into(), name.into())).cloned())
+///     }
+///
+///     async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError> {
+///         let is_wanted = |pod: &&Arc<Pod>| namespace.as_ref().is_none_or(|it| *it == pod.metadata.namespace);
+///         Ok(self.0.lock().unwrap().values().filter(is_wanted).cloned().collect())
+///     }
+///
+///     async fn save(&self, mut pod: Pod) -> Result<Arc<Pod>, RepositoryError> {
+///         let mut pods = self.0.lock().unwrap();
+///         let key = (pod.metadata.namespace.clone(), pod.metadata.name.clone());
+///         let what = format!("pod {}", pod.metadata.name);
+///         let expected = pod.metadata.resource_version;
+///         match pods.get(&key).map(|stored| stored.metadata.resource_version) {
+///             None if expected != Revision(0) => return Err(RepositoryError::NotFound(what)),
+///             Some(_) if expected == Revision(0) => return Err(RepositoryError::AlreadyExists(what)),
+///             Some(found) if found != expected => return Err(RepositoryError::Conflict { what, expected, found }),
+///             _ => pod.metadata.resource_version = Revision(expected.0 + 1),
+///         }
+///         let pod = Arc::new(pod);
+///         pods.insert(key, pod.clone());
+///         Ok(pod)
+///     }
+///
+///     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError> {
+///         let removed = self.0.lock().unwrap().remove(&(namespace.into(), name.into()));
+///         removed.map(drop).ok_or_else(|| RepositoryError::NotFound(format!("pod {name}")))
+///     }
+/// }
+///
+/// # let example = async {
+/// let pods = Table::default();
+/// let read = Pod::clone(&pods.save(Pod::default()).await.unwrap());
+/// assert!(pods.save(read.clone()).await.is_ok());
+/// assert!(matches!(pods.save(read).await, Err(RepositoryError::Conflict { .. })));
+/// # };
+/// # let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+/// # assert!(std::pin::pin!(example).poll(&mut context).is_ready());
+/// ```
 #[async_trait::async_trait]
 pub trait PodRepository: Send + Sync {
     /// Returns the object, or `None` if it does not exist.

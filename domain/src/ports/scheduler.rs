@@ -9,6 +9,29 @@ use std::sync::Arc;
 /// Selects the node of a pod. Host programs can provide their own implementation.
 ///
 /// `testing::decisions::scheduler` is the conformance suite.
+///
+/// ```
+/// # mod steersman { pub use steersman_domain as domain; }
+/// use std::sync::Arc;
+/// use steersman::domain::ports::{NodeList, NodeView, Placement, Scheduler};
+/// use steersman::domain::{Node, Pod};
+///
+/// struct FewestPods;
+///
+/// impl Scheduler for FewestPods {
+///     fn place(&self, _: &Pod, nodes: &dyn NodeView) -> Placement {
+///         match nodes.nodes().min_by_key(|(_, requested)| requested.pods) {
+///             Some((node, _)) => Placement::Node(node.metadata.name.clone()),
+///             None => Placement::Unschedulable("there is no node".into()),
+///         }
+///     }
+/// }
+///
+/// let mut node = Node::default();
+/// node.metadata.name = "a".into();
+/// let nodes = NodeList::new([Arc::new(node)], []);
+/// assert_eq!(FewestPods.place(&Pod::default(), &nodes), Placement::Node("a".into()));
+/// ```
 pub trait Scheduler: Send + Sync {
     /// Returns the placement. It is a pure function of the input, in which the pods that were placed
     /// before already count.

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use steersman::domain::ports::{ContainerSpec, Identity, Limits, Runtime as _, SandboxSpec};
 use steersman::functions::{Address, Context, Registry, Switchboard};
 use steersman::{OsEntropy, SystemClock, TokioSpawner};
-use steersman_network::AddressRange;
+use steersman_domain::AddressRange;
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests per turn.

@@ -7,6 +7,8 @@
 mod guides {
     #[doc = include_str!("../../../docs/guides/embed.md")]
     mod embed {}
+    #[doc = include_str!("../../../docs/guides/small-library.md")]
+    mod small_library {}
     #[doc = include_str!("../../../docs/guides/kubernetes-orchestrator.md")]
     mod kubernetes_orchestrator {}
     #[doc = include_str!("../../../docs/guides/ports.md")]

@@ -14,12 +14,14 @@ use std::process::Command;
 /// Features that the step `lints` covers: those of the binary, and one that only adds to `raft`.
 const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
 
-/// Arguments that select the library, and other crates with their features in the whole workspace.
-const SELECTION: [&str; 7] = [
+/// The combinations that only `steersman-core` has: those without a server.
+const OF_THE_CORE: [&[&str]; 5] = [&["testing"], &["raft"], &["postgres"], &["redis"], &["postgres", "raft"]];
+
+/// Arguments that select other crates beside the library, with their features in the whole workspace.
+const SELECTION: [&str; 6] = [
     "--lib",
     // Its dependencies are those of the guides.
     "--bin=xtask",
-    "--package=steersman",
     "--package=steersman-raft",
     "--package=xtask",
     "--no-default-features",
@@ -36,18 +38,23 @@ pub(crate) fn check() -> Result<()> {
     // `redis` includes `postgres`.
     let is_wanted = |it: &Vec<&str>| it.contains(&"postgres") || !it.contains(&"redis");
     for combination in combinations(&features).into_iter().filter(is_wanted) {
-        run(&mut clippy(&combination, "human")?).with_context(|| format!("features = {combination:?}"))?;
+        run(&mut clippy("steersman", &combination, "human")?).with_context(|| format!("features = {combination:?}"))?;
+    }
+    for features in OF_THE_CORE {
+        run(&mut clippy("steersman-core", features, "human")?)
+            .with_context(|| format!("the core with {features:?}"))?;
     }
     Ok(())
 }
 
-/// Returns the command that lints the library with exactly these features.
+/// Returns the command that lints a library with exactly these features.
 ///
 /// # Errors
 /// When the root of the workspace is unknown.
-pub(crate) fn clippy(features: &[&str], message_format: &str) -> Result<Command> {
+pub(crate) fn clippy(package: &str, features: &[&str], message_format: &str) -> Result<Command> {
     let mut clippy = cargo(&["clippy", "--quiet", "--message-format", message_format])?;
-    clippy.args(SELECTION).args(features.iter().map(|name| format!("--features=steersman/{name}")));
+    clippy.args(["--package", package]).args(SELECTION);
+    clippy.args(features.iter().map(|name| format!("--features={package}/{name}")));
     clippy.args(["--", "--deny", "warnings"]);
     Ok(clippy)
 }

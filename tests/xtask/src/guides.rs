@@ -15,6 +15,8 @@ use std::process::Command;
 #[derive(Clone, Debug, PartialEq)]
 struct Dependency<'a> {
     name: &'a str,
+    /// Differs from the name if the line renames the crate.
+    package: &'a str,
     /// Empty for a crate of the workspace.
     version: &'a str,
     features: Vec<&'a str>,
@@ -36,7 +38,8 @@ struct Program<'a> {
 pub(crate) fn check() -> Result<()> {
     let dir = root()?.join("target/guides");
     std::fs::create_dir_all(&dir)?;
-    for entry in std::fs::read_dir(root()?.join("docs/guides"))?.chain(std::fs::read_dir(root()?.join("docs"))?) {
+    let in_docs = std::fs::read_dir(root()?.join("docs/guides"))?.chain(std::fs::read_dir(root()?.join("docs"))?);
+    for entry in in_docs.chain(std::fs::read_dir(root()?)?) {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "md") {
             for program in programs(&std::fs::read_to_string(&path)?) {
@@ -48,12 +51,13 @@ pub(crate) fn check() -> Result<()> {
 }
 
 fn compile(program: &Program<'_>, dir: &Path) -> Result<()> {
-    let library = program.dependencies.iter().rfind(|it| it.name == "steersman").context("no line for steersman")?;
-    ensure!(!library.has_default_features, "the line for steersman lacks `default-features = false`");
+    let library = program.dependencies.iter().find(|it| it.name == "steersman").context("no line for steersman")?;
+    let has_binary = library.package == "steersman" && library.has_default_features;
+    ensure!(!has_binary, "the line for steersman lacks `default-features = false`");
     // `steersman` re-exports the domain, which always has this feature here.
     let needs_testing = ["Mock", "testing::", "::testing"].iter().any(|word| program.source.contains(word));
     ensure!(!needs_testing || library.features.contains(&"testing"), "the program needs the feature `testing`");
-    let messages = capture(&mut clippy(&library.features, "json-render-diagnostics")?)?;
+    let messages = capture(&mut clippy(library.package, &library.features, "json-render-diagnostics")?)?;
     let artifacts: Vec<Value> = messages.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let file = dir.join("program.rs");
     // Errors then have the line numbers of the guide.
@@ -70,7 +74,7 @@ fn compile(program: &Program<'_>, dir: &Path) -> Result<()> {
 
 /// Returns the metadata of a dependency, or its library if it has macros.
 fn find(dependency: &Dependency<'_>, artifacts: &[Value]) -> Result<PathBuf> {
-    let Dependency { name, version, features, .. } = dependency;
+    let Dependency { package: name, version, features, .. } = dependency;
     let file = |artifact: &Value| {
         let (_, found) = artifact["package_id"].as_str()?.rsplit_once(['@', '#'])?;
         let enabled = artifact["features"].as_array()?;
@@ -88,7 +92,13 @@ fn find(dependency: &Dependency<'_>, artifacts: &[Value]) -> Result<PathBuf> {
     })
 }
 
-/// Returns the programs of a guide. The lines of all earlier blocks of dependencies add up.
+/// Returns the source of each program of a guide.
+pub(crate) fn sources(guide: &str) -> Vec<&str> {
+    programs(guide).into_iter().map(|program| program.source).collect()
+}
+
+/// Returns the programs of a guide. The lines of all earlier blocks of dependencies add up, and a later line for
+/// a crate replaces the earlier one.
 fn programs(guide: &str) -> Vec<Program<'_>> {
     let mut programs = Vec::new();
     let mut dependencies = Vec::new();
@@ -96,7 +106,10 @@ fn programs(guide: &str) -> Vec<Program<'_>> {
     for (index, part) in guide.split("\n```").enumerate() {
         match part.split_once('\n').filter(|_| index % 2 == 1) {
             Some(("toml", block)) if block.contains("dependencies]") || block.contains("# in addition") => {
-                dependencies.extend(block.lines().filter_map(dependency));
+                for added in block.lines().filter_map(dependency) {
+                    dependencies.retain(|earlier: &Dependency<'_>| earlier.name != added.name);
+                    dependencies.push(added);
+                }
             }
             Some((language, source)) if language.starts_with("rust") => {
                 programs.push(Program { line: line + 1, source, dependencies: dependencies.clone() });
@@ -112,8 +125,10 @@ fn dependency(line: &str) -> Option<Dependency<'_>> {
     let (name, value) = line.split('#').next()?.split_once(" = ")?;
     let version = value.strip_prefix('"').or_else(|| Some(value.split_once("version = \"")?.1));
     let features = value.split_once(" features = [").and_then(|(_, rest)| rest.split(']').next());
+    let package = value.split_once("package = \"").and_then(|(_, rest)| rest.split('"').next());
     Some(Dependency {
         name,
+        package: package.unwrap_or(name),
         version: version.and_then(|rest| rest.split('"').next()).unwrap_or_default(),
         features: features.unwrap_or_default().split('"').skip(1).step_by(2).collect(),
         has_default_features: !value.contains("default-features = false"),
@@ -130,9 +145,20 @@ mod tests {
             steersman = { path = \"x\", default-features = false, features = [\"a\", \"b\"] }  # or git = \"URL\"\n\
             ```\n```rust\nfirst\n```\n```toml\nstore = \"memory\"\n```\n\
             ```toml\ntoml = \"1\"  # in addition\n```\n```rust,no_run\nsecond\n```\n";
-        let library =
-            Dependency { name: "steersman", version: "", features: vec!["a", "b"], has_default_features: false };
-        let toml = Dependency { name: "toml", version: "1", features: Vec::new(), has_default_features: true };
+        let library = Dependency {
+            name: "steersman",
+            package: "steersman",
+            version: "",
+            features: vec!["a", "b"],
+            has_default_features: false,
+        };
+        let toml = Dependency {
+            name: "toml",
+            package: "toml",
+            version: "1",
+            features: Vec::new(),
+            has_default_features: true,
+        };
         let first = Program { line: 7, source: "first", dependencies: vec![library.clone()] };
         let second = Program { line: 16, source: "second", dependencies: vec![library, toml] };
         assert_eq!(programs(guide), [first, second]);

@@ -4,6 +4,8 @@
 //! features of other crates that the manifests ask for.
 
 use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
+use crate::files::write;
+use crate::guides;
 use crate::packages::with_libraries;
 use crate::run::{Steps, capture, cargo, git, is_root, root, run, target_dir};
 use anyhow::{Context, Result};
@@ -13,6 +15,16 @@ use std::process::Command;
 
 /// The features that the guides name, each checked without the default ones.
 const FEATURES: [&str; 3] = ["raft", "raft,testing", "kube,redis,sqlite"];
+
+/// The profile of our workspace, so that the hosts and the installation share most of their build.
+const PROFILE: &str = r#"
+[profile.dev]
+debug = false
+debug-assertions = false
+overflow-checks = false
+incremental = false
+package."*".codegen-units = 1
+"#;
 
 /// A temporary folder outside the checkout, where cargo finds neither our workspace nor our configuration.
 struct Folder(PathBuf);
@@ -62,6 +74,9 @@ pub(crate) fn outside() -> Result<()> {
             used.compile(check.arg(features.join(",")).env("K8S_OPENAPI_ENABLED_VERSION", "1.35"))
         });
     }
+    steps.step("the guide of the small library, at first without a C compiler", || {
+        run_small_library(&dir.join("small"), &url, &commit, &mut used)
+    });
     // After a failed build, the list of its crates is incomplete.
     steps.finish()?;
     cache.save(&used);
@@ -76,7 +91,6 @@ fn cargo_in(dir: &Path, args: &[&str]) -> Result<Command> {
 }
 
 fn write_host_crate(dir: &Path, url: &str, commit: &str) -> Result<()> {
-    // The profile is that of our workspace, so that the host and the installation share most of their build.
     let manifest = format!(
         r#"[package]
 name = "host"
@@ -88,19 +102,46 @@ tokio = {{ version = "1", features = ["rt-multi-thread"] }}
 
 [features]
 default = ["steersman/default"]
-
-[profile.dev]
-debug = false
-debug-assertions = false
-overflow-checks = false
-incremental = false
-package."*".codegen-units = 1
-"#
+{PROFILE}"#
     );
     std::fs::create_dir(dir.join("src"))?;
     std::fs::write(dir.join("Cargo.toml"), manifest)?;
     std::fs::write(dir.join("src/main.rs"), include_str!("../host/main.rs"))?;
     Ok(())
+}
+
+/// Runs the programs of the guide to `steersman-core`, and one that uses openraft itself, in a crate of their own.
+fn run_small_library(dir: &Path, url: &str, commit: &str, used: &mut UsedCrates) -> Result<()> {
+    let manifest = format!(
+        r#"[package]
+name = "small"
+edition = "2024"
+
+[dependencies]
+steersman = {{ package = "steersman-core", git = "{url}", rev = "{commit}" }}
+tokio = {{ version = "1", features = ["macros", "rt"] }}
+openraft = {{ version = "0.10", optional = true }}
+toml = {{ version = "1", optional = true }}
+
+[features]
+all = ["steersman/postgres", "steersman/raft", "dep:openraft", "dep:toml"]
+{PROFILE}"#
+    );
+    std::fs::create_dir_all(dir.join("src/bin"))?;
+    write(&dir.join("Cargo.toml"), manifest)?;
+    let guide = std::fs::read_to_string(root()?.join("docs/guides/small-library.md"))?;
+    let mut sources = guides::sources(&guide);
+    sources.push(include_str!("../host/beside_openraft.rs"));
+    let names: Vec<String> = (1..=sources.len()).map(|step| format!("step-{step}")).collect();
+    for (name, source) in names.iter().zip(sources) {
+        write(&dir.join(format!("src/bin/{name}.rs")), source)?;
+    }
+
+    let programs = target_dir()?.join("outside/debug");
+    used.compile(cargo_in(dir, &["build", "--quiet", REPORT_CRATES, "--bin=step-1"])?.env("CC", "false"))?;
+    run(&mut Command::new(programs.join("step-1")))?;
+    used.compile(&mut cargo_in(dir, &["build", "--quiet", REPORT_CRATES, "--bins", "--features=all"])?)?;
+    names.iter().try_for_each(|name| run(Command::new(programs.join(name)).current_dir(dir)))
 }
 
 /// Loads the image of the host program with the installed `steer`, and runs the program.

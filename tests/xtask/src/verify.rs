@@ -30,7 +30,7 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     if is_thorough {
         steps.step("combinations of features", features::check);
         steps.step("programs of the guides", guides::check);
-        steps.step("small crate", lint_small_crate);
+        steps.step("small crates", lint_small_crates);
         steps.step("documentation", check_documentation);
         steps.step("macOS", crate::targets::check_macos);
     }
@@ -68,9 +68,12 @@ fn lint_workspace(uses_cache: bool) -> Result<()> {
     Ok(())
 }
 
-/// Lints the embeddable crate alone, with only those features of its dependencies that it asks for.
-fn lint_small_crate() -> Result<()> {
-    run(&mut cargo(&["clippy", "--quiet", "--package=steersman", "--no-default-features", "--", "--deny", "warnings"])?)
+/// Lints each embeddable crate alone, with only those features of its dependencies that it asks for.
+fn lint_small_crates() -> Result<()> {
+    for package in ["--package=steersman-core", "--package=steersman"] {
+        run(&mut cargo(&["clippy", "--quiet", package, "--no-default-features", "--", "--deny", "warnings"])?)?;
+    }
+    Ok(())
 }
 
 fn check_documentation() -> Result<()> {

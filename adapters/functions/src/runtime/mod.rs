@@ -7,6 +7,8 @@
 
 mod meter;
 mod port;
+#[cfg_attr(not(feature = "network"), path = "no_sockets.rs")]
+mod sockets;
 mod start;
 mod watchdog;
 
@@ -22,11 +24,11 @@ pub use port::MAILBOX_PROBE;
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
+use steersman_domain::AddressRange;
 use steersman_domain::ports::{
     Clock, Entropy, ExitRecord, HealthCheck, RuntimeError, RuntimeEvent, Spawner, Unhealthy,
 };
 use steersman_domain::{Str, Uid};
-use steersman_network::AddressRange;
 
 /// The configuration of a function runtime.
 #[derive(Clone)]

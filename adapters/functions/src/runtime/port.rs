@@ -2,7 +2,7 @@
 
 use super::super::state::{Sandbox, State};
 use super::super::volumes::{self, Volumes};
-use super::{TaskRuntime, unknown_container, unknown_pod};
+use super::{TaskRuntime, sockets, unknown_container, unknown_pod};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,6 @@ use steersman_domain::ports::{
     RuntimeEvents, SandboxRecord, SandboxSpec, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
-use steersman_network::port_stream;
 use tokio::sync::mpsc;
 
 /// Command of an exec probe that checks a function by a round trip through its mailbox.
@@ -29,7 +28,7 @@ impl HealthMonitor for TaskRuntime {
                 check.container
             ))),
             _ if !self.0.config.live => Err(Unhealthy("sockets are not available in virtual time".to_owned())),
-            _ => steersman_network::health::run_probe(check).await,
+            _ => sockets::probe(check).await,
         }
     }
 }
@@ -184,8 +183,7 @@ impl Runtime for TaskRuntime {
         };
         let ip = self.0.state.lock().sandboxes.get(&request.pod).filter(|s| !s.released).map(|s| s.ip);
         let ip = ip.ok_or_else(|| unknown_pod(&request.pod))?;
-        port_stream::refuse_host_port(port)?;
-        port_stream::connect(ip, port).await
+        sockets::connect(ip, port).await
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {

@@ -9,20 +9,18 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::history::{item, items};
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::resource::BUILTIN;
 use steersman_apiserver::status::Failure;
-use steersman_domain::ports::{Change, Scope};
-use steersman_domain::{Kind, Revision, Stored, Time};
-use steersman_driver::api::{History, ObjectDiff, Point};
-use steersman_kubernetes::differences;
+use steersman_domain::ports::Scope;
+use steersman_domain::{Kind, Revision, Time};
+use steersman_driver::api::{ObjectDiff, Point};
 
 /// Default limit of an object's changes: a busy day for most objects.
 const DEFAULT_LIMIT: usize = 100;
 /// Number of objects to compare before yielding to other tasks, which takes a few milliseconds.
 const YIELD_EVERY: usize = 100;
-/// Replacement for the values of Secrets: differences are reported without the values.
-const REDACTED: &str = "***";
 
 impl Call<'_> {
     /// Parses a revision parameter: a number, or a time at which the revision was the newest.
@@ -119,28 +117,6 @@ impl Call<'_> {
     }
 }
 
-/// Returns the changes of an object in the format of watch events.
-pub(super) fn items(history: &History) -> Vec<Value> {
-    let mut items = Vec::new();
-    for (time, change) in &history.changes {
-        let (before, after) = match change {
-            Change::Put { before, after } => (before.as_deref(), Some(&**after)),
-            Change::Delete { before, .. } => (Some(&**before), None),
-        };
-        let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = change;
-        let at = Point { revision: change.revision(), time: *time };
-        match (before, after) {
-            // The object was replaced: reported as a deletion and a creation.
-            (Some(old), Some(new)) if old.object.meta().uid != new.object.meta().uid => {
-                items.push(item(Some(old), None, at, &newest.by));
-                items.push(item(None, Some(new), at, &newest.by));
-            }
-            _ => items.push(item(before, after, at, &newest.by)),
-        }
-    }
-    items
-}
-
 fn point_json(point: Point) -> Value {
     json!({"resourceVersion": point.revision, "time": point.time})
 }
@@ -154,25 +130,4 @@ fn stored_kind(resource: &str, definitions: &Objects<CustomKind>) -> Result<Kind
         let message = format!("Invalid value: {resource:?}: a plural with its group, such as deployments.apps");
         Failure::invalid_parameter("resource", message)
     })
-}
-
-/// Returns a change in the format of watch events, with the changed fields.
-fn item(before: Option<&Stored>, after: Option<&Stored>, at: Point, by: &str) -> Value {
-    let event_type = match (before, after) {
-        (None, _) => "ADDED",
-        (Some(_), Some(_)) => "MODIFIED",
-        (Some(_), None) => "DELETED",
-    };
-    let mut item = json!({"type": event_type, "resourceVersion": at.revision, "time": at.time, "by": by});
-    if let (Some(before), Some(after)) = (before, after) {
-        let value = |stored: &Stored| serde_json::from_slice::<Value>(&stored.object.manifest()).unwrap_or_default();
-        let diffs = differences(&value(before), &value(after)).into_iter().map(|difference| {
-            let is_data = difference.path.starts_with("data") || difference.path.starts_with("stringData");
-            let is_secret = after.key.kind == Kind::Secret && is_data;
-            let redact = |value: Value| if is_secret && !value.is_null() { json!(REDACTED) } else { value };
-            json!({"path": difference.path, "from": redact(difference.from), "to": redact(difference.to)})
-        });
-        item["differences"] = diffs.collect();
-    }
-    item
 }

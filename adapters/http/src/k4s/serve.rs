@@ -2,12 +2,12 @@
 //! delete the resulting objects, in the format of the documents. The query parameter `namespace`
 //! replaces `default`.
 
-use super::{apply, key, value};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::k4s::{apply, key, value};
 use steersman_apiserver::status::{Failure, success};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
 use steersman_domain::ports::Scope;

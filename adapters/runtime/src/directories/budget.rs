@@ -4,10 +4,10 @@
 //! names, and they take almost no room on the disk. So each task counts what it keeps, and fails before the kernel would
 //! end the whole process.
 
-use crate::available_memory::available_memory;
 use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use steersman_system::available_memory;
 
 /// The memory that is assumed if the system does not tell.
 const DEFAULT_MEMORY: u64 = 4 << 30;

@@ -1,25 +1,20 @@
 //! The command line.
 
-use crate::compat::demo;
-use crate::compat::kclone;
-use crate::compat::kube9;
 use crate::config;
-use crate::dashboard;
 use crate::envtest::assets;
-use crate::example;
 use crate::maintenance::{backup, image, state};
 use crate::manual;
 use crate::mirror;
 use crate::server;
 use crate::server::{agent, down, host_check, restart, test_cluster, up};
-use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, compose, convert, delete, describe, events, exec, get, kubeconfig, logs,
-    message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, dashboard, delete, describe, events, exec, get, kubeconfig,
+    logs, message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
-use steersman_cli::mcp;
+use steersman_cli::{example, mcp};
+use steersman_earlier::{demo, kclone, kube9};
 
 /// A Kubernetes-compatible orchestrator in one binary, for containers, processes and functions
 #[derive(Debug, Parser)]
@@ -103,7 +98,7 @@ pub(crate) enum Command {
     /// Name the causes of failures. It also says whether a connection works
     Why(Box<why::Why>),
     /// Run manifests, jobs and failures on virtual nodes in virtual time
-    Simulate(Box<simulate::Simulate>),
+    Simulate(Box<steersman_simulate::Simulate>),
     /// Let an AI agent read the cluster and its past. It serves the Model Context Protocol on standard input and output
     Mcp(mcp::Mcp),
     /// Run an isolated cluster in memory for tests, and print its kubeconfig

@@ -4,37 +4,31 @@
 #![warn(clippy::print_stderr)]
 
 mod cli;
-mod compat;
 mod config;
-mod dashboard;
 mod envtest;
-mod example;
 mod foreign_commands;
 mod help;
 mod maintenance;
 mod manual;
 mod mirror;
 mod server;
-mod simulate;
 
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
-use compat::{demo, kclone, kube9};
 use maintenance::backup::repository_restore;
 use maintenance::{backup, image, state};
 use server::node_store::NodeStore;
 use server::{agent, down, restart, test_cluster, up};
 use std::ffi::OsString;
-use std::future::Future;
 use std::path::Path;
-use std::pin::Pin;
 use std::process::ExitCode;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, delete, describe, events, exec, get, kubeconfig, logs,
     message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
-use steersman_cli::{client, mcp, out};
+use steersman_cli::{client, example, mcp, out, run_client};
+use steersman_earlier::{demo, kclone, kube9};
 
 /// A cluster allocates and frees many small objects on all cores. With the system allocator the
 /// whole takes a third more time. Programs that embed the library choose their own allocator.
@@ -114,7 +108,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Down(down) => run_client(down::run(down)),
         Command::Restart(args) => run_client(restart::run(args, check_line)),
         Command::Token(token::Token::Create(create)) => run_client(token::create_token(create.options()?)),
-        Command::Simulate(args) => simulate::run(*args),
+        Command::Simulate(args) => steersman_simulate::run(*args),
         Command::TestCluster(args) => return test_cluster::run(&args),
         Command::EnvtestAssets(args) => envtest::assets::run(&args),
         Command::Config(args) => config::run(args, Cli::command()),
@@ -164,11 +158,4 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Version(version) => run_client(version::run(version)),
     }?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Runs a client command on this thread.
-fn run_client<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    // The runtime is compiled again for each type of future that it runs.
-    let work: Pin<Box<dyn Future<Output = anyhow::Result<T>> + '_>> = Box::pin(work);
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }

@@ -1,10 +1,7 @@
 //! `steer mirror`: serves a read-only copy of a cluster or a dump, with its history and a dashboard.
 
-use crate::config::DashboardAddress;
-use crate::dashboard;
 use crate::server::findings_flags::FindingsFlags;
 use crate::server::settings::size;
-use crate::server::stop::{self, StopSignals};
 use crate::server::token_file;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -24,6 +21,9 @@ use steersman_cli::mirror::{self, Recorder, Source};
 use steersman_cli::out;
 use steersman_diagnosis::Coverage;
 use steersman_http::{Body, ForeignClient, Mirrored, Transport};
+use steersman_serving::DashboardAddress;
+use steersman_serving::dashboard;
+use steersman_serving::stop::{self, StopSignals};
 use steersman_store::{MemoryStore, SqlStore, write_whole};
 use tokio::sync::watch;
 
@@ -46,7 +46,7 @@ pub(crate) struct Mirror {
     #[arg(long, value_name = "ADDR|off")]
     dashboard: Option<DashboardAddress>,
     /// Address of the mirror's API and its /metrics, as IP:PORT. Default: a free port of 127.0.0.1
-    #[arg(long, value_name = "ADDR", value_parser = crate::config::listen_address)]
+    #[arg(long, value_name = "ADDR", value_parser = steersman_serving::listen_address)]
     listen: Option<SocketAddr>,
     /// File with static bearer tokens for that address, as for `steer up`
     #[arg(long, value_name = "FILE")]

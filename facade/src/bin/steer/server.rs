@@ -12,26 +12,24 @@ mod eviction_flags;
 pub(crate) mod findings_flags;
 pub(crate) mod host_check;
 pub(crate) mod image_flags;
-mod log_file;
 pub(crate) mod network;
 pub(crate) mod node_store;
-pub(crate) mod notify;
 pub(crate) mod parent;
 pub(crate) mod repository_flags;
 pub(crate) mod restart;
 pub(crate) mod settings;
-pub(crate) mod stop;
 mod sysctl_flags;
 pub(crate) mod test_cluster;
 pub(crate) mod token_file;
 pub(crate) mod up;
 
 use crate::config::Start;
-use crate::dashboard;
 use clap::Args;
 use settings::{Serve, ServeOptions};
 use std::process::Stdio;
-use stop::PodShutdown;
+use steersman_serving::dashboard;
+use steersman_serving::notify;
+use steersman_serving::stop::{self, PodShutdown};
 use up::background;
 
 /// The arguments of `server`.

@@ -37,7 +37,7 @@ impl PodRepository for Slow {
 
 enum Backend {
     Services(Box<services::AutoScaler>),
-    Cluster(AsyncOrchestrator),
+    Cluster(Box<AsyncOrchestrator>),
 }
 
 /// Three nodes with 15 cores each, behind either interface.
@@ -66,7 +66,7 @@ impl Subject {
         let k8s = AsyncOrchestrator::from(cluster);
         let pods = cluster.pod_repository();
         let nodes = cluster.node_repository();
-        Subject { backend: Backend::Cluster(k8s), pods, nodes, scheduler: None, cluster: cluster.clone() }
+        Subject { backend: Backend::Cluster(Box::new(k8s)), pods, nodes, scheduler: None, cluster: cluster.clone() }
     }
 
     async fn schedule(&self, pod: compat::Pod) -> Result<(), String> {

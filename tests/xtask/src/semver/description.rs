@@ -17,6 +17,9 @@ pub(super) const CRATES: [&str; 6] = [
     "steersman-store",
 ];
 
+/// The crate that defines the items of `steersman`, in the releases that have it. The tool follows no re-export.
+const CORE: &str = "steersman-core";
+
 /// A directory with the files of all [`CRATES`].
 #[derive(Debug)]
 pub(super) struct Description {
@@ -29,6 +32,10 @@ impl Description {
         println!("-- describing the API of {}", workspace.display());
         let mut doc = cargo(&["doc", "--quiet", "--locked", "--no-deps", "--lib", "--no-default-features"])?;
         doc.args(CRATES.iter().flat_map(|name| ["--package", name])).current_dir(workspace);
+        let has_core = workspace.join("facade/core").is_dir();
+        if has_core {
+            doc.args(["--package", CORE]);
+        }
         doc.arg("--features").arg(features(workspace)?.join(","));
         // rustdoc's JSON is unstable. The feature `kube` requires a Kubernetes version.
         doc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", "-Z unstable-options --output-format json");
@@ -39,6 +46,10 @@ impl Description {
         for name in CRATES {
             std::fs::copy(written.file(name), description.file(name))
                 .with_context(|| format!("rustdoc has not described {name}"))?;
+        }
+        if has_core {
+            let core = written.read(CORE)?.to_string().replace("\"steersman_core\"", "\"steersman\"");
+            write(&description.file("steersman"), core)?;
         }
         Ok(description)
     }

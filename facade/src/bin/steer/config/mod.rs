@@ -5,7 +5,6 @@
 
 mod show;
 mod start;
-mod values;
 
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue};
@@ -13,13 +12,15 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Id, Parser};
 pub(crate) use show::{Config, run};
 use start::Remembered;
-pub(crate) use start::{BACKGROUND_ENV, Start};
+pub(crate) use start::Start;
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use steersman_cli::settings::file::{self, Entry, File};
 use steersman_cli::settings::{CONFIG_FLAG, renamed, variable};
-pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
+use steersman_serving::{BACKGROUND_ENV, DashboardAddress};
 
+/// Default for `--rebalance-after`, in seconds.
+pub(crate) const REBALANCE_AFTER: u64 = 300;
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// Flags that are not settings: each is about one call of the command.

@@ -16,9 +16,8 @@ use std::path::{Path, PathBuf};
 use steersman_cli::local::{self, default_state_dir, shell_quote};
 use steersman_cli::settings::file::AGENT;
 use steersman_cli::settings::{CONFIG_FLAG, variable};
+use steersman_serving::BACKGROUND_ENV;
 
-/// Set for the process in the background, to the path of its log. Not a setting, so it has another prefix.
-pub(crate) const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The record in the data directory.
 const FILE: &str = "last-start.json";
 /// The settings that the next start keeps.

@@ -4,7 +4,7 @@ use super::flags::Flags;
 use crate::server::authentication_flags::AuthenticationLine;
 use crate::server::parent::Parent;
 use crate::server::test_cluster::like_kubernetes;
-use crate::server::{admission_file, stop, token_file};
+use crate::server::{admission_file, token_file};
 use anyhow::{Context as _, bail};
 use clap::{CommandFactory as _, Parser as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -15,6 +15,7 @@ use steersman::http::AuditOptions;
 use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
 use steersman::{ClusterBuilder, Healing, KubernetesVersion};
 use steersman_cli::out;
+use steersman_serving::stop;
 
 /// The variable that turns on controllers, the scheduler and a simulated node.
 const CONTROLLERS: &str = "STEERSMAN_CONTROLLERS";

@@ -3,7 +3,6 @@
 
 use super::flags::Flags;
 use crate::server::parent::Parent;
-use crate::server::stop;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use http_body_util::Full;
@@ -12,6 +11,7 @@ use hyper::{Response, StatusCode, Uri};
 use std::future::{pending, ready};
 use steersman_cli::out;
 use steersman_network::http_server::{self, Handler, Settings};
+use steersman_serving::stop;
 use tokio::net::TcpListener;
 
 const HELP: &str = "\

@@ -5,11 +5,9 @@ use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::network::NetworkFlags;
-use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, PROGRAM, metrics, seconds};
-use crate::server::stop::PodShutdown;
+use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, metrics, seconds};
 use crate::server::sysctl_flags::SysctlFlags;
 use crate::server::up::background;
-use crate::server::{notify, stop};
 use anyhow::Context as _;
 use clap::Args;
 use std::net::IpAddr;
@@ -19,6 +17,8 @@ use std::time::Duration;
 use steersman::http::JoinToken;
 use steersman::{EvictionSettings, ImageSettings, JoinedNode, NodeOptions, NodeSettings};
 use steersman_cli::out;
+use steersman_serving::stop::PodShutdown;
+use steersman_serving::{PROGRAM, notify, stop};
 
 /// The arguments of `agent`.
 #[derive(Args)]

@@ -1,8 +1,6 @@
 //! `steer check`: tests what a cluster needs of this host. It starts a node for a moment, so that it reports what a real
 //! one would find.
 
-use crate::config::listen_address;
-use crate::server::stop;
 use anyhow::Context as _;
 use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -14,6 +12,8 @@ use steersman::domain::{Condition, Node, Time};
 use steersman::{Cluster, NetworkSettings, Storage, WaitError};
 use steersman_cli::errors::AlreadyPrinted;
 use steersman_cli::{local, out};
+use steersman_serving::listen_address;
+use steersman_serving::stop;
 
 /// The first kernel that can set the attributes of a whole tree of mounts, which containers need.
 const MIN_KERNEL: [u32; 2] = [5, 12];

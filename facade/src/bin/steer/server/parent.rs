@@ -1,8 +1,8 @@
 //! The end of the parent process, which also ends a test cluster.
 
-use crate::server::stop::StopSignals;
 use rustix::process::{Pid, getppid};
 use std::time::Duration;
+use steersman_serving::stop::StopSignals;
 
 /// Interval between checks of the parent. Linux's parent-death signal does not serve: it comes when
 /// the parent's thread ends, and test runners start programs on short-lived threads.

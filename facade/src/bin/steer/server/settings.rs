@@ -1,6 +1,6 @@
 //! The flags that `up`, `server` and `agent` share, and the cluster builder that they configure.
 
-use crate::config::{DashboardAddress, REBALANCE_AFTER};
+use crate::config::REBALANCE_AFTER;
 use crate::server::acme_flags::AcmeFlags;
 use crate::server::authentication_flags::AuthenticationFlags;
 use crate::server::findings_flags::FindingsFlags;
@@ -18,6 +18,7 @@ use steersman::{
     Autoscaling, BackupRepository, BackupRetention, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics,
     Rebalancing, Retention, Settings, Storage, TlsSan,
 };
+use steersman_serving::{DashboardAddress, PROGRAM};
 
 /// Storage and network options of a server.
 #[derive(Debug, Args)]
@@ -51,7 +52,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "FILE")]
     encryption_keys: Option<PathBuf>,
     /// Address of the API, as IP:PORT
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = crate::config::listen_address)]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = steersman_serving::listen_address)]
     listen: SocketAddr,
     /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in
     /// use. Any address other than loopback uses TLS
@@ -209,9 +210,6 @@ pub(crate) fn runtime<const HAS_TASKS: bool>(text: &str) -> Result<String, Strin
         false => Err(format!("must be one of {}, or NAME=container", offered.join(", "))),
     }
 }
-
-/// The command name under which pods run this program, whatever its file name.
-pub(crate) const PROGRAM: &str = "steer";
 
 /// Default maximum number of pods per node, as in Kubernetes.
 pub(crate) const MAX_PODS: u16 = 110;

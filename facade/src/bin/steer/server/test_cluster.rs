@@ -3,7 +3,6 @@
 mod detached;
 
 use crate::server::parent::Parent;
-use crate::server::stop::{self, StopSignals};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args};
 use rustix::process::{Pid, Signal, kill_process};
@@ -17,6 +16,7 @@ use std::time::Duration;
 use steersman::domain::{Node, Service, ServiceAccount};
 use steersman::{Cluster, ClusterBuilder, KubernetesVersion, Retention, Snapshot};
 use steersman_cli::out;
+use steersman_serving::stop::{self, StopSignals};
 
 /// Maximum wait for the initial objects. Only an overloaded machine needs more than milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,7 +95,7 @@ pub(crate) fn run(options: &TestCluster) -> anyhow::Result<ExitCode> {
         return detached::run(options, name).map(|()| ExitCode::SUCCESS);
     }
     if options.stop {
-        return crate::run_client(detached::stop(name)).map(|()| ExitCode::SUCCESS);
+        return steersman_cli::run_client(detached::stop(name)).map(|()| ExitCode::SUCCESS);
     }
     let parent = Parent::current();
     let code = &Cell::new(ExitCode::SUCCESS);

@@ -1,21 +1,18 @@
 //! `steer up`: runs a whole cluster in this process.
 
 pub(crate) mod background;
-pub(crate) mod check;
 mod folder;
 mod running;
 
 use crate::config::Start;
-use crate::dashboard;
 use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::{self, EvictionFlags};
+use crate::server::host_check;
 use crate::server::image_flags::{self, ImageFlags};
 use crate::server::network::NetworkFlags;
 use crate::server::node_store::NodeStore;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
-use crate::server::stop::PodShutdown;
 use crate::server::sysctl_flags::SysctlFlags;
-use crate::server::{host_check, notify, stop};
 use anyhow::Context as _;
 use clap::Args;
 use std::ffi::OsString;
@@ -23,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
+use steersman_cli::check;
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::commands::apply::ApplyOptions;
 use steersman_cli::commands::develop::Watcher;
@@ -31,6 +29,9 @@ use steersman_cli::follow::{self, FollowOptions, Source, progress};
 use steersman_cli::local;
 use steersman_cli::out;
 use steersman_cli::sources::{ComposeFlags, Sources};
+use steersman_serving::dashboard;
+use steersman_serving::stop::PodShutdown;
+use steersman_serving::{notify, stop};
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]

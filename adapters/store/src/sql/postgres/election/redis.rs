@@ -75,6 +75,10 @@ impl DatabaseGroup {
 
 fn client(url: &str) -> Result<redis::Client, String> {
     let parsed = redis::parse_redis_url(url).ok_or("the URL is invalid")?;
+    if parsed.scheme() == "rediss" {
+        // The client takes the default provider, and panics if a program has compiled two and installed none.
+        let _is_installed_already = rustls::crypto::ring::default_provider().install_default();
+    }
     let Some((_, file)) = parsed.query_pairs().find(|(name, _)| name == "sslrootcert") else {
         return redis::Client::open(url).map_err(|error| error.to_string());
     };

@@ -3,7 +3,6 @@
 use super::node_names;
 use super::plan::{self, RestoreChoices};
 use super::sources::Terminal;
-use crate::config::BACKGROUND_ENV;
 use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, ensure};
 use std::fs::{self, DirBuilder, File};
@@ -15,6 +14,7 @@ use steersman::{BackupRepository, Cluster, ClusterArchive, ClusterBuilder, Syste
 use steersman_application::backups::restore::cluster::Files;
 use steersman_backup::{DiskQueue, ResticStore};
 use steersman_cli::out;
+use steersman_serving::BACKGROUND_ENV;
 
 /// The file that exists while the directory has only some of the authority, the objects and the list of volumes.
 const MARKER: &str = "restore-cluster.unfinished";

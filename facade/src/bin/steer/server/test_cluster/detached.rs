@@ -5,7 +5,6 @@
 
 use super::TestCluster;
 use crate::server::up::background;
-use crate::server::{notify, stop};
 use anyhow::{Context as _, anyhow};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,6 +14,7 @@ use steersman::domain::names;
 use steersman::{DataDirError, Leftovers, LeftoversError};
 use steersman_cli::local::default_state_dir;
 use steersman_cli::out;
+use steersman_serving::{notify, stop};
 
 pub(super) const DEFAULT_NAME: &str = "default";
 const KUBECONFIG_FILE: &str = "kubeconfig";

@@ -1,8 +1,6 @@
 //! `--detach`: starts a cluster or an agent in the background, and `steer down` finds it there.
 
 use super::UpOptions;
-use crate::config::BACKGROUND_ENV;
-use crate::server::{log_file, stop};
 use anyhow::{Context as _, anyhow, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
@@ -13,6 +11,8 @@ use std::time::{Duration, Instant};
 use steersman::{DataDirError, Leftovers, LeftoversError, StartError};
 use steersman_cli::local;
 use steersman_cli::out;
+use steersman_serving::BACKGROUND_ENV;
+use steersman_serving::{log_file, stop};
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 

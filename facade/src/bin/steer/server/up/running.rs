@@ -30,7 +30,7 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
         compose.is_followed = options.wait;
         compose.note_devices();
     }
-    crate::run_client(async {
+    steersman_cli::run_client(async {
         let api = Arc::new(Api::new(&flags)?);
         let images = NodeStore::OfCluster(flags);
         develop::prepare(&mut sources, &images, false).await?;

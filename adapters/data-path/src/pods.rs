@@ -1,0 +1,353 @@
+//! The pods of this host in its network: their host ports, their place in the router with their
+//! isolation, and their withdrawal from Services.
+
+use super::route_conflicts::RouteConflicts;
+use super::routing::{Routing, Unrouted};
+use super::specs::host_ports;
+use super::trials::Trials;
+use super::{PathPorts, project_names};
+use async_trait::async_trait;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client, Selection};
+use steersman_application::network::link::link_condition;
+use steersman_application::network::policy::Policies;
+use steersman_application::network::trial::{Outcome, Trial};
+use steersman_domain::compose::PROJECT_LABEL;
+use steersman_domain::container_network::{ClusterCidr, NO_HOST_LOOPBACK, range_of};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::{Isolation, POD_NETWORK};
+use steersman_domain::ports::{Change, Clock, Scope};
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{Condition, Key, Kind, Object, Pod, Str, Time, Uid};
+use steersman_driver::node_agent::TrafficDrain;
+use steersman_driver::supervision::Supervisor;
+use steersman_network::dns::Zone;
+use steersman_network::proxy::{PodUid, Proxy};
+use steersman_network::router::{Router, Withdrawal};
+use steersman_system::spawn;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+
+/// Delay before a server is asked again that shows nodes no policies, as those of earlier releases.
+const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The network as the agents of this process see it.
+#[derive(Debug)]
+pub(crate) struct LocalPods {
+    proxy: Arc<Proxy>,
+    routing: Result<Routing, Unrouted>,
+    cluster_cidr: ClusterCidr,
+    zone: Arc<RwLock<Zone>>,
+    pub(crate) route_conflicts: RouteConflicts,
+    /// The condition about the links to other hosts.
+    pub(crate) links: watch::Sender<Condition>,
+    /// The supervisor of the data path, whose problems are conditions of the nodes.
+    pub(crate) supervisor: Supervisor,
+    trials: Trials,
+    state: Mutex<State>,
+    /// True once earlier processes have retired, and the router has the rules of all Services and policies.
+    has_taken_over: watch::Sender<bool>,
+    /// True while the servers refuse to list policies.
+    pub(crate) lacks_policies: watch::Sender<bool>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    policies: Policies,
+    /// The last pod at each address. It stays isolated after its object is gone, since it may still run.
+    pods: BTreeMap<Ipv4Addr, Arc<Pod>>,
+    addresses: BTreeMap<Uid, Ipv4Addr>,
+}
+
+fn pod_uid(uid: &Uid) -> PodUid {
+    PodUid::from(uid.as_str())
+}
+
+async fn plug(router: &Router, pod: &Pod, address: Ipv4Addr) -> std::io::Result<()> {
+    router.plug(address).await?;
+    if pod.metadata.labels.contains_key(PROJECT_LABEL) {
+        router.route_docker_resolver(address).await?;
+    }
+    Ok(())
+}
+
+impl LocalPods {
+    pub(crate) fn new(
+        proxy: Arc<Proxy>,
+        routing: Result<Routing, Unrouted>,
+        cluster_cidr: ClusterCidr,
+        zone: Arc<RwLock<Zone>>,
+        supervisor: Supervisor,
+    ) -> Self {
+        let route_conflicts = RouteConflicts::new(cluster_cidr, routing.as_ref().ok().map(|it| it.router.clone()));
+        let [has_taken_over, lacks_policies] = Default::default();
+        LocalPods {
+            links: watch::Sender::new(link_condition(&[])),
+            trials: Trials::new(proxy.clone()),
+            proxy,
+            routing,
+            cluster_cidr,
+            zone,
+            route_conflicts,
+            supervisor,
+            state: Mutex::default(),
+            has_taken_over,
+            lacks_policies,
+        }
+    }
+
+    /// Starts the watches of the local pods, and of what isolates them. The receivers resolve once each has listed.
+    pub(crate) fn follow_all(
+        self: &Arc<Self>,
+        nodes: &[Str],
+        ports: &PathPorts,
+    ) -> (Vec<JoinHandle<()>>, Vec<oneshot::Receiver<()>>) {
+        let all_in = |scope| Selection { scope, ..Selection::default() };
+        let own = nodes.iter().map(|node| {
+            let bound = FieldRequirement { path: "spec.nodeName".into(), value: node.clone(), equal: true };
+            Selection { fields: FieldSelector(vec![bound]), ..all_in(Scope::kind(Kind::Pod)) }
+        });
+        let policies = [NETWORK_POLICY.scope(), Scope::namespaced(Kind::EndpointSlice, "kube-system")];
+        let follow = |selection| {
+            let (listed, is_listed) = oneshot::channel();
+            let pods = self.clone();
+            let PathPorts { client, clock, .. } = ports.clone();
+            let following = async move { pods.follow(selection, &*client, &*clock, listed).await };
+            (spawn(self.supervisor.once("network-pods", Box::pin(following))), is_listed)
+        };
+        own.chain(policies.into_iter().filter(|_| self.is_routed()).map(all_in)).map(follow).unzip()
+    }
+
+    /// Follows pods, policies or their peers until its future is dropped. `listed` is dropped after the first list.
+    async fn follow(&self, selection: Selection, client: &dyn Client, clock: &dyn Clock, listed: oneshot::Sender<()>) {
+        let mut listed = Some(listed);
+        let is_of_policies = selection.scope == NETWORK_POLICY.scope();
+        let mut known = BTreeMap::<Key, Object>::new();
+        loop {
+            let followed = async {
+                let page = client.list(&selection).await?;
+                let before = std::mem::replace(
+                    &mut known,
+                    page.items.iter().map(|s| (s.key.clone(), s.object.clone())).collect(),
+                );
+                let removed =
+                    before.iter().filter(|(key, _)| !known.contains_key(*key)).map(|(_, object)| (object, false));
+                self.apply(&removed.chain(known.values().map(|object| (object, true))).collect::<Vec<_>>());
+                if is_of_policies {
+                    self.lacks_policies.send_replace(false);
+                }
+                drop(listed.take());
+                let mut changes = client.watch(&selection, page.revision).await?;
+                loop {
+                    let changes = changes.next().await?;
+                    let mut objects = Vec::new();
+                    for change in &changes {
+                        known.remove(change.key());
+                        match change {
+                            Change::Put { after, .. } => {
+                                known.insert(after.key.clone(), after.object.clone());
+                                objects.push((&after.object, true));
+                            }
+                            Change::Delete { last, .. } => objects.push((&last.object, false)),
+                        }
+                    }
+                    self.apply(&objects);
+                }
+            };
+            let Err::<std::convert::Infallible, ApiError>(error) = followed.await;
+            if is_of_policies && matches!(error, ApiError::Forbidden { .. }) {
+                self.lacks_policies.send_replace(true);
+                listed = None;
+                clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
+            }
+            clock.sleep(super::RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Takes objects with whether they exist.
+    fn apply(&self, objects: &[(&Object, bool)]) {
+        let mut state = self.state.lock();
+        let mut namespaces = std::collections::BTreeSet::new();
+        for (object, exists) in objects {
+            let Object::Pod(pod) = object else {
+                namespaces.extend(state.policies.apply(object, *exists));
+                continue;
+            };
+            let Some(address) = pod.status.pod_ip.parse().ok().filter(|_| !pod.spec.host_network()) else { continue };
+            let is_running = *exists && !pod.is_terminal();
+            let takes_all = self.routing.as_ref().is_ok_and(|routing| routing.router.serves_host());
+            for (spec, exposure) in host_ports(pod, address, takes_all, self.cluster_cidr) {
+                match is_running {
+                    true => drop(self.proxy.apply_on(&spec, &exposure)),
+                    false => drop(self.proxy.remove(&spec.key)),
+                }
+            }
+            let is_current = |known: &Arc<Pod>| {
+                known.metadata.uid == pod.metadata.uid && known.metadata.labels == pod.metadata.labels
+            };
+            // The address of an attached pod is newer than that in its status.
+            let address = state.addresses.get(&pod.metadata.uid).copied().unwrap_or(address);
+            if is_running && !state.pods.get(&address).is_some_and(is_current) {
+                self.isolate(&mut state, pod, address)
+                    .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+            }
+        }
+        let affected = state.pods.iter().filter(|(_, pod)| namespaces.contains(&pod.metadata.namespace));
+        for (address, pod) in affected.map(|(address, pod)| (*address, pod.clone())).collect::<Vec<_>>() {
+            self.isolate(&mut state, &pod, address)
+                .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+        }
+    }
+
+    fn isolate(&self, state: &mut State, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        if let Some(before) = state.pods.insert(address, pod.clone())
+            && state.addresses.get(&before.metadata.uid) == Some(&address)
+        {
+            state.addresses.remove(&before.metadata.uid);
+        }
+        // A pod that starts over may get another address.
+        if let Some(before) =
+            state.addresses.insert(pod.metadata.uid.clone(), address).filter(|before| *before != address)
+        {
+            state.pods.remove(&before);
+            router.isolate(before, Isolation::default())?;
+        }
+        if self.cluster_cidr.contains(address) {
+            self.zone.write().projects.set_pod(address, project_names::of_pod(pod));
+        }
+        router.confine(address, pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK));
+        router.isolate(address, state.policies.isolation(pod))
+    }
+
+    /// Loads the router's rules, once everything is listed.
+    pub(crate) async fn take_over(&self) {
+        while let Ok(Routing { router, .. }) = &self.routing
+            && let Err(error) = self.adopt(router).await
+        {
+            tracing::error!(%error, "cannot load the rules of the router");
+            tokio::time::sleep(LOAD_RETRY_INTERVAL).await;
+        }
+        self.has_taken_over.send_replace(true);
+    }
+
+    /// Resolves after [`LocalPods::take_over`].
+    pub(crate) fn taken_over(&self) -> impl Future<Output = ()> + use<> {
+        let mut has_taken_over = self.has_taken_over.subscribe();
+        async move { drop(has_taken_over.wait_for(|it| *it).await) }
+    }
+
+    /// Isolates the adopted pods anew, now that the ranges are known, and plugs them in if the router is new.
+    async fn adopt(&self, router: &Router) -> std::io::Result<()> {
+        let pods = self.state.lock().pods.clone();
+        pods.iter().try_for_each(|(address, pod)| self.isolate(&mut self.state.lock(), pod, *address))?;
+        // A running pod whose object is gone, or lacks its address, might be one that a policy selects.
+        let is_unknown = |ip: &Ipv4Addr| router.is_own_range(range_of(*ip)) && !pods.contains_key(ip);
+        for address in steersman_runtime::claimed_addresses()?.into_iter().filter(is_unknown) {
+            router.isolate(address, Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()) })?;
+        }
+        router.load()?;
+        for (address, pod) in pods.into_iter().filter(|(address, _)| self.cluster_cidr.contains(*address)) {
+            let _not_running = plug(router, &pod, address).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the router with the address of a pod that it serves.
+    fn routed(&self, pod: &Uid) -> Option<(&Routing, Ipv4Addr)> {
+        let address =
+            self.state.lock().addresses.get(pod).copied().filter(|address| self.cluster_cidr.contains(*address));
+        self.routing.as_ref().ok().zip(address)
+    }
+
+    /// Withdraws a pod from the kernels of all hosts, and waits for the connections that they have made.
+    async fn drain_routed(&self, pod: &Uid, ignores_idle: bool) {
+        let Some((routing, address)) = self.routed(pod) else { return };
+        routing.router.withdraw(address, Withdrawal::Draining);
+        routing.mesh.withdraw(address).await;
+        if let Err(error) = routing.router.drained(address, ignores_idle).await {
+            tracing::debug!(%pod, %error, "cannot list the connections of a pod");
+        }
+    }
+}
+
+#[async_trait]
+impl TrafficDrain for LocalPods {
+    async fn endpoint_down(&self, pod: &Uid) {
+        self.proxy.endpoint_down(&pod_uid(pod));
+        self.routed(pod).inspect(|(routing, address)| routing.router.withdraw(*address, Withdrawal::Down));
+    }
+
+    async fn endpoint_up(&self, pod: &Uid) {
+        self.proxy.endpoint_up(&pod_uid(pod));
+        self.routed(pod).inspect(|(routing, address)| routing.router.restore(*address));
+    }
+
+    async fn drain(&self, pod: &Uid, deadline: Duration) {
+        let drain = self.proxy.drain(&pod_uid(pod));
+        let idle = async { tokio::join!(drain.idle(), self.drain_routed(pod, false)) };
+        if tokio::time::timeout(deadline, idle).await.is_err() {
+            tracing::debug!(%pod, connections = drain.active(), "connections were still open after the drain");
+        }
+    }
+
+    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
+        let drain = self.proxy.drain(&pod_uid(pod));
+        let quiet = async { tokio::join!(drain.quiet(), self.drain_routed(pod, true)) };
+        if tokio::time::timeout(deadline, quiet).await.is_err() {
+            tracing::debug!(%pod, "requests were still in flight after the drain");
+        }
+    }
+
+    fn is_routed(&self) -> bool {
+        self.routing.is_ok()
+    }
+
+    fn cluster_cidr(&self) -> ClusterCidr {
+        self.cluster_cidr
+    }
+
+    async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        self.taken_over().await;
+        self.isolate(&mut self.state.lock(), pod, address)?;
+        plug(router, pod, address).await
+    }
+
+    async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {
+        self.trials.run(trials).await
+    }
+
+    fn conditions(&self) -> Vec<Condition> {
+        let (reason, message) = match &self.routing {
+            Ok(_) if *self.lacks_policies.borrow() => (
+                "RoutedWithoutPolicies",
+                "NetworkPolicies are not enforced, since the servers do not show them: update the servers".into(),
+            ),
+            Ok(_) => {
+                ("Routed", "containers have routes to other routed nodes, and NetworkPolicies are enforced".into())
+            }
+            Err(Unrouted { reason, detail }) => (
+                *reason,
+                format!(
+                    "containers reach other hosts only by Services, and NetworkPolicies are not enforced: {detail}"
+                ),
+            ),
+        };
+        let condition = Condition::new(POD_NETWORK, self.is_routed(), reason, message, Time::default());
+        // The agent sets the time of a change.
+        let mut conditions = vec![
+            Condition { last_transition_time: None, ..condition },
+            self.route_conflicts.condition.borrow().clone(),
+            self.links.borrow().clone(),
+        ];
+        conditions.extend(self.supervisor.conditions());
+        conditions
+    }
+}

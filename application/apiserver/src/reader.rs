@@ -1,0 +1,126 @@
+//! The reads of a diagnosis in a server: objects, their history and logs, as far as the user may see them.
+
+use crate::ApiServer;
+use crate::access::attributes::{Attributes, Decision};
+use crate::access::user::User;
+use bytes::Bytes;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client as _};
+use steersman_diagnosis::{Collection, Edit, Log, Reader, Usage};
+use steersman_domain::usage::NodeUsage;
+use steersman_domain::{Key, Kind, Lease, Object, Pod, Revision, Time};
+use steersman_driver::api::PageQuery;
+use steersman_driver::api::logs::LogRequest;
+use steersman_driver::node_agent::LEASE_NAMESPACE;
+
+/// The wait for a node's log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The other servers of a cluster.
+#[async_trait::async_trait]
+pub trait OtherServers: Send + Sync {
+    /// Reads the log of a pod whose node is connected to one of them.
+    async fn log(&self, log: &Log) -> Option<Bytes>;
+}
+
+pub struct ServerReader {
+    pub server: ApiServer,
+    /// `None` for the host program, which may read everything.
+    pub user: Option<User>,
+    /// The revision to read, if not the newest.
+    pub at: Option<Revision>,
+    pub others: Option<Arc<dyn OtherServers>>,
+}
+
+impl ServerReader {
+    /// Returns the reader of a host program.
+    pub fn new(server: ApiServer) -> Self {
+        ServerReader { server, user: None, at: None, others: None }
+    }
+
+    /// Checks that the user may do something with an object.
+    pub async fn may(&self, verb: &str, key: &Key, subresource: &str) -> Result<(), String> {
+        let Some(user) = &self.user else { return Ok(()) };
+        let names = key.kind_names();
+        let attributes = Attributes {
+            verb,
+            group: names.group,
+            resource: names.plural,
+            subresource,
+            namespace: key.object_namespace(),
+            name: key.object_name(),
+            ..Attributes::default()
+        };
+        match self.server.decide(user, &attributes).await {
+            Ok(Decision::Allowed(_)) => Ok(()),
+            _ => Err("you may not list them".to_owned()),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Reader for ServerReader {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        self.may("list", collection.key(), "").await?;
+        let query = PageQuery { after: None, limit: 0, at: self.at, cached: self.at.is_none() };
+        let page = self.server.api().list_page(&collection.selection(), &query).await;
+        Ok(page.map_err(|error| error.to_string())?.items.iter().map(|stored| stored.object.clone()).collect())
+    }
+
+    async fn history(&self, key: &Key) -> Vec<Edit> {
+        let Ok(()) = self.may("get", key, "").await else { return Vec::new() };
+        let Ok(mut history) = self.server.api().history(key, Edit::LIMIT).await else { return Vec::new() };
+        history.changes.retain(|(_, change)| self.at.is_none_or(|at| change.revision() <= at));
+        serde_json::from_value(Value::Array(crate::history::items(&history))).unwrap_or_default()
+    }
+
+    async fn log(&self, log: &Log) -> Option<String> {
+        let now = self.server.api().now();
+        let request = LogRequest {
+            container: log.container.clone(),
+            previous: log.previous,
+            tail: Some(Log::LINES),
+            since: log.max_age.map(|age| Time::from_secs(now.secs() - age.as_secs().cast_signed())),
+            limit_bytes: Some(Log::BYTES),
+            ..LogRequest::default()
+        };
+        let mut bytes = Vec::new();
+        if self.at.is_some() || self.may("get", &log.pod, "log").await.is_err() {
+            return None;
+        }
+        let read = async {
+            let mut stream = match self.server.api().logs(&log.pod, &request).await {
+                Err(ApiError::Unavailable(_)) => {
+                    bytes.extend(self.others.as_ref()?.log(log).await?);
+                    return Some(());
+                }
+                opened => opened.ok()?,
+            };
+            while let Some(chunk) = stream.next().await.ok()? {
+                bytes.extend(chunk);
+            }
+            Some(())
+        };
+        let is_complete = tokio::select! {
+            biased;
+            ended = read => ended.is_some(),
+            () = self.server.api().clock().sleep(LOG_TIMEOUT) => false,
+        };
+        (is_complete || !bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Only the diagnosis of a named object needs this, and only a host program asks this reader for one.
+    async fn usage(&self, key: &Key) -> Option<Usage> {
+        if self.user.is_some() {
+            return None;
+        }
+        let api = self.server.api();
+        let stored = api.get(key).await.ok()?;
+        let pod = stored.typed::<Pod>()?;
+        let lease = api.get(&Key::new(Kind::Lease, LEASE_NAMESPACE, &pod.spec.node_name)).await.ok()?;
+        let of_node = NodeUsage::of(lease.typed::<Lease>()?)?;
+        of_node.pods.iter().find(|usage| usage.uid == pod.metadata.uid).map(Usage::from)
+    }
+}

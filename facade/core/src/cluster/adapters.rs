@@ -1,0 +1,197 @@
+//! The methods of the builder that take adapters of the host program.
+
+use super::ClusterBuilder;
+use super::host_ports::HostConsensus;
+use super::repositories::HostRepositories;
+use crate::Provisioner;
+use crate::mocks::{HostAdapters, Loans};
+use std::sync::Arc;
+use steersman_domain::ports::{Consensus, HealthMonitor, NodeRepository, PodRepository, Runtime};
+
+impl ClusterBuilder {
+    /// Replaces the adapters of the host program by loans.
+    pub(crate) fn lend_adapters(&mut self) -> Loans {
+        Loans::of(HostAdapters {
+            scheduling: &mut self.scheduling,
+            autoscaling: &mut self.autoscaling,
+            healing: &mut self.healing,
+            metrics: &mut self.metrics,
+            nodes: &mut self.adapters,
+            repositories: self.repositories.as_mut(),
+            consensus: self.consensus.as_mut().map(|consensus| &mut consensus.0),
+            provisioner: match &mut self.provisioned {
+                Some((_, Provisioner::Own(provisioner))) => Some(provisioner),
+                Some((_, Provisioner::Processes(_))) | None => None,
+            },
+        })
+    }
+
+    /// Connects to the database of the setting `repositories`.
+    #[cfg(feature = "postgres")]
+    pub(super) async fn connect_repositories(&mut self) -> Result<(), steersman_application::client::ApiError> {
+        use steersman_application::client::ApiError;
+        let Some(url) = self.repositories_url.take() else { return Ok(()) };
+        let connected = steersman_store::PostgresRepository::connect(&url.0).await;
+        let repository =
+            Arc::new(connected.map_err(|error| ApiError::Unavailable(format!("`repositories`: {error}")))?);
+        self.repositories = Some(HostRepositories { pods: repository.clone(), nodes: repository });
+        Ok(())
+    }
+
+    /// Keeps the pods and nodes of the cluster in these repositories, also in virtual time. All other objects
+    /// stay in its store.
+    ///
+    /// The start takes the pods and nodes from the repositories, in place of those in the store. A write is
+    /// acknowledged once the repository has it. It fails if the repository fails, panics, or does not respond
+    /// within 10 seconds. While the cluster runs it must be the only writer, so the start refuses a store that
+    /// several servers can share.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use steersman::domain::ports::PodRepository as _;
+    /// use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let pods = Arc::new(InMemoryPodRepository::new());
+    /// let nodes = Arc::new(InMemoryNodeRepository::new());
+    /// let cluster = steersman::Cluster::builder().repositories(pods.clone(), nodes).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: app}]}}").await?;
+    /// assert!(pods.find("default", "p").await?.is_some());
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn repositories(mut self, pods: Arc<dyn PodRepository>, nodes: Arc<dyn NodeRepository>) -> Self {
+        self.repositories = Some(HostRepositories { pods, nodes });
+        #[cfg(feature = "postgres")]
+        self.repositories_url.take();
+        self
+    }
+
+    /// Gives each node in this process a further runtime, which `make` creates for the node's name. It
+    /// replaces a built-in one with the same handler. Pods select it by `runtimeClassName`, or by
+    /// [`ClusterBuilder::default_runtime`].
+    #[must_use]
+    pub fn runtime(mut self, make: impl Fn(&str) -> Arc<dyn Runtime> + Send + Sync + 'static) -> Self {
+        self.adapters.runtimes.push(Arc::new(move |node, mut runtimes| {
+            let runtime = make(node);
+            runtimes.retain(|other| other.handler() != runtime.handler());
+            runtimes.push(runtime);
+            runtimes
+        }));
+        self
+    }
+
+    /// Replaces each runtime of the nodes in this process by what `wrap` returns for it and the name of
+    /// its node. That includes the runtimes of earlier calls of [`ClusterBuilder::runtime`].
+    #[must_use]
+    pub fn wrap_runtimes(
+        mut self,
+        wrap: impl Fn(&str, Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,
+    ) -> Self {
+        let step = move |node: &str, all: Vec<Arc<dyn Runtime>>| all.into_iter().map(|it| wrap(node, it)).collect();
+        self.adapters.runtimes.push(Arc::new(step));
+        self
+    }
+
+    /// Has a monitor run the probes of all pods on the nodes in this process. By default each runtime
+    /// runs those of its pods.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use std::time::Duration;
+    /// use steersman::Cluster;
+    /// use steersman::domain::Pod;
+    /// use steersman::domain::ports::{HealthCheck, HealthMonitor, Unhealthy};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// struct Optimist;
+    ///
+    /// #[async_trait::async_trait]
+    /// impl HealthMonitor for Optimist {
+    ///     async fn check(&self, _: &HealthCheck) -> Result<(), Unhealthy> {
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let cluster = Cluster::builder().nodes(0).simulated_nodes(1).health_monitor(Arc::new(Optimist)).start().await?;
+    /// let container = "{name: c, image: app, readinessProbe: {exec: {command: [ready]}}}";
+    /// cluster.apply(&format!("{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{containers: [{container}]}}}}")).await?;
+    /// cluster.wait_for(("default", "p"), Duration::from_secs(30), |pod| pod.is_some_and(Pod::is_ready)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn health_monitor(self, monitor: Arc<dyn HealthMonitor>) -> Self {
+        self.wrap_health_monitors(move |_| monitor.clone())
+    }
+
+    /// Replaces the monitor of each runtime in this process by what `wrap` returns for it.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use std::time::Duration;
+    /// use steersman::Cluster;
+    /// use steersman::domain::Pod;
+    /// use steersman::domain::ports::{HealthCheck, HealthMonitor, Unhealthy};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// struct Reporting(Arc<dyn HealthMonitor>);
+    ///
+    /// #[async_trait::async_trait]
+    /// impl HealthMonitor for Reporting {
+    ///     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
+    ///         self.0.check(check).await.inspect_err(|reason| println!("{}: {}", check.container, reason.0))
+    ///     }
+    /// }
+    ///
+    /// let builder = Cluster::builder().nodes(0).simulated_nodes(1);
+    /// let cluster = builder.wrap_health_monitors(|inner| Arc::new(Reporting(inner))).start().await?;
+    /// let container = "{name: c, image: app, readinessProbe: {exec: {command: [ready]}}}";
+    /// cluster.apply(&format!("{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{containers: [{container}]}}}}")).await?;
+    /// cluster.wait_for(("default", "p"), Duration::from_secs(30), |pod| pod.is_some_and(Pod::is_ready)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn wrap_health_monitors(
+        mut self,
+        wrap: impl Fn(Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor> + Send + Sync + 'static,
+    ) -> Self {
+        self.adapters.monitors.push(Arc::new(wrap));
+        self
+    }
+
+    /// Sets the consensus that decides when this server runs the controllers and the scheduler.
+    ///
+    /// It must pass the conformance suite `domain::testing::consensus`, and its terms must not be below
+    /// those of the store's earlier leaders. A store that Raft replicates has its own, and refuses it.
+    ///
+    /// ```
+    /// use steersman::Cluster;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let first = Cluster::builder().server_name("first").start().await?;
+    /// let second = Cluster::builder().consensus(first.consensus().clone()).start().await?;
+    /// assert_eq!(second.consensus().state().await.leader.as_deref(), Some("first"));
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn consensus(mut self, consensus: Arc<dyn Consensus>) -> Self {
+        self.consensus = Some(HostConsensus(consensus));
+        self
+    }
+
+    /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB` or `rediss://…`, for
+    /// servers that share a PostgreSQL database. Terms still come from the database, so Redis needs no
+    /// persistence.
+    ///
+    /// Needs the feature `redis`.
+    #[cfg(feature = "redis")]
+    #[must_use]
+    pub fn redis(mut self, url: &str) -> Self {
+        self.redis = Some(super::host_ports::SecretUrl(url.to_owned()));
+        self
+    }
+}

@@ -1,0 +1,350 @@
+//! The configuration of a cluster.
+
+mod nodes;
+
+use super::Storage;
+use super::api_server::ApiServerSettings;
+use super::host_ports::{HostClock, HostConsensus, HostStore};
+use super::repositories::HostRepositories;
+use super::server::ServerOptions;
+use crate::functions::Registry;
+use crate::history::HistoryLimits;
+use crate::nodes::adapters::NodeAdapters;
+use crate::nodes::declared::SimulatedNode;
+use crate::options::controllers::ControllerChoice;
+use crate::{Autoscaling, Healing, Metrics, Provisioner, Scheduling};
+use std::ffi::OsString;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::controllers::cluster::housekeeping::Retention;
+use steersman_application::eviction::EvictionSettings;
+use steersman_application::sandbox::AllowedSysctl;
+use steersman_application::scheduling::Rebalancing;
+use steersman_domain::Str;
+use steersman_domain::ports::Store;
+
+/// Configures and starts a [`Cluster`](super::Cluster).
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let builder = steersman::Cluster::builder().nodes(0).simulated_nodes(3);
+/// let cluster = builder.listen("127.0.0.1:0".parse()?).start().await?;
+/// assert!(cluster.kubeconfig().is_some());
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+pub struct ClusterBuilder {
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(super) store: Option<HostStore>,
+    pub(crate) repositories: Option<HostRepositories>,
+    /// The database of the setting `repositories`.
+    #[cfg(feature = "postgres")]
+    pub(crate) repositories_url: Option<super::host_ports::SecretUrl>,
+    pub(crate) controllers: ControllerChoice,
+    pub(super) clock: Option<HostClock>,
+    pub(crate) consensus: Option<HostConsensus>,
+    #[cfg(feature = "redis")]
+    pub(super) redis: Option<super::host_ports::SecretUrl>,
+    pub(crate) adapters: NodeAdapters,
+    pub(crate) storage: Storage,
+    pub(super) encryption_keys: Option<PathBuf>,
+    pub(crate) listen: Option<SocketAddr>,
+    pub(crate) address: Option<IpAddr>,
+    pub(super) tunnel_port: u16,
+    pub(crate) cluster_cidr: Option<crate::ClusterCidr>,
+    /// True if a new cluster lets its pods outlast its only server.
+    pub(super) keeps_pods_without_server: bool,
+    pub(crate) nodes: u16,
+    pub(super) max_pods: Option<u16>,
+    pub(super) pod_max_pids: Option<u32>,
+    pub(super) allowed_unsafe_sysctls: Vec<AllowedSysctl>,
+    pub(crate) simulated_nodes: u16,
+    pub(crate) provisioned: Option<(u16, Provisioner)>,
+    pub(crate) declared: Vec<SimulatedNode>,
+    /// True if the host program has not chosen the declared nodes.
+    pub(crate) has_default_nodes: bool,
+    pub(super) default_runtime: Option<Str>,
+    pub(super) imageless_runtime: Option<Str>,
+    pub(super) node_name: Option<Str>,
+    pub(crate) member: Option<Str>,
+    pub(super) shim: Vec<OsString>,
+    pub(super) program_name: Option<Str>,
+    pub(super) node_certificate_lifetime: Duration,
+    pub(crate) scheduling: Scheduling,
+    pub(crate) autoscaling: Autoscaling,
+    pub(crate) metrics: Metrics,
+    pub(super) runtimes: Option<Vec<Str>>,
+    pub(super) eviction: EvictionSettings,
+    pub(crate) healing: Healing,
+    pub(crate) rebalancing: Option<Rebalancing>,
+    pub(super) retention: Retention,
+    pub(crate) history: HistoryLimits,
+    pub(crate) functions: Registry,
+    pub(super) functions_on: Option<tokio::runtime::Handle>,
+    pub(crate) api_server: ApiServerSettings,
+    pub(crate) server: ServerOptions,
+}
+
+impl ClusterBuilder {
+    pub(super) fn new() -> Self {
+        let program = std::env::current_exe().map(OsString::from).unwrap_or_else(|_| "steer".into());
+        ClusterBuilder {
+            data_dir: None,
+            store: None,
+            repositories: None,
+            #[cfg(feature = "postgres")]
+            repositories_url: None,
+            controllers: ControllerChoice::default(),
+            clock: None,
+            consensus: None,
+            #[cfg(feature = "redis")]
+            redis: None,
+            adapters: NodeAdapters::default(),
+            storage: Storage::default(),
+            encryption_keys: None,
+            listen: None,
+            address: None,
+            tunnel_port: 0,
+            cluster_cidr: None,
+            keeps_pods_without_server: false,
+            nodes: 1,
+            max_pods: None,
+            pod_max_pids: None,
+            allowed_unsafe_sysctls: Vec::new(),
+            simulated_nodes: 0,
+            provisioned: None,
+            declared: Vec::new(),
+            has_default_nodes: false,
+            default_runtime: None,
+            imageless_runtime: None,
+            node_name: None,
+            member: None,
+            shim: vec![program, "__shim".into()],
+            program_name: None,
+            node_certificate_lifetime: Duration::from_secs(365 * 24 * 3600),
+            scheduling: Scheduling::default(),
+            autoscaling: Autoscaling::default(),
+            metrics: Metrics::default(),
+            runtimes: None,
+            eviction: EvictionSettings::default(),
+            healing: Healing::default(),
+            rebalancing: None,
+            retention: Retention::default(),
+            history: HistoryLimits::default(),
+            functions: Registry::new(),
+            functions_on: None,
+            api_server: ApiServerSettings::default(),
+            server: ServerOptions::default(),
+        }
+    }
+
+    /// Uses a store that the host program provides, instead of the one in memory or in the data
+    /// directory.
+    ///
+    /// The store must pass the conformance suite `domain::testing::store`, and no other program may
+    /// write to it.
+    ///
+    /// ```
+    /// use steersman::Cluster;
+    /// use steersman::domain::ConfigMap;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// # let store = std::sync::Arc::new(steersman_store::MemoryStore::new());
+    /// let cluster = Cluster::builder().store(store.clone()).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: note}}").await?;
+    /// cluster.stop().await;
+    ///
+    /// let cluster = Cluster::builder().store(store).start().await?;
+    /// assert!(cluster.find::<ConfigMap>("default", "note").await?.is_some());
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn store(mut self, store: Arc<dyn Store>) -> Self {
+        self.store = Some(HostStore(store));
+        self
+    }
+
+    /// Selects where objects are stored. By default in the data directory if there is one, else in
+    /// memory.
+    #[must_use]
+    pub fn storage(mut self, storage: Storage) -> Self {
+        self.storage = storage;
+        self
+    }
+
+    /// Sets the file with the keys that encrypt Secrets at rest. It is created at the first start.
+    ///
+    /// By default `encryption.keys` in the data directory, or beside the SQLite file if there is no
+    /// data directory. With PostgreSQL and no data directory the file must be set. Keep a backup:
+    /// without the keys the Secrets cannot be decrypted.
+    #[must_use]
+    pub fn encryption_keys(mut self, file: impl Into<PathBuf>) -> Self {
+        self.encryption_keys = Some(file.into());
+        self
+    }
+
+    /// Sets the name of this server in the cluster. By default the host name.
+    ///
+    /// ```
+    /// use steersman::Cluster;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = Cluster::builder().server_name("north").start().await?;
+    /// assert_eq!(cluster.consensus().state().await.member, "north");
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn server_name(mut self, name: &str) -> Self {
+        self.member = Some(name.into());
+        self
+    }
+
+    /// Sets the scheduler. By default the built-in one with its profiles.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use std::time::Duration;
+    /// use steersman::domain::Pod;
+    /// use steersman::domain::ports::{NodeView, Placement, Scheduler};
+    /// use steersman::{Cluster, Scheduling};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// struct LastNode;
+    ///
+    /// impl Scheduler for LastNode {
+    ///     fn place(&self, _: &Pod, nodes: &dyn NodeView) -> Placement {
+    ///         match nodes.nodes().last() {
+    ///             Some((node, _)) => Placement::Node(node.metadata.name.clone()),
+    ///             None => Placement::Unschedulable("there is no node".into()),
+    ///         }
+    ///     }
+    /// }
+    ///
+    /// let scheduling = Scheduling::default().placed_by(Arc::new(LastNode));
+    /// let cluster = Cluster::builder().nodes(0).simulated_nodes(2).scheduling(scheduling).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: app}]}}").await?;
+    /// cluster.wait_for(("default", "p"), Duration::from_secs(30), |pod| pod.is_some_and(Pod::is_ready)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn scheduling(mut self, scheduling: Scheduling) -> Self {
+        self.scheduling = scheduling;
+        self
+    }
+
+    /// Chooses the controllers that run, as `--controllers` of kube-controller-manager does: `*` stands for the usual
+    /// ones, a name adds a controller, and `-` before a name leaves it out. By default `["*"]`.
+    ///
+    /// The controllers of the API server run unless they are left out by name. The start fails for an unknown name, with
+    /// a list of all.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), steersman::StartError> {
+    /// // Dependents are collected, and a Deployment keeps the status that a test gives it.
+    /// let builder = steersman::Cluster::builder().controllers(&["*", "-deployment-controller"]);
+    /// builder.start().await?.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn controllers(mut self, items: &[&str]) -> Self {
+        self.controllers = ControllerChoice::new(items);
+        self
+    }
+
+    /// Sets the autoscaling algorithm and its sync period.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use steersman::{Autoscaling, Cluster};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let every_second = Autoscaling::default().sync(Duration::from_secs(1));
+    /// let cluster = Cluster::builder().autoscaling(every_second).start().await?;
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn autoscaling(mut self, autoscaling: Autoscaling) -> Self {
+        self.autoscaling = autoscaling;
+        self
+    }
+
+    /// Sets the source of pod usage metrics.
+    ///
+    /// ```
+    /// use steersman::{Cluster, Metrics};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = Cluster::builder().metrics(Metrics::Off).start().await?;
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn metrics(mut self, metrics: Metrics) -> Self {
+        self.metrics = metrics;
+        self
+    }
+
+    /// Sets how failing pods and the pods of lost nodes are healed.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use steersman::{Cluster, Healing};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let impatient = Healing::default().evacuate_after(Duration::from_secs(30));
+    /// let cluster = Cluster::builder().healing(impatient).start().await?;
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn healing(mut self, healing: Healing) -> Self {
+        self.healing = healing;
+        self
+    }
+
+    /// Moves pods to even out the load when nodes join or pods end.
+    ///
+    /// It moves a few at a time, within disruption budgets, and only pods that have other replicas.
+    /// By default pods stay where they are.
+    #[must_use]
+    pub fn rebalancing(mut self, rebalancing: Rebalancing) -> Self {
+        self.rebalancing = Some(rebalancing);
+        self
+    }
+
+    /// Limits the history that can be read and watched. By default one hour, and at most the last
+    /// 100,000 changes.
+    #[must_use]
+    pub fn retention(mut self, retention: Retention) -> Self {
+        self.retention = retention;
+        self
+    }
+
+    /// Limits the history to this many bytes of JSON, at least 1 MiB, and the Events to one for each KiB of them.
+    ///
+    /// By default it is a 32nd of the memory of the host or the cgroup, with at most 128 MiB of history. Among several
+    /// servers, the smallest size holds for the history.
+    #[must_use]
+    pub fn history_size(mut self, bytes: u64) -> Self {
+        self.history.size = Some(bytes);
+        self
+    }
+
+    /// Sets how long an Event is kept after its last occurrence. By default one hour, as in Kubernetes.
+    #[must_use]
+    pub fn event_ttl(mut self, ttl: Duration) -> Self {
+        self.history.event_ttl = ttl;
+        self
+    }
+}

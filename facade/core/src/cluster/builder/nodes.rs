@@ -1,0 +1,209 @@
+//! The methods of the builder that choose the nodes of a cluster, and their runtimes.
+
+use super::ClusterBuilder;
+use crate::Provisioner;
+use crate::functions::Registry;
+use crate::nodes::declared::SimulatedNode;
+use steersman_application::eviction::EvictionSettings;
+use steersman_domain::Str;
+
+impl ClusterBuilder {
+    /// Sets the number of nodes in this process; each gets an equal share of the machine. By
+    /// default 1.
+    ///
+    /// ```
+    /// use steersman::domain::Node;
+    /// use steersman::{Cluster, Query};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = Cluster::builder().nodes(3).start().await?;
+    /// assert_eq!(cluster.list::<Node>(&Query::all()).await?.len(), 3);
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn nodes(mut self, nodes: u16) -> Self {
+        self.nodes = nodes;
+        self
+    }
+
+    /// Limits the number of pods per node of this process. By default 110, as in Kubernetes. A node
+    /// has addresses for 254 pods with processes.
+    #[must_use]
+    pub fn max_pods(mut self, pods: u16) -> Self {
+        self.max_pods = Some(pods);
+        self
+    }
+
+    /// Adds nodes that a provisioner creates and keeps running.
+    ///
+    /// A node whose agent exits or stops sending heartbeats is restarted and adopts its pods. After
+    /// several failed restarts the node is given up and its pods move (see
+    /// [`Healing::recovery`](crate::Healing::recovery)).
+    /// The nodes join through the API, so it must listen on an address. Nodes on this machine get
+    /// equal shares of it.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use steersman::domain::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError};
+    /// use steersman::{Cluster, Provisioner};
+    /// use tokio::sync::Notify;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// struct FullCloud(Notify);
+    ///
+    /// #[async_trait::async_trait]
+    /// impl NodeProvisioner for FullCloud {
+    ///     async fn nodes(&self) -> Result<Fleet, ProvisionError> {
+    ///         Ok(Fleet { turn: 0, nodes: Vec::new() })
+    ///     }
+    ///     async fn changed(&self, _turn: u64) {
+    ///         std::future::pending().await
+    ///     }
+    ///     async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
+    ///         self.0.notify_one();
+    ///         Err(ProvisionError::Refused(format!("no machine is left for {}", order.name)))
+    ///     }
+    ///     async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
+    ///         self.provision(order).await
+    ///     }
+    ///     async fn remove(&self, _name: &str) -> Result<(), ProvisionError> {
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let cloud = Arc::new(FullCloud(Notify::new()));
+    /// let builder = Cluster::builder().listen("127.0.0.1:0".parse()?);
+    /// let cluster = builder.provisioned_nodes(1, Provisioner::Own(cloud.clone())).start().await?;
+    /// cloud.0.notified().await;
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn provisioned_nodes(mut self, nodes: u16, provisioner: Provisioner) -> Self {
+        self.provisioned = (nodes > 0).then_some((nodes, provisioner));
+        self
+    }
+
+    /// Adds simulated nodes, which run nothing: 32 cores and 64 GiB each, for pods of the runtime
+    /// `simulated`.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use steersman::Cluster;
+    /// use steersman::domain::Pod;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = Cluster::builder().nodes(0).simulated_nodes(10).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: app}]}}").await?;
+    /// cluster.wait_for(("default", "p"), Duration::from_secs(30), |pod| pod.is_some_and(Pod::is_ready)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn simulated_nodes(mut self, nodes: u16) -> Self {
+        self.simulated_nodes = nodes;
+        self
+    }
+
+    /// Adds a node with declared resources, whatever the machine has.
+    ///
+    /// It runs functions, processes if there is a data directory, and pods of the runtime
+    /// `simulated`. [`ClusterBuilder::nodes`] is ignored if there are declared nodes.
+    #[must_use]
+    pub fn declared_node(mut self, node: SimulatedNode) -> Self {
+        self.declared.push(node);
+        self
+    }
+
+    pub(crate) fn declares_nodes(&self) -> bool {
+        !self.declared.is_empty()
+    }
+
+    /// Sets the runtime of pods without `runtimeClassName`.
+    ///
+    /// By default `container`, as Kubernetes manifests expect, or `task` if all images of the pod name
+    /// registered functions. Without a data directory: `simulated` if there are simulated nodes, else `task`.
+    #[must_use]
+    pub fn default_runtime(mut self, handler: &str) -> Self {
+        self.default_runtime = Some(handler.into());
+        self
+    }
+
+    /// Returns the runtime of pods without `runtimeClassName`.
+    pub(crate) fn pod_runtime(&self) -> Str {
+        let default = match (&self.data_dir, self.simulated_nodes) {
+            (Some(_), _) => "container",
+            (None, 0) => "task",
+            (None, _) => "simulated",
+        };
+        self.default_runtime.clone().unwrap_or_else(|| default.into())
+    }
+
+    /// Sets the runtime of pods with neither a `runtimeClassName` nor an image, if it differs from
+    /// the default runtime.
+    #[must_use]
+    pub fn imageless_runtime(mut self, handler: &str) -> Self {
+        self.imageless_runtime = Some(handler.into());
+        self
+    }
+
+    /// Limits the runtimes of the nodes in this process to these, out of `container`, `process` and
+    /// `task`. By default all that the nodes support. Pods of other runtimes stay pending until a node that
+    /// offers them joins. `NAME=container` gives that runtime a further handler name.
+    #[must_use]
+    pub fn runtimes(mut self, handlers: &[&str]) -> Self {
+        self.runtimes = Some(handlers.iter().map(|handler| Str::from(*handler)).collect());
+        self
+    }
+
+    /// Sets when the nodes in this process evict pods, and what they reserve for the host.
+    #[must_use]
+    pub fn eviction(mut self, settings: EvictionSettings) -> Self {
+        self.eviction = settings;
+        self
+    }
+
+    /// Sets the name of the first node, which is also the prefix of the others. By default the host
+    /// name.
+    #[must_use]
+    pub fn node_name(mut self, name: &str) -> Self {
+        self.node_name = Some(name.into());
+        self
+    }
+
+    /// Sets the functions that pods of the runtime `task` can run. By default an empty registry.
+    /// [`Cluster::functions`](crate::Cluster::functions) registers more at any time.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use steersman::Cluster;
+    /// use steersman::domain::Pod;
+    /// use steersman::functions::{Context, Registry};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let functions = Registry::default();
+    /// functions.register("app", async |mut ctx: Context, (): ()| {
+    ///     ctx.answer_each(|text: String| async move { Ok::<String, String>(text) }).await;
+    /// })?;
+    /// let cluster = Cluster::builder().functions(functions).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: app}]}}").await?;
+    /// cluster.wait_for(("default", "p"), Duration::from_secs(30), |pod| pod.is_some_and(Pod::is_ready)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn functions(mut self, functions: Registry) -> Self {
+        self.functions = functions;
+        self
+    }
+
+    /// Sets the executor that runs functions. By default the one that starts the cluster. With a
+    /// separate executor, a function that blocks does not delay the controllers.
+    #[must_use]
+    pub fn functions_on(mut self, executor: tokio::runtime::Handle) -> Self {
+        self.functions_on = Some(executor);
+        self
+    }
+}

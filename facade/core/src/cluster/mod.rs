@@ -1,0 +1,222 @@
+//! The composition root: chooses the adapters behind the ports of a cluster, starts them, and stops
+//! them in order. `server` has all that the feature of that name adds.
+
+mod adapters;
+mod api_server;
+mod builder;
+#[cfg(test)]
+mod hang_tests;
+pub(crate) mod host_ports;
+mod lease;
+#[cfg(feature = "replication")]
+mod migration;
+mod node_holders;
+mod nodes;
+mod registration;
+pub(crate) mod repositories;
+#[cfg_attr(not(feature = "server"), path = "no_server.rs")]
+pub(crate) mod server;
+#[cfg(any(feature = "raft", feature = "replication"))]
+mod servers_builder;
+mod start;
+mod storage;
+mod storage_kind;
+
+use crate::Handle;
+use crate::error::StartError;
+use crate::functions::{Functions, Registry};
+use crate::mocks::Loans;
+use crate::nodes::local::{KILL_TIMEOUT, RunningNode};
+pub use builder::ClusterBuilder;
+use server::Server;
+#[cfg(any(feature = "raft", feature = "replication"))]
+pub use servers_builder::ServersBuilder;
+use std::future::Future;
+use std::sync::Arc;
+use steersman_domain::Str;
+use steersman_domain::ports::{Consensus, Membership};
+use steersman_driver::api::Api;
+use steersman_driver::node_agent::Stop;
+pub use storage_kind::{InvalidStorage, Storage};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// A running cluster.
+///
+/// It dereferences to [`Handle`], which has the operations on objects: `cluster.apply(…)`,
+/// `cluster.list::<Pod>(…)`, `cluster.until(…)`.
+///
+/// [`Cluster::stop`] shuts it down in order. Dropping it ends everything in this process at once
+/// and leaves the processes of pods running, as a crash would. With the feature `testing`, both panic if the
+/// expectation of a mock among its adapters was violated or is not met.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let cluster = steersman::Cluster::builder().start().await?;
+/// cluster.apply("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").await?;
+/// cluster.stop().await;
+/// # Ok(()) }
+/// ```
+pub struct Cluster {
+    handle: Handle,
+    api: Arc<Api>,
+    consensus: Arc<dyn Consensus>,
+    membership: Option<Arc<dyn Membership>>,
+    functions: Functions,
+    nodes: Vec<RunningNode>,
+    /// Names of the nodes of this process, without simulated ones.
+    names: Vec<Str>,
+    stop_nodes: watch::Sender<Stop>,
+    loops: Vec<JoinHandle<()>>,
+    // Released last.
+    storage: lease::StoreLease,
+    server: Server,
+    loans: Loans,
+}
+
+impl std::fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cluster").field("server", &self.server).finish_non_exhaustive()
+    }
+}
+
+impl std::ops::Deref for Cluster {
+    type Target = Handle;
+
+    fn deref(&self) -> &Handle {
+        &self.handle
+    }
+}
+
+impl Cluster {
+    /// Returns a builder with the defaults: state in memory, no listener, and one node that runs
+    /// functions.
+    pub fn builder() -> ClusterBuilder {
+        ClusterBuilder::new()
+    }
+
+    /// Returns the handle with the operations on objects. Clones are cheap and can be passed
+    /// around.
+    pub fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Returns the use cases behind the API.
+    pub fn api(&self) -> &Arc<Api> {
+        &self.api
+    }
+
+    /// Returns the leader election of this cluster.
+    ///
+    /// Servers of one PostgreSQL database and servers that replicate by Raft elect a leader among
+    /// them. Any other server is a group of one, whose term and log are in the data directory if
+    /// there is one.
+    pub fn consensus(&self) -> &Arc<dyn Consensus> {
+        &self.consensus
+    }
+
+    /// Returns the members of the Raft cluster, if the store is replicated.
+    pub fn membership(&self) -> Option<&Arc<dyn Membership>> {
+        self.membership.as_ref()
+    }
+
+    /// Completes when this server was removed from the Raft cluster, and never otherwise. The only
+    /// thing left to do is to stop it.
+    pub async fn removed(&self) {
+        match &self.membership {
+            Some(group) => group.dismissed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns the names of the nodes on this machine, whose pods end when the cluster stops.
+    /// Simulated nodes are not included.
+    pub fn local_nodes(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().chain(self.server.local_nodes()).map(Str::as_str)
+    }
+
+    pub(crate) fn node_names(&self) -> &[Str] {
+        &self.names
+    }
+
+    /// Returns the registry of functions that pods of the runtime `task` can run.
+    pub fn functions(&self) -> &Registry {
+        &self.functions.registry
+    }
+
+    /// Shuts down in order: pods within their grace period, then the nodes, the API and the control
+    /// loops.
+    ///
+    /// The objects of the pods stay, and the next start runs them again. If the future is dropped,
+    /// everything else ends at once.
+    pub async fn stop(mut self) {
+        self.stop_nodes.send_replace(Stop::StopPods);
+        self.stop_all_nodes().await;
+        self.shutdown().await;
+    }
+
+    /// Shuts down as [`Cluster::stop`] does, until `force` completes: then kills all remaining pods
+    /// and ends the rest at once.
+    pub async fn stop_or_kill(mut self, force: impl Future<Output = ()>) {
+        self.stop_nodes.send_replace(Stop::StopPods);
+        let forced = tokio::select! {
+            biased;
+            () = self.stop_all_nodes() => false,
+            () = force => true,
+        };
+        if !forced {
+            return self.shutdown().await;
+        }
+        self.stop_nodes.send_replace(Stop::KillPods);
+        if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes()).await.is_err() {
+            tracing::warn!("some pods did not end; the next start adopts them");
+        }
+    }
+
+    /// Ends this process's part of the cluster, and leaves the processes of pods running. The next
+    /// start adopts them.
+    pub async fn leave(mut self) {
+        self.stop_nodes.send_replace(Stop::LeavePods);
+        self.server.leave_pods().await;
+        wait_for_nodes(&mut self.nodes).await;
+        self.shutdown().await;
+    }
+
+    /// Stops the provisioned nodes and waits for them. Cancel safe. A second call makes them kill
+    /// their pods.
+    async fn stop_all_nodes(&mut self) {
+        tokio::join!(wait_for_nodes(&mut self.nodes), self.server.stop_nodes());
+    }
+
+    async fn shutdown(&mut self) {
+        if let Some(group) = &self.membership {
+            // Before the shutdown, while the others still reach this server: they need its vote.
+            group.resign().await;
+        }
+        for task in &self.loops {
+            task.abort();
+        }
+        let leaves_pods = *self.stop_nodes.borrow() == Stop::LeavePods;
+        self.server.close(leaves_pods).await;
+        self.storage.release().await;
+    }
+}
+
+/// Waits for the nodes of this process. Cancel safe.
+async fn wait_for_nodes(nodes: &mut [RunningNode]) {
+    for node in nodes {
+        node.ended().await;
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in &self.nodes {
+            node.abort();
+        }
+        for task in &self.loops {
+            task.abort();
+        }
+    }
+}

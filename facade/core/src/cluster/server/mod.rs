@@ -1,0 +1,259 @@
+//! What makes a cluster a server: the HTTP API with its certificates, the data directory, nodes with processes and
+//! containers, their network, and backups.
+
+mod access;
+mod addresses;
+mod backup;
+mod backup_tasks;
+mod cluster_cidr;
+mod data_dir_lease;
+mod endpoint;
+mod former_nodes;
+mod kubeconfig;
+mod listener;
+mod nodes;
+mod old_state;
+mod options;
+mod restore;
+#[cfg(feature = "replication")]
+mod several_servers;
+#[cfg(any(feature = "postgres", feature = "replication"))]
+mod shared_config;
+mod start;
+mod storage;
+mod store_files;
+mod tls_san;
+
+use super::{Cluster, ClusterBuilder, StartError, Storage};
+use crate::nodes::provisioned::ProvisionedNodes;
+use data_dir_lease::DataDirLease;
+use listener::ApiListener;
+pub(crate) use options::ServerOptions;
+pub use restore::Restored;
+#[cfg(feature = "replication")]
+pub use several_servers::Servers;
+pub(super) use start::start;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::ApiError;
+use steersman_application::snapshot::Snapshot;
+use steersman_domain::ports::ClusterAdmin;
+use steersman_domain::{Service, Str};
+use steersman_driver::host_network::HostNetwork;
+use steersman_http::auth::pki::{Authority, ServingTls};
+use steersman_http::{ApiService, HttpApi};
+pub use tls_san::{InvalidTlsSan, TlsSan};
+
+/// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
+/// wait with it.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// These parts of a running cluster.
+pub(super) struct Server {
+    admin: Arc<dyn ClusterAdmin>,
+    service: ApiService,
+    provisioned: ProvisionedNodes,
+    data_path: Option<Box<dyn HostNetwork>>,
+    endpoint: Option<ApiEndpoint>,
+    authority: Option<Arc<Authority>>,
+    // Released last.
+    data_dir: Option<DataDirLease>,
+}
+
+/// The endpoint of a cluster's API.
+struct ApiEndpoint {
+    listener: ApiListener,
+    /// IP address by which other hosts reach this one.
+    host: IpAddr,
+    /// The URL of the API for other hosts.
+    url: String,
+    /// `None` if the certificates are those of another authority.
+    kubeconfig: Option<String>,
+    kubeconfig_path: Option<PathBuf>,
+}
+
+impl std::fmt::Debug for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Server")
+            .field("address", &self.endpoint.as_ref().map(|endpoint| endpoint.listener.address))
+            .field("data_dir", &self.data_dir.as_ref().map(|data_dir| data_dir.dir.path()))
+            .finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// Returns the provisioned nodes on this machine.
+    pub(super) fn local_nodes(&self) -> &[Str] {
+        &self.provisioned.local_names
+    }
+
+    /// Stops those nodes and waits for them. Cancel safe. A second call makes them kill their pods.
+    pub(super) async fn stop_nodes(&mut self) {
+        self.provisioned.stop().await;
+    }
+
+    /// Stops those nodes, and leaves their pods running.
+    pub(super) async fn leave_pods(&mut self) {
+        self.provisioned.leave_pods().await;
+    }
+
+    /// Ends the API and the network.
+    pub(super) async fn close(&mut self, leaves_pods: bool) {
+        self.service.stop();
+        if let Some(endpoint) = &mut self.endpoint {
+            endpoint.listener.close().await;
+        }
+        match &self.data_path {
+            Some(network) if leaves_pods => network.leave().await,
+            Some(network) => network.shutdown().await,
+            None => {}
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.service.stop();
+    }
+}
+
+impl Cluster {
+    /// Returns the listen address of the API, if it listens.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.server.endpoint.as_ref().map(|endpoint| endpoint.listener.address)
+    }
+
+    /// Returns the IP addresses by which clients reach another socket of this process, the one for
+    /// other hosts first.
+    pub fn addresses_of(&self, socket: SocketAddr) -> Vec<IpAddr> {
+        if !socket.ip().is_unspecified() {
+            return vec![socket.ip()];
+        }
+        let advertised = self.server.endpoint.as_ref().map(|endpoint| endpoint.host).filter(|host| !host.is_loopback());
+        let mut all = vec![advertised.unwrap_or_else(|| addresses::host_address(socket))];
+        all.extend(crate::nodes::machine::addresses());
+        all.push(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
+        all
+    }
+
+    /// Returns the URL of the API for other hosts, `https://HOST:PORT`, if it listens.
+    pub fn url(&self) -> Option<String> {
+        Some(self.server.endpoint.as_ref()?.url.clone())
+    }
+
+    /// Returns the kubeconfig of an administrator as YAML, if the API listens.
+    ///
+    /// It holds a private key: treat it as a secret. Its certificate is valid for one year from the
+    /// start of the cluster, or until the authority is replaced. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
+    pub fn kubeconfig(&self) -> Option<&str> {
+        self.server.endpoint.as_ref()?.kubeconfig.as_deref()
+    }
+
+    /// Returns the path of the kubeconfig file, if there is one. Only the owner of the data
+    /// directory can read it.
+    pub fn kubeconfig_path(&self) -> Option<&Path> {
+        self.server.endpoint.as_ref()?.kubeconfig_path.as_deref()
+    }
+
+    /// Returns the data directory, if the cluster has one.
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.server.data_dir.as_ref().map(|data_dir| data_dir.dir.path())
+    }
+
+    /// Returns the HTTP API as a service without a socket. Mount it in a router of this process,
+    /// behind the host program's own authentication; see [`HttpApi`].
+    pub fn http(&self) -> HttpApi {
+        HttpApi::new(self.server.service.clone())
+    }
+
+    /// Returns a client of the crate `kube` that calls this cluster in process, as an
+    /// administrator. Operators that are written with `kube` run unchanged.
+    ///
+    /// Call it within a tokio runtime.
+    ///
+    /// Needs the feature `kube`.
+    #[cfg(feature = "kube")]
+    pub fn kube_client(&self) -> kube::Client {
+        let api = self.http().as_user(steersman_http::User::master("steersman-kube-client"));
+        kube::Client::new(steersman_http::InProcess(api), "default")
+    }
+
+    /// Returns the content of `/metrics`: all metrics in the Prometheus text format.
+    ///
+    /// # Errors
+    /// When nodes and pods cannot be listed.
+    pub async fn metrics_text(&self) -> Result<String, ApiError> {
+        self.server.service.metrics_text().await
+    }
+
+    /// Issues a token with which one server can join this one within `lifetime`; see
+    /// [`ClusterBuilder::join`].
+    ///
+    /// Needs the feature `raft`.
+    ///
+    /// # Errors
+    /// When the store is not replicated ([`Storage::Raft`]), or the token cannot be written.
+    #[cfg(feature = "replication")]
+    pub async fn invite(&self, lifetime: std::time::Duration) -> Result<steersman_http::JoinToken, ApiError> {
+        let authority = self.server.authority.as_deref().filter(|_| self.membership.is_some());
+        let authority = authority.ok_or_else(|| {
+            ApiError::NotSupported(
+                "servers can only join a replicated store: use \
+                Storage::Raft"
+                    .into(),
+            )
+        })?;
+        steersman_http::create_join_token(&self.api, authority, (steersman_http::Joins::Server, lifetime)).await
+    }
+
+    /// Returns the reason why this server left the Raft cluster, once [`Cluster::removed`] has
+    /// completed.
+    ///
+    /// Needs the feature `raft`.
+    #[cfg(feature = "replication")]
+    pub fn removal_reason(&self) -> StartError {
+        let failure = self.membership.as_ref().and_then(|group| group.failure());
+        failure.map_or(crate::GroupError::Dismissed, crate::GroupError::replaced).into()
+    }
+
+    /// Returns the port for backup, migration and key rotation. It works while the cluster runs.
+    pub fn admin(&self) -> &Arc<dyn ClusterAdmin> {
+        &self.server.admin
+    }
+
+    /// Returns the certificate authority of the cluster, if the cluster listens or persists its
+    /// state.
+    pub fn authority(&self) -> Option<&Authority> {
+        self.server.authority.as_deref()
+    }
+
+    /// Returns the certificate authority for programs that sign certificates while the cluster
+    /// runs.
+    pub fn shared_authority(&self) -> Option<Arc<Authority>> {
+        self.server.authority.clone()
+    }
+
+    /// Drops the cluster as a crash would, and waits until its store is free.
+    #[cfg(feature = "replication")]
+    pub(crate) async fn crash(mut self) {
+        let mut storage = std::mem::take(&mut self.storage);
+        drop(self);
+        storage.release().await;
+    }
+
+    /// Starts to serve the API with given certificates, once the Service `kubernetes` exists: test
+    /// suites begin at the first response.
+    async fn serve_with(&self, tls: &ServingTls) {
+        let Some(endpoint) = &self.server.endpoint else { return };
+        let exists = |snapshot: &Snapshot| snapshot.get::<Service>("default", "kubernetes").is_some();
+        // The Service is only created for servers with an IPv4 address.
+        if endpoint.listener.address.is_ipv4()
+            && let Err(error) = self.until("the Service kubernetes exists", SERVICE_TIMEOUT, exists).await
+        {
+            tracing::warn!(%error, "the API is served without its Service");
+        }
+        endpoint.listener.router.open(tls.config(), self.server.service.clone());
+    }
+}

@@ -1,0 +1,316 @@
+//! The methods of the builder for the parts of a server.
+
+use super::{ClusterBuilder, TlsSan};
+use crate::Backups;
+use std::ffi::OsString;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::sandbox::AllowedSysctl;
+use steersman_backup::BackupRepository;
+use steersman_data_path::NetworkSettings;
+use steersman_gateway::acme::AcmeSettings;
+#[cfg(feature = "replication")]
+use steersman_http::JoinToken;
+use steersman_http::auth::pki::ServingTls;
+use steersman_http::{AuditLog, Authentication, FindingsSettings, Mirrored, TokenTable};
+use steersman_runtime::{DeviceSetting, ImageSettings};
+
+/// The settings whose types only a server has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServerOptions {
+    pub(super) network: NetworkSettings,
+    pub(super) devices: Vec<DeviceSetting>,
+    pub(super) images: ImageSettings,
+    pub(super) backups: Option<Backups>,
+    pub(super) backup_repository: Option<BackupRepository>,
+    pub(super) tokens: TokenTable,
+    pub(super) audit_log: Option<Arc<AuditLog>>,
+    pub(super) findings: Box<FindingsSettings>,
+    pub(super) max_requests: Option<usize>,
+    pub(super) acme: Option<AcmeSettings>,
+    pub(super) tls: Option<ServingTls>,
+    pub(super) tls_sans: Vec<TlsSan>,
+    pub(super) authentication: Authentication,
+    /// The source of a mirror.
+    pub(super) mirror: Option<Mirrored>,
+    /// The server to join, and the join token.
+    #[cfg(feature = "replication")]
+    pub(in crate::cluster) join: Option<(String, Option<JoinToken>)>,
+    #[cfg(feature = "replication")]
+    pub(super) partitions: Option<crate::replication::Partitions>,
+}
+
+impl ClusterBuilder {
+    /// Joins the cluster of the server at `https://HOST:PORT`, and replicates its store by Raft.
+    ///
+    /// `steer cluster add` or [`Cluster::invite`](crate::Cluster::invite) on that server issues the
+    /// token. The data directory must be empty, and this server must listen on an address that the
+    /// others reach. A server that has joined rejoins at every later start, with or without this
+    /// call, and needs no token.
+    ///
+    /// Needs the feature `raft`.
+    #[cfg(feature = "replication")]
+    #[must_use]
+    pub fn join(mut self, server: &str, token: impl Into<Option<JoinToken>>) -> Self {
+        self.server.join = Some((server.to_owned(), token.into()));
+        self
+    }
+
+    /// Sets the directory in which the cluster persists its state.
+    ///
+    /// It enables nodes that run containers and processes, and Services with addresses. Without one the state is
+    /// in memory and lost with the cluster, and nodes run only functions.
+    #[must_use]
+    pub fn data_dir(mut self, data_dir: impl Into<PathBuf>) -> Self {
+        self.data_dir = Some(data_dir.into());
+        self
+    }
+
+    /// Serves the API over HTTPS on this address, for `kubectl` and other clients. Port 0 picks a
+    /// free port. By default the API is available only inside this process.
+    ///
+    /// ```
+    /// use steersman::Cluster;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = Cluster::builder().listen("127.0.0.1:0".parse()?).start().await?;
+    /// assert!(cluster.url().is_some_and(|url| url.starts_with("https://127.0.0.1:")));
+    /// assert!(cluster.kubeconfig().is_some());
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn listen(mut self, address: SocketAddr) -> Self {
+        self.listen = Some(address);
+        self
+    }
+
+    /// Sets the IP address by which other nodes reach the nodes of this process. By default that of
+    /// the API, or, if the API listens on all addresses, the one of the default route, or else the
+    /// host's only one.
+    ///
+    /// The address may be one that NAT translates, such as the public address of a cloud machine. The nodes then listen
+    /// on the default address, and publish this one as their `ExternalIP`.
+    #[must_use]
+    pub fn address(mut self, address: IpAddr) -> Self {
+        self.address = Some(address);
+        self
+    }
+
+    /// Sets the port of that address that accepts pod traffic from other nodes, over mutual TLS. By
+    /// default 6450, or a free port if that is in use or the address is a loopback address.
+    #[must_use]
+    pub fn tunnel_port(mut self, port: u16) -> Self {
+        self.tunnel_port = port;
+        self
+    }
+
+    /// Sets the network of this host. By default, containers are not routed.
+    ///
+    /// ```
+    /// let mut network = steersman::NetworkSettings::default();
+    /// network.is_routed = true;
+    /// let builder = steersman::Cluster::builder().network(network);
+    /// ```
+    #[must_use]
+    pub fn network(mut self, network: NetworkSettings) -> Self {
+        self.server.network = network;
+        self
+    }
+
+    /// Sets the bearer tokens that the API accepts. By default none. Members of the group
+    /// `system:monitoring` may read `/metrics`.
+    ///
+    /// ```
+    /// use steersman::Cluster;
+    /// use steersman::http::{TokenTable, User};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// # let secret = "of-an-example".to_owned();
+    /// let tokens = TokenTable::new([(secret, User::master("admin"))]);
+    /// let cluster = Cluster::builder().listen("127.0.0.1:0".parse()?).tokens(tokens).start().await?;
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn tokens(mut self, tokens: TokenTable) -> Self {
+        self.server.tokens = tokens;
+        self
+    }
+
+    /// Records the requests to the HTTP API in a log. By default there is none.
+    #[must_use]
+    pub fn audit_log(mut self, log: AuditLog) -> Self {
+        self.server.audit_log = Some(Arc::new(log));
+        self
+    }
+
+    /// Sets the interval of the diagnosis for `/metrics`, and the webhooks that get its findings as alerts. All servers of
+    /// a cluster need the same.
+    ///
+    /// ```
+    /// let mut findings = steersman::http::FindingsSettings::default();
+    /// findings.webhooks.push("http://127.0.0.1:9093/api/v2/alerts".parse()?);
+    /// let builder = steersman::Cluster::builder().findings(findings);
+    /// # Ok::<(), steersman::http::InvalidFindingsSetting>(())
+    /// ```
+    #[must_use]
+    pub fn findings(mut self, settings: FindingsSettings) -> Self {
+        *self.server.findings = settings;
+        self
+    }
+
+    /// Limits the HTTP requests that run at once; a list counts as ten. By default 600. One user
+    /// gets at most half, and nodes and servers are not limited.
+    #[must_use]
+    pub fn max_requests(mut self, requests: usize) -> Self {
+        self.server.max_requests = Some(requests);
+        self
+    }
+
+    /// Gets the missing certificates of Ingresses and Gateways by ACME, and renews them. By default none are ordered.
+    ///
+    /// ```
+    /// let acme = steersman::AcmeSettings::new("https://acme.example.com/directory");
+    /// let builder = steersman::Cluster::builder().acme(acme);
+    /// ```
+    #[must_use]
+    pub fn acme(mut self, settings: AcmeSettings) -> Self {
+        self.server.acme = Some(settings);
+        self
+    }
+
+    /// Sets the lifetime of the certificates of joined nodes. By default one year. Nodes renew them
+    /// after about two thirds of it.
+    #[must_use]
+    pub fn node_certificate_lifetime(mut self, lifetime: Duration) -> Self {
+        self.node_certificate_lifetime = lifetime;
+        self
+    }
+
+    /// Sets scheduled backups. Default: none. [`ClusterBuilder::restore_state`] restores one.
+    #[must_use]
+    pub fn backups(mut self, backups: Backups) -> Self {
+        self.server.backups = Some(backups);
+        self
+    }
+
+    /// Sets a repository, to which the leader writes objects and volumes on the schedule of [`ClusterBuilder::backups`].
+    /// It needs a data directory. Default: none.
+    ///
+    /// ```
+    /// use steersman::{BackupRepository, Backups, Cluster};
+    ///
+    /// let repository = BackupRepository::new("s3:https://s3.example.com/backups", "/etc/shop/backup.key")?
+    ///     .env_file("/etc/shop/s3.env")
+    ///     .retention("last=4,daily=14".parse()?);
+    /// let builder =
+    ///     Cluster::builder().data_dir("/var/lib/shop").backups(Backups::at("@hourly")?).backup_repository(repository);
+    /// # let _ = builder;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn backup_repository(mut self, repository: BackupRepository) -> Self {
+        self.server.backup_repository = Some(repository);
+        self
+    }
+
+    /// Sets the name by which pods can run this program, whatever its file is called. By default
+    /// the file name.
+    #[must_use]
+    pub fn program_name(mut self, name: &str) -> Self {
+        self.program_name = Some(name.into());
+        self
+    }
+
+    /// Limits the number of processes and threads in each container on the nodes of this process. By
+    /// default 4,096; 0 is no limit.
+    #[must_use]
+    pub fn pod_max_pids(mut self, pids: u32) -> Self {
+        self.pod_max_pids = Some(pids);
+        self
+    }
+
+    /// Lets the containers on the nodes of this process set these sysctls, beside the safe ones.
+    #[must_use]
+    pub fn allowed_unsafe_sysctls(mut self, allowed: impl IntoIterator<Item = AllowedSysctl>) -> Self {
+        self.allowed_unsafe_sysctls = allowed.into_iter().collect();
+        self
+    }
+
+    /// Offers devices of this host to the containers on the first node, as extended resources.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), steersman::InvalidDeviceSetting> {
+    /// let builder = steersman::Cluster::builder().devices(["example.com/dri:4=/dev/dri".parse()?]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn devices(mut self, devices: impl IntoIterator<Item = DeviceSetting>) -> Self {
+        self.server.devices = devices.into_iter().collect();
+        self
+    }
+
+    /// Sets how the nodes in this process reach registries, and where they keep images.
+    #[must_use]
+    pub fn images(mut self, settings: ImageSettings) -> Self {
+        self.server.images = settings;
+        self
+    }
+
+    /// Sets the command that starts the shim, the process that supervises a pod. The program must
+    /// call [`crate::init`] first. By default this program with the argument `__shim`.
+    #[must_use]
+    pub fn shim(mut self, command: Vec<OsString>) -> Self {
+        self.shim = command;
+        self
+    }
+
+    /// Serves the [store](Self::store) as the read-only copy of another cluster: nothing else writes an object to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mirror(mut self, source: Mirrored, history_bytes: u64) -> Self {
+        self.server.mirror = Some(source);
+        self.history.size = Some(history_bytes);
+        // The nodes of Kubernetes announce no runtimes, and may have devices.
+        for profile in &mut self.scheduling.profiles {
+            for filter in ["RuntimeOffered", "DynamicResources"] {
+                *profile = profile.clone().without(filter).unwrap_or_else(|_| profile.clone());
+            }
+        }
+        self.api_server_only()
+    }
+
+    /// Sets the OIDC providers whose users may sign in, and the issuer and keys of the tokens of service accounts.
+    #[must_use]
+    pub fn authentication(mut self, settings: Authentication) -> Self {
+        self.server.authentication = settings;
+        self
+    }
+
+    /// Adds DNS names and IP addresses to the certificate of the API, such as those of a load balancer. The
+    /// certificate always has the name and the addresses of the host, and the [advertised one](Self::address).
+    /// Each server of a cluster has a certificate of its own, so each needs this call.
+    ///
+    /// ```
+    /// let builder = steersman::Cluster::builder().tls_sans(["k8s.example.com".parse()?]);
+    /// # Ok::<(), steersman::InvalidTlsSan>(())
+    /// ```
+    #[must_use]
+    pub fn tls_sans(mut self, sans: impl IntoIterator<Item = TlsSan>) -> Self {
+        self.server.tls_sans.extend(sans);
+        self
+    }
+
+    /// Serves the API with certificates of another authority. The cluster then has no kubeconfig,
+    /// and no node or server can join it.
+    #[must_use]
+    pub fn serving_tls(mut self, tls: ServingTls) -> Self {
+        self.server.tls = Some(tls);
+        self
+    }
+}

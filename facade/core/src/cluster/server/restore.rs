@@ -1,0 +1,119 @@
+//! Restores a stopped cluster from a saved state.
+
+use super::backup::service_address;
+#[cfg(feature = "postgres")]
+use super::old_state::OLD_SCHEMA_PREFIX;
+use super::old_state::OldState;
+use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage};
+use crate::DataDirError;
+#[cfg(feature = "replication")]
+use crate::replication;
+use steersman_backup::DiskQueue;
+use steersman_domain::Time;
+use steersman_store::{InitialState, KeyRing, StateFile};
+
+/// Result of a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// Location of the old state, if there was one: a directory, or a schema of the database.
+    pub former: Option<String>,
+    /// Names of the other servers that replicated the store. They must join again.
+    pub others: Vec<String>,
+}
+
+impl ClusterBuilder {
+    /// Replaces the objects of a stopped cluster with a saved state. The old state is kept, whatever
+    /// version wrote it. Servers that replicate the store start over with this one alone; the others
+    /// join it again with new data directories.
+    ///
+    /// After a crash or cancellation no server starts until the restore is repeated.
+    ///
+    /// # Errors
+    /// When the state or its keys are unusable, a server uses the store, or a write fails. The old
+    /// state stays in place then.
+    pub async fn restore_state(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
+        Box::pin(self.replace_state(state, now, true)).await
+    }
+
+    /// Like [`ClusterBuilder::restore_state`], with the state that the server has itself. So the volumes that it has yet
+    /// to restore stay in its queue.
+    #[doc(hidden)]
+    pub async fn continue_alone(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
+        Box::pin(self.replace_state(state, now, false)).await
+    }
+
+    /// Returns the names of the other servers that replicate the store of a stopped server.
+    #[doc(hidden)]
+    pub async fn other_servers_of_store(&self) -> Result<Vec<String>, StartError> {
+        storage::ensure_exists(self)?;
+        let _only_reader = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
+        Ok(self.other_servers(&crate::cluster::storage::keys(self).ok_or(StartError::NoPlace)??).await)
+    }
+
+    async fn replace_state(self, state: &StateFile, now: Time, is_other: bool) -> Result<Restored, StartError> {
+        if self.repositories.is_some() {
+            let problem = "the next start would replace the restored pods and nodes by those of the `repositories`: \
+                leave them out";
+            return Err(steersman_application::client::ApiError::BadRequest(problem.into()).into());
+        }
+        let keys = crate::cluster::storage::keys(&self).ok_or(StartError::NoPlace)??;
+        #[cfg(any(feature = "postgres", feature = "replication"))]
+        let state = &super::shared_config::without_shared_config(state);
+        let initial = state.beginning(&keys)?;
+        if self.store.is_some() || matches!(self.storage, Storage::Memory) {
+            return Err(StartError::NoPlace);
+        }
+        let services = service_address(state, &keys);
+        let data_dir =
+            self.data_dir.as_deref().map(|path| DataDirLease::open_any_version(path, services)).transpose()?;
+        #[cfg(feature = "postgres")]
+        if let Storage::Postgres(url) = &self.storage {
+            let old = format!("{OLD_SCHEMA_PREFIX}{}", now.to_string().replace(['-', ':'], "").to_lowercase());
+            let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
+            if is_other {
+                discard_pending_volumes(data_dir.as_ref())?;
+            }
+            return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
+        }
+        #[cfg(feature = "sqlite")]
+        if let Storage::Sqlite(path) = &self.storage {
+            steersman_store::SqlStore::sqlite_is_free(path).await?;
+        }
+        let others = self.other_servers(&keys).await;
+        let Some(old) = OldState::move_aside(&self, now)? else { return Err(StartError::NoPlace) };
+        if let Err(error) = self.initialize(data_dir.as_ref(), initial).await {
+            old.undo()?;
+            return Err(error);
+        }
+        if is_other {
+            discard_pending_volumes(data_dir.as_ref())?;
+        }
+        let former = old.finish()?.map(|dir| dir.display().to_string());
+        Ok(Restored { former, others })
+    }
+
+    async fn initialize(&self, data_dir: Option<&DataDirLease>, initial: InitialState) -> Result<(), StartError> {
+        storage::open_local(self, data_dir, Some(initial)).await?.lease.release().await;
+        Ok(())
+    }
+
+    /// Returns the names of the other servers that replicate the store, according to its files.
+    async fn other_servers(&self, keys: &KeyRing) -> Vec<String> {
+        #[cfg(feature = "replication")]
+        if let Some(path) = self
+            .data_dir
+            .as_deref()
+            .filter(|path| crate::cluster::storage::is_replicated(self) && replication::has_files(path))
+        {
+            return replication::other_server_names(path, keys).await;
+        }
+        let _unused = keys;
+        Vec::new()
+    }
+}
+
+/// Removes the archives that an earlier restore has left for the server. They belong to another state.
+fn discard_pending_volumes(data_dir: Option<&DataDirLease>) -> Result<(), StartError> {
+    let Some(queue) = data_dir.map(|data_dir| DiskQueue::new(data_dir.dir.path(), None)) else { return Ok(()) };
+    Ok(queue.clear().map_err(|source| DataDirError::Io { path: queue.path().to_owned(), source })?)
+}

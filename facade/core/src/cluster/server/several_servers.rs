@@ -1,0 +1,206 @@
+//! Several servers of one cluster in one process, for tests of server failures and for
+//! demonstrations.
+
+use super::{Cluster, ClusterBuilder, Storage};
+use crate::error::{GroupError, StartError};
+use crate::replication::Partitions;
+use crate::{Handle, ServersBuilder};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Lifetime of a join token. The next server uses it at once.
+const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);
+/// Poll interval while waiting for a state of the servers.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Servers that replicate their store by Raft, numbered from 0. Needs the feature `raft`.
+///
+/// Each can be stopped, crashed, restarted and cut off from the others. Each has the nodes of the
+/// builder. Dropping them ends all.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let mut servers = steersman::Cluster::builder().nodes(0).servers(3).start().await?;
+/// servers.crash(servers.wait_for_leader().await).await;
+/// servers.wait_for_leader().await;
+/// servers.stop_all().await;
+/// # Ok(()) }
+/// ```
+pub struct Servers {
+    options: ClusterBuilder,
+    running: Vec<Option<Cluster>>,
+    /// Listen address of each server, which it keeps across restarts.
+    addresses: Vec<SocketAddr>,
+    partitions: Partitions,
+    dir: PathBuf,
+    _temporary: Option<tempfile::TempDir>,
+}
+
+impl std::fmt::Debug for Servers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Servers").field("running", &self.running).finish_non_exhaustive()
+    }
+}
+
+fn name(server: usize) -> String {
+    format!("server-{server}")
+}
+
+impl ServersBuilder {
+    /// Starts the servers one after the other. Returns once the cluster tolerates the loss of any
+    /// minority.
+    ///
+    /// # Errors
+    /// When a server does not start. Nothing is left running.
+    pub async fn start(self) -> Result<Servers, StartError> {
+        let ServersBuilder { options, count } = self;
+        let (dir, temporary) = match &options.data_dir {
+            Some(dir) => (dir.clone(), None),
+            None => {
+                let temp_dir =
+                    tempfile::tempdir().map_err(|source| GroupError::Io { path: std::env::temp_dir(), source })?;
+                (temp_dir.path().to_owned(), Some(temp_dir))
+            }
+        };
+        let partitions = Partitions::default();
+        let mut servers =
+            Servers { options, running: Vec::new(), addresses: Vec::new(), partitions, dir, _temporary: temporary };
+        for number in 0..usize::from(count.max(1)) {
+            let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+            let mut builder = servers.builder(number, any_port);
+            if let Some(Some(first)) = servers.running.first() {
+                let url = first.url().unwrap_or_default();
+                builder = builder.join(&url, first.invite(JOIN_TOKEN_LIFETIME).await?);
+            }
+            let server = builder.start().await?;
+            servers.addresses.push(server.address().unwrap_or(any_port));
+            servers.running.push(Some(server));
+        }
+        servers.wait_for_voters().await;
+        Ok(servers)
+    }
+}
+
+impl Servers {
+    fn builder(&self, number: usize, listen: SocketAddr) -> ClusterBuilder {
+        let builder = self.options.clone().data_dir(self.dir.join(name(number))).storage(Storage::Raft);
+        let mut builder = builder.listen(listen).server_name(&name(number)).node_name(&name(number));
+        builder.server.partitions = Some(self.partitions.clone());
+        builder
+    }
+
+    /// Returns a running server.
+    ///
+    /// # Panics
+    /// When the server is stopped, or the number is out of range.
+    pub fn server(&self, number: usize) -> &Cluster {
+        self.running[number].as_ref().expect("the server is running")
+    }
+
+    /// Returns the handle of any running server.
+    ///
+    /// # Panics
+    /// When all servers are stopped.
+    pub fn handle(&self) -> &Handle {
+        self.running.iter().flatten().next().expect("a server is running").handle()
+    }
+
+    /// Returns the number of the leader, or `None` during an election.
+    pub fn leader(&self) -> Option<usize> {
+        let is_leader = |server: &Option<Cluster>| server.as_ref().is_some_and(|s| s.consensus().leadership().is_self);
+        self.running.iter().position(is_leader)
+    }
+
+    /// Waits until a server leads and reaches a majority, and returns its number.
+    pub async fn wait_for_leader(&self) -> usize {
+        loop {
+            if let Some(leader) = self.leader()
+                && self.reaches_majority(leader).await
+            {
+                return leader;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns whether most voters run and are on the side of a server. A leader that has lost them notices it late.
+    async fn reaches_majority(&self, server: usize) -> bool {
+        let Some(group) = self.server(server).membership() else { return true };
+        let mut voters = group.status().await.servers;
+        voters.retain(|voter| voter.role != steersman_domain::ports::ServerRole::Learner);
+        let own_name = name(server).as_str().into();
+        let mut reached = 0;
+        for voter in &voters {
+            let number = (0..self.running.len()).find(|number| name(*number) == voter.member.name.as_str());
+            let is_stopped = number.is_some_and(|number| self.running[number].is_none());
+            if !is_stopped && !self.partitions.is_partitioned(&own_name, &voter.member.name) {
+                reached += 1;
+            }
+        }
+        reached > voters.len() / 2
+    }
+
+    /// Former name of [`Self::wait_for_leader`].
+    #[deprecated(note = "renamed to `wait_for_leader`")]
+    pub async fn led(&self) -> usize {
+        self.wait_for_leader().await
+    }
+
+    /// Waits until the cluster has the most useful number of voters: all servers, or one fewer if
+    /// their number is even.
+    async fn wait_for_voters(&self) {
+        let wanted = self.running.len() - (self.running.len() + 1) % 2;
+        while let Some(group) = self.running.iter().flatten().next().and_then(Cluster::membership) {
+            let status = group.status().await;
+            if status.servers.iter().filter(|s| s.role != steersman_domain::ports::ServerRole::Learner).count()
+                >= wanted
+            {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Shuts down a server in order. Its pods end.
+    pub async fn stop(&mut self, number: usize) {
+        if let Some(server) = self.running[number].take() {
+            server.stop().await;
+        }
+    }
+
+    /// Ends a server at once, as a crash would. Returns when its files are free.
+    pub async fn crash(&mut self, number: usize) {
+        if let Some(server) = self.running[number].take() {
+            server.crash().await;
+        }
+    }
+
+    /// Restarts a server that was stopped or crashed, with the state on its disk.
+    ///
+    /// # Errors
+    /// As [`ClusterBuilder::start`].
+    pub async fn start(&mut self, number: usize) -> Result<&Cluster, StartError> {
+        if self.running[number].is_none() {
+            let server = self.builder(number, self.addresses[number]).start().await?;
+            self.running[number] = Some(server);
+        }
+        Ok(self.server(number))
+    }
+
+    /// Partitions the network: these servers on one side, all others on the other. Replaces any
+    /// earlier partition. Clients reach every server.
+    pub fn cut_off(&self, numbers: &[usize]) {
+        self.partitions.cut_off(numbers.iter().map(|number| name(*number).as_str().into()).collect());
+    }
+
+    /// Shuts down all servers, the leader last.
+    pub async fn stop_all(mut self) {
+        let leader = self.leader();
+        let others = (0..self.running.len()).filter(|number| Some(*number) != leader);
+        for number in others.chain(leader).collect::<Vec<_>>() {
+            self.stop(number).await;
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The steps that the start of every live cluster has. `server` puts them in order, with its own.
+
+#[cfg(feature = "postgres")]
+use super::Storage;
+use super::lease::StoreLease;
+use super::nodes::node_names;
+use super::server::{self, Server};
+use super::storage::check_repositories;
+use super::{Cluster, ClusterBuilder, StartError};
+use crate::core::{Authorities, Core, CorePorts, custom_loops};
+use crate::functions::Functions;
+use crate::mocks::Loans;
+use crate::nodes::machine;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use steersman_application::client::ApiError;
+use steersman_domain::Str;
+use steersman_domain::ports::{Clock, Consensus, Store};
+use steersman_driver::api::{ApiBuilder, ApiConfig, ServiceCidr};
+use steersman_driver::leadership::term_of;
+use steersman_driver::node_agent::Stop;
+use steersman_driver::supervision::Supervisor;
+use steersman_driver::usage_history;
+use steersman_store::{SingleMemberGroup, WriteThroughStore};
+use steersman_system::{OsEntropy, SystemClock, TokioSpawner};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+const ENDED: &str = "its loops have ended, with the cluster or with the tokio runtime that has started it";
+
+impl ClusterBuilder {
+    /// Starts the cluster. Returns once the API responds and the nodes of this process are registered.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = steersman::Cluster::builder().start().await?;
+    /// assert!(cluster.consensus().leadership().is_self);
+    /// cluster.stop().await;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// When the data directory, an address or a key is unavailable. Nothing is left running.
+    pub async fn start(mut self) -> Result<Cluster, StartError> {
+        self.history.memory = steersman_system::available_memory();
+        #[cfg(feature = "postgres")]
+        self.connect_repositories().await?;
+        check_repositories(&self)?;
+        self.controllers.check()?;
+        let own_consensus = self.consensus.clone();
+        let loans = self.lend_adapters();
+        let mut cluster = match Box::pin(server::start(self)).await {
+            Ok(cluster) => cluster,
+            Err(error) => {
+                loans.end_quietly();
+                return Err(error);
+            }
+        };
+        cluster.loans = loans;
+        // The host program may use it after the end of the loan.
+        if let Some(own) = own_consensus {
+            cluster.consensus = own.0;
+        }
+        Ok(cluster)
+    }
+
+    /// Returns the core of a server with these settings.
+    pub(crate) fn core(
+        &self,
+        ports: CorePorts,
+        default_runtime: steersman_domain::Str,
+        service_cidr: ServiceCidr,
+    ) -> Core {
+        let timeouts = self.healing.eviction_timeouts();
+        let config = ApiConfig { default_runtime, service_cidr, patience: timeouts };
+        let mut core = Core::new(ports, config, self.scheduling.clone(), |api| {
+            let api = api.not_ready_toleration(self.healing.not_ready_toleration());
+            let api = self.with_function_images(api);
+            self.api_server.configure(api.imageless_runtime(self.imageless_runtime.as_deref()))
+        });
+        core.settings.healer = self.healing.healer.clone();
+        core.settings.recovery = self.healing.recovery;
+        core.settings.node_grace = self.healing.grace;
+        core.settings.autoscaler = self.autoscaling.scaler.clone();
+        core.settings.autoscaler_sync = self.autoscaling.sync;
+        core.settings.rebalancing = self.rebalancing;
+        core.custom_loops = custom_loops(&self.scheduling, &self.autoscaling, &self.healing);
+        core.controller_choice = self.controllers.clone();
+        core.retention = self.retention;
+        core.is_api_server_only = self.api_server.is_alone;
+        core.counts_servers = self.consensus.is_none() && !self.shares_database();
+        core.exempts_host = self.api_server.exempts_host;
+        core.history = self.history;
+        core
+    }
+
+    /// A data directory makes `container` the default runtime. Pods that name functions stay functions.
+    fn with_function_images(&self, api: ApiBuilder) -> ApiBuilder {
+        if self.data_dir.is_none() || self.default_runtime.is_some() {
+            return api;
+        }
+        let functions = self.functions.clone();
+        api.function_images(move |image| functions.names().iter().any(|name| name == image))
+    }
+
+    /// Returns whether the objects are in a database, which other servers can use without joining this one.
+    pub(super) fn shares_database(&self) -> bool {
+        #[cfg(feature = "postgres")]
+        if matches!(self.storage, Storage::Postgres(_)) {
+            return true;
+        }
+        false
+    }
+}
+
+pub(super) fn clock(options: &ClusterBuilder) -> Arc<dyn Clock> {
+    match &options.clock {
+        Some(own) => own.0.clone(),
+        None => Arc::new(SystemClock::new()),
+    }
+}
+
+/// Returns the range of cluster IPs for a cluster without a data directory. No proxy serves these addresses.
+pub(super) fn unserved_cidr(options: &ClusterBuilder) -> Result<ServiceCidr, StartError> {
+    let as_in_kubernetes = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?;
+    Ok(options.api_server.service_cidr.unwrap_or(as_in_kubernetes))
+}
+
+/// Returns the ports of a core without authorities, whose store and consensus are watched for hangs.
+pub(super) fn live_ports(
+    store: Arc<dyn Store>,
+    repositories: Option<Arc<WriteThroughStore>>,
+    consensus: Arc<dyn Consensus>,
+    clock: Arc<dyn Clock>,
+) -> CorePorts {
+    let supervisor = Supervisor::new(clock.clone());
+    CorePorts {
+        store: supervisor.watch_store(store),
+        consensus: supervisor.watch_consensus(consensus),
+        clock,
+        entropy: Arc::new(OsEntropy),
+        authorities: Authorities::default(),
+        has_network: true,
+        supervisor,
+        repositories,
+    }
+}
+
+/// Returns the functions of the host program.
+pub(super) fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
+    let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
+    let functions = Functions::new(
+        options.functions.clone(),
+        core.host_client(),
+        core.clock.clone(),
+        core.entropy.clone(),
+        spawner,
+    );
+    core.meters.add(Arc::new(functions.board.clone()));
+    functions
+}
+
+/// Returns the leader election. A server without others is a group of one, and its term is higher
+/// than any term in the store.
+pub(super) async fn consensus(
+    group: Option<Arc<dyn Consensus>>,
+    options: &ClusterBuilder,
+    store: &dyn Store,
+    clock: &Arc<dyn Clock>,
+) -> Result<Arc<dyn Consensus>, StartError> {
+    if let Some(own) = &options.consensus {
+        let leadership = own.0.leadership();
+        let stored = term_of(store, &**clock).await.map_err(ApiError::from)?;
+        if leadership.is_self && leadership.term < stored {
+            let term = leadership.term;
+            let message =
+                format!("the consensus leads in term {term}, but the store has term {stored}: begin above that");
+            return Err(ApiError::BadRequest(message).into());
+        }
+        return Ok(own.0.clone());
+    }
+    if let Some(group) = group {
+        return Ok(group);
+    }
+    let member = options.member.clone().unwrap_or_else(|| machine::hostname().into());
+    let group = match &options.data_dir {
+        Some(data_dir) => SingleMemberGroup::open(&data_dir.join("consensus"), &member, clock.clone())?,
+        None => SingleMemberGroup::new(&member, clock.clone()),
+    };
+    group.start_term_after(term_of(store, &**clock).await.map_err(ApiError::from)?)?;
+    Ok(Arc::new(group))
+}
+
+impl Cluster {
+    /// Returns a cluster whose loops run, and that has no nodes yet. `name` is that of its server.
+    pub(super) fn new(
+        core: &Arc<Core>,
+        options: &ClusterBuilder,
+        name: &Str,
+        functions: Functions,
+        storage: StoreLease,
+        server: Server,
+    ) -> Self {
+        Cluster {
+            handle: core.handle(name.clone(), Some(functions.board.clone())),
+            api: core.api.clone(),
+            consensus: core.consensus.clone(),
+            membership: None,
+            nodes: Vec::new(),
+            names: node_names(options, options.data_dir.as_deref()).0,
+            stop_nodes: watch::Sender::new(Stop::Run),
+            loops: spawn_loops(core, functions.clone()),
+            functions,
+            storage,
+            server,
+            loans: Loans::default(),
+        }
+    }
+}
+
+/// Starts the tasks of the leader, the routes to functions, and the watch for hangs.
+fn spawn_loops(core: &Arc<Core>, functions: Functions) -> Vec<JoinHandle<()>> {
+    let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
+    let mut tasks = vec![
+        core.supervisor.report_when_dropped(ENDED),
+        core.supervisor.find_hangs(),
+        core.supervised("leader", move |core| core.run_when_leader(spawner.clone())),
+        core.supervised("routes", move |_| functions.route()),
+        core.supervised("history", |core| core.limit_history()),
+        core.supervised("usage", |core| {
+            Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()))
+        }),
+    ];
+    tasks.extend(core.repair_repositories());
+    tasks.into_iter().map(tokio::spawn).collect()
+}

@@ -1,0 +1,143 @@
+//! Errors of starting a cluster, with messages that say how to fix them.
+
+#[cfg(feature = "replication")]
+mod group;
+
+#[cfg(feature = "server")]
+use crate::data_dir::DataDirError;
+#[cfg(feature = "replication")]
+pub use group::GroupError;
+use std::net::SocketAddr;
+use std::{fmt, io};
+use steersman_application::client::ApiError;
+#[cfg(feature = "server")]
+use steersman_data_path::PathError;
+use steersman_domain::Kind;
+use steersman_domain::ports::ClusterAdminError;
+use steersman_driver::api::InvalidCidr;
+#[cfg(feature = "server")]
+use steersman_http::auth::pki::PkiError;
+#[cfg(feature = "server")]
+use steersman_runtime::OpenError;
+use steersman_store::{JournalError, KeyError, StateFileError};
+
+/// The reason why a cluster did not start. Nothing is left running.
+#[derive(thiserror::Error)]
+pub enum StartError {
+    /// The data directory is unusable.
+    #[cfg(feature = "server")]
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The journal is unreadable, read-only or damaged.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The database with the objects is unusable.
+    #[cfg(any(feature = "sqlite", feature = "postgres"))]
+    #[error(transparent)]
+    Store(#[from] steersman_store::SqlError),
+    /// The keys that encrypt Secrets at rest are unusable.
+    #[error(transparent)]
+    Keys(#[from] KeyError),
+    /// The saved state is unusable.
+    #[error(transparent)]
+    State(#[from] StateFileError),
+    /// Saving or restoring the objects failed.
+    #[error(transparent)]
+    Keeper(#[from] ClusterAdminError),
+    /// The objects were moved to another store.
+    #[error(
+        "the objects of this cluster were moved to {0}: set --store to that. The old copy is kept; `steer state save` \
+            with --data-dir or --store reads it"
+    )]
+    Moved(String),
+    /// Other servers use the store that is to be moved.
+    #[error("these servers use the store, or did seconds ago: {0}; stop them and retry")]
+    Others(String),
+    /// The objects were copied, but the old store could not be marked as moved.
+    #[error(
+        "all objects were copied to the new store, but the old one cannot be marked as moved ({0}): move the old one \
+            away"
+    )]
+    Note(io::Error),
+    /// The state would not be persisted, or belongs to a store of the host program.
+    #[error("this store does not persist: set a data directory or a database")]
+    NoPlace,
+    /// There are no objects to save.
+    #[error("no cluster state in {0}")]
+    Absent(std::path::PathBuf),
+    /// The database holds encrypted Secrets, and the keys must not be stored beside them.
+    #[cfg(feature = "postgres")]
+    #[error(
+        "PostgreSQL does not store the encryption keys of Secrets: set `data-dir`, or a file for them as `encryption-keys`"
+    )]
+    NeedsKeys,
+    /// The objects are in SQLite, which this program is built without.
+    #[cfg(not(feature = "sqlite"))]
+    #[error(
+        "the objects are in {0}, which this program cannot read: build it with the feature `sqlite` of the crate `steersman`"
+    )]
+    NeedsSqlite(std::path::PathBuf),
+    /// This server cannot take part in its Raft cluster.
+    #[cfg(feature = "replication")]
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// Keys or certificates cannot be created or read.
+    #[cfg(feature = "server")]
+    #[error("keys and certificates: {0}")]
+    Pki(#[from] PkiError),
+    /// The listen address of the API is unavailable.
+    #[error("the API cannot listen on {address}: {source}{}", hint(.source))]
+    Listen {
+        /// The listen address.
+        address: SocketAddr,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The process runtime does not work on this host.
+    #[cfg(feature = "server")]
+    #[error(transparent)]
+    Node(#[from] OpenError),
+    /// The proxy for Services and pods cannot start.
+    #[cfg(feature = "server")]
+    #[error(transparent)]
+    Path(#[from] PathError),
+    /// Nodes cannot be provisioned.
+    #[error("provisioned nodes: {0}")]
+    Provisioning(String),
+    /// The servers of the same store have a different certificate authority.
+    #[error(
+        "the other servers use a different certificate authority than {}: copy ca.crt and ca.key there from the data \
+            directory of one of them, and restart", .0.display()
+    )]
+    OtherAuthority(std::path::PathBuf),
+    /// Settings contradict each other, an adapter of the host program has failed, or the API rejected the
+    /// initial objects.
+    #[error("{}", describe_bootstrap(.0))]
+    Bootstrap(#[from] ApiError),
+    /// The range of Service addresses is invalid.
+    #[error(transparent)]
+    Addresses(#[from] InvalidCidr),
+}
+
+/// Shows the message, since a `main` that returns an error prints its `Debug`.
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Returns the message of a start that has failed with an error of the API.
+pub(crate) fn describe_bootstrap(error: &ApiError) -> String {
+    match error {
+        ApiError::BadRequest(message) | ApiError::Unavailable(message) | ApiError::Late(message) => message.clone(),
+        ApiError::Conflict { key, message } if key.kind == Kind::Node => format!("node {}: {message}", key.name),
+        rejection => format!("the initial objects of the cluster were rejected: {rejection}"),
+    }
+}
+
+fn hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "; stop the program that uses it, or choose another address with --listen",
+        _ => "; choose another address with --listen",
+    }
+}

@@ -1,0 +1,293 @@
+//! Functions as pods. A host program registers them by name, pods of the runtime `task` run them,
+//! and messages reach them by the name of a pod or a Service.
+//!
+//! ```
+//! use steersman::functions::Context;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//! let cluster = steersman::Cluster::builder().start().await?;
+//! cluster.functions().register("shout", async |mut ctx: Context, suffix: String| {
+//!     ctx.answer_each(|text: String| std::future::ready(Ok::<_, String>(text + &suffix))).await;
+//! })?;
+//! let pod = r#"{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: shout, args: ['"!"']}]}}"#;
+//! cluster.apply(pod).await?;
+//! let address = cluster.reach("pod/a", "default")?;
+//! address.ready(std::time::Duration::from_secs(30)).await?;
+//! let answer: String = address.ask("hello").await?;
+//! assert_eq!(answer, "hello!");
+//! # Ok(())
+//! # }
+//! ```
+
+#[cfg(feature = "server")]
+mod joined;
+pub mod workers;
+
+use crate::Handle;
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client, Selection};
+use steersman_domain::AddressRange;
+use steersman_domain::ports::{Change, Clock, Entropy, Scope};
+use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
+use steersman_driver::spawner::{Spawner, Task};
+pub use steersman_functions::{
+    Address, Balance, BoxError, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Reply, Switchboard,
+    Worker, block_on,
+};
+use steersman_functions::{TaskConfig, TaskRuntime};
+
+/// The context of a running function.
+///
+/// ```
+/// use steersman::functions::Context;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let cluster = steersman::Cluster::builder().start().await?;
+/// let (sender, mut started) = tokio::sync::mpsc::channel(1);
+/// cluster.functions().register("greet", move |ctx: Context, (): ()| {
+///     sender.try_send(ctx.pod().name.clone()).ok();
+///     async move { ctx.stopping().await }
+/// })?;
+/// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: greet}]}}").await?;
+/// assert_eq!(started.recv().await.as_deref(), Some("a"));
+/// # Ok(())
+/// # }
+/// ```
+///
+pub use steersman_functions::Context;
+
+/// The functions that pods can name as their image.
+///
+/// ```
+/// use steersman::functions::{Context, Registry};
+///
+/// let registry = Registry::new();
+/// registry.register("greet", async |ctx: Context, name: String| ctx.log(format!("hello, {name}")))?;
+/// assert_eq!(registry.names(), ["greet"]);
+/// # Ok::<(), steersman::functions::RegisterError>(())
+/// ```
+///
+pub use steersman_functions::Registry;
+
+/// Annotation of a Service that selects how it balances messages among its functions: `round-robin`
+/// (the default), `random` or `least-loaded`.
+pub const BALANCE: &str = "steersman.io/balance";
+
+/// Address range of functions, as first address and count, on nodes without a range of their own.
+/// Nothing listens there.
+pub(crate) const ADDRESSES: AddressRange = AddressRange { first: Ipv4Addr::new(127, 80, 0, 1), count: 1 << 16 };
+
+/// Delay before the objects are listed again after an API error.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Access to the cluster from within a function, through its [`Context`].
+pub trait InCluster {
+    /// Returns a client of the API of the cluster that runs the function.
+    ///
+    /// # Panics
+    /// When the function does not run in a cluster of this crate.
+    fn client(&self) -> Arc<dyn Client>;
+
+    /// Returns a handle on the cluster that runs the function, as a host program has it.
+    ///
+    /// # Panics
+    /// As [`InCluster::client`].
+    fn cluster(&self) -> Handle;
+}
+
+impl InCluster for Worker {
+    fn client(&self) -> Arc<dyn Client> {
+        self.cluster().client()
+    }
+
+    fn cluster(&self) -> Handle {
+        self.host::<Host>().expect("every function of a cluster has a host handle").0.clone()
+    }
+}
+
+/// The value of [`Worker::host`].
+struct Host(Handle);
+
+/// The functions of a cluster, and the routing of messages to them.
+#[derive(Clone)]
+pub(crate) struct Functions {
+    pub(crate) registry: Registry,
+    pub(crate) board: Switchboard,
+    host: Arc<dyn Any + Send + Sync>,
+    client: Arc<dyn Client>,
+    clock: Arc<dyn Clock>,
+}
+
+/// The environment of a function runtime on one node.
+pub(crate) struct FunctionEnvironment {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) spawner: Arc<dyn Spawner>,
+    pub(crate) addresses: AddressRange,
+    /// Parent directory for the empty directories of functions, if they have any.
+    pub(crate) scratch: Option<PathBuf>,
+    pub(crate) live: bool,
+}
+
+impl Functions {
+    pub(crate) fn new(
+        registry: Registry,
+        client: Arc<dyn Client>,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+        spawner: Arc<dyn Spawner>,
+    ) -> Self {
+        let board = Switchboard::new(clock.clone(), entropy, spawner);
+        let host = Arc::new(Host(Handle::new(client.clone(), clock.clone(), Some(board.clone()))));
+        Functions { registry, board, host, client, clock }
+    }
+
+    /// Creates the function runtime of a node.
+    pub(crate) fn runtime(&self, env: FunctionEnvironment) -> Arc<TaskRuntime> {
+        Arc::new(TaskRuntime::new(TaskConfig {
+            registry: self.registry.clone(),
+            switchboard: self.board.clone(),
+            clock: env.clock,
+            entropy: env.entropy,
+            spawner: env.spawner,
+            host: self.host.clone(),
+            addresses: env.addresses,
+            scratch: env.scratch,
+            live: env.live,
+        }))
+    }
+
+    /// Keeps the switchboard's routes in line with the endpoints of each Service, until the task is
+    /// dropped.
+    pub(crate) fn route(&self) -> Task {
+        let this = self.clone();
+        Box::pin(async move {
+            loop {
+                if let Err(error) = this.list_and_watch().await {
+                    tracing::debug!(%error, "watch of function Services failed, listing again");
+                    this.clock.sleep(RETRY_INTERVAL).await;
+                }
+            }
+        })
+    }
+
+    async fn list_and_watch(&self) -> Result<(), ApiError> {
+        let mut routes = Routes::default();
+        let mut watches = Vec::new();
+        for kind in [Kind::Service, Kind::EndpointSlice] {
+            let selection = Selection { scope: Scope::kind(kind), ..Selection::default() };
+            let page = self.client.list(&selection).await?;
+            for stored in &page.items {
+                routes.put(&stored.object);
+            }
+            watches.push(self.client.watch(&selection, page.revision).await?);
+        }
+        let [services, slices] = &mut watches[..] else { return Ok(()) };
+        routes.publish(&self.board);
+        loop {
+            let changes = tokio::select! {
+                biased;
+                changes = services.next() => changes?,
+                changes = slices.next() => changes?,
+            };
+            for change in &changes {
+                match change {
+                    Change::Put { after, .. } => routes.put(&after.object),
+                    Change::Delete { last, .. } => routes.remove(&last.object),
+                }
+            }
+            routes.publish(&self.board);
+        }
+    }
+}
+
+type Name = (Str, Str);
+
+/// The endpoints of each Service.
+#[derive(Default)]
+struct Routes {
+    services: BTreeMap<Name, Balance>,
+    /// The ready pods of each EndpointSlice, by Service and by slice.
+    slices: BTreeMap<Name, BTreeMap<Str, Vec<Str>>>,
+    changed: BTreeSet<Name>,
+}
+
+fn service_of(slice: &EndpointSlice) -> Option<Name> {
+    let service = slice.metadata.labels.get("kubernetes.io/service-name")?;
+    Some((slice.metadata.namespace.clone(), service.clone()))
+}
+
+fn name_of(service: &Service) -> Name {
+    (service.metadata.namespace.clone(), service.metadata.name.clone())
+}
+
+impl Routes {
+    fn put(&mut self, object: &Object) {
+        match object {
+            Object::Service(service) => {
+                let parsed = service.metadata.annotations.get(BALANCE).map(|text| Balance::parse(text));
+                let balance = match parsed {
+                    Some(None) => {
+                        let name = name_of(service);
+                        tracing::warn!(
+                            namespace = %name.0, service = %name.1,
+                            "{BALANCE} must be round-robin, random or least-loaded: using round-robin"
+                        );
+                        Balance::default()
+                    }
+                    parsed => parsed.flatten().unwrap_or_default(),
+                };
+                if self.services.insert(name_of(service), balance) != Some(balance) {
+                    self.changed.insert(name_of(service));
+                }
+            }
+            Object::EndpointSlice(slice) => {
+                let Some(name) = service_of(slice) else { return };
+                let ready = slice.endpoints.iter().filter(|e| e.conditions.ready == Some(true));
+                let pods: Vec<Str> = ready.filter_map(|e| Some(e.target_ref.as_ref()?.name.clone())).collect();
+                self.slices.entry(name.clone()).or_default().insert(slice.metadata.name.clone(), pods);
+                self.changed.insert(name);
+            }
+            _ => {}
+        }
+    }
+
+    fn remove(&mut self, object: &Object) {
+        match object {
+            Object::Service(service) => {
+                self.services.remove(&name_of(service));
+                self.changed.insert(name_of(service));
+            }
+            Object::EndpointSlice(slice) => {
+                let Some(name) = service_of(slice) else { return };
+                if let Some(slices) = self.slices.get_mut(&name) {
+                    slices.remove(&slice.metadata.name);
+                    if slices.is_empty() {
+                        self.slices.remove(&name);
+                    }
+                }
+                self.changed.insert(name);
+            }
+            _ => {}
+        }
+    }
+
+    fn publish(&mut self, board: &Switchboard) {
+        for name in std::mem::take(&mut self.changed) {
+            match self.services.get(&name) {
+                None => board.remove_service(&name.0, &name.1),
+                Some(balance) => {
+                    let pods = self.slices.get(&name).into_iter().flat_map(|slices| slices.values()).flatten();
+                    board.set_service(&name.0, &name.1, *balance, pods.map(Str::as_str));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The core of Steersman: a [`Cluster`] with functions and simulated pods, its six [ports](domain::ports), the four
+//! [`services`], [`compat::KubernetesOrchestrator`], [`repositories`] in memory, and virtual time ([`simulation`]).
+//!
+//! The crate `steersman` is this one with the HTTP API, data directories, containers, processes and their network. Give this
+//! crate that name, as the examples do, and moving up changes only this line:
+//!
+//! ```toml
+//! steersman = { package = "steersman-core", path = "../steersman/facade/core" }
+//! ```
+//!
+//! | Feature | Effect |
+//! |---|---|
+//! | `testing` | Mocks in [`domain::ports`], and conformance suites in `domain::testing` |
+//! | `raft` | Several servers with Raft in virtual time. It includes `testing` |
+//! | `postgres` | Repositories or all objects in a PostgreSQL database |
+//! | `redis` | Servers that share a PostgreSQL database elect their leader through Redis |
+//!
+//! The other features serve the crate `steersman`.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(feature = "server"), allow(dead_code, reason = "the settings and steps that only a server uses"))]
+
+pub mod application;
+#[cfg(feature = "server")]
+mod backups;
+#[cfg(feature = "server")]
+mod certificates;
+mod cluster;
+pub mod compat;
+mod core;
+#[cfg(feature = "server")]
+mod data_dir;
+mod deprecated;
+pub mod domain;
+mod error;
+pub mod functions;
+mod handle;
+mod history;
+#[cfg(feature = "server")]
+pub mod http;
+pub mod kubernetes;
+mod mocks;
+mod nodes;
+mod options;
+#[cfg(feature = "replication")]
+mod replication;
+pub mod repositories;
+#[cfg(feature = "server")]
+mod server_exports;
+#[cfg(feature = "server")]
+mod servers;
+pub mod services;
+mod settings;
+pub mod simulation;
+
+pub use crate::nodes::provisioner::Provisioner;
+pub use crate::options::autoscaling::Autoscaling;
+pub use crate::options::healing::Healing;
+pub use crate::options::metrics::Metrics;
+pub use crate::options::scheduling::Scheduling;
+#[cfg(any(feature = "raft", feature = "replication"))]
+pub use cluster::ServersBuilder;
+pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Storage};
+pub use compat as orchestrator;
+pub use error::StartError;
+pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
+#[cfg(feature = "server")]
+pub use server_exports::*;
+pub use settings::{Settings, SettingsError};
+pub use steersman_application::controllers::cluster::housekeeping::Retention;
+pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
+pub use steersman_application::healing::RecoveryRules;
+#[doc(inline)]
+pub use steersman_application::pod_security::PodSecurity;
+pub use steersman_application::scheduling::Rebalancing;
+pub use steersman_application::snapshot::Snapshot;
+pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
+pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
+pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
+pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};
+pub use steersman_system::{OsEntropy, SystemClock, TokioSpawner};

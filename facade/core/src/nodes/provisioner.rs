@@ -1,0 +1,35 @@
+//! The choice of what creates further nodes.
+
+use std::ffi::OsString;
+use std::sync::Arc;
+use steersman_domain::ports::NodeProvisioner;
+
+/// Creates nodes outside this process and keeps them running.
+///
+/// ```
+/// use steersman::{Cluster, Provisioner};
+///
+/// let builder = Cluster::builder()
+///     .data_dir("/var/lib/steersman")
+///     .listen(([127, 0, 0, 1], 6443).into())
+///     .provisioned_nodes(2, Provisioner::Processes(vec!["/usr/bin/steer".into(), "agent".into()]));
+/// # let _ = builder;
+/// ```
+#[derive(Clone)]
+pub enum Provisioner {
+    /// Each node is a process on this machine. Holds the program and its first arguments, normally
+    /// `steer agent`. The nodes stop with the cluster.
+    Processes(Vec<OsString>),
+    /// A provisioner of the host program, for example for cloud machines. Its nodes keep running
+    /// when the cluster stops.
+    Own(Arc<dyn NodeProvisioner>),
+}
+
+impl std::fmt::Debug for Provisioner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Provisioner::Processes(agent) => f.debug_tuple("Processes").field(agent).finish(),
+            Provisioner::Own(_) => f.debug_tuple("Own").finish_non_exhaustive(),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The names at the root of the crate that the feature `server` adds.
+
+pub use crate::backups::Backups;
+#[cfg(feature = "replication")]
+pub use crate::cluster::server::Servers;
+pub use crate::cluster::server::{InvalidTlsSan, Restored, TlsSan};
+pub use crate::data_dir::DataDirError;
+#[cfg(feature = "replication")]
+pub use crate::error::GroupError;
+pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
+pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};
+#[doc(hidden)]
+pub use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest, RestoreRequest};
+pub use steersman_application::sandbox::{AllowedSysctl, InvalidSysctl};
+pub use steersman_backup::{Backup, BackupFolder, BackupRepository, BackupRepositoryError};
+#[doc(hidden)]
+pub use steersman_backup::{ClusterArchive, VolumeArchives};
+#[doc(hidden)]
+pub use steersman_data_path::{NETWORK_ARGUMENT, serve_network};
+pub use steersman_data_path::{NetworkSettings, PathError};
+pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
+#[doc(hidden)]
+pub use steersman_domain::backups::{RepositoryBackup, VolumeCopy};
+pub use steersman_gateway::acme::AcmeSettings;
+pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
+#[doc(hidden)]
+pub use steersman_store::write_whole;
+
+/// Turns this process into a shim if it was started as one. Call it first in `main` of any program
+/// whose clusters run processes or containers.
+///
+/// Pods are supervised by shims: small processes of this same program, which outlive it. In any
+/// other process the call does nothing.
+pub fn init() {
+    steersman_runtime::init();
+}
+
+/// Reaps child processes if this process is PID 1 of a container. Call it in `main` after [`init`].
+///
+/// The shims that supervise pods become children of PID 1 there. In any other process the call does
+/// nothing.
+///
+/// # Errors
+/// When the program cannot fork.
+pub fn serve_as_first_process() -> std::io::Result<()> {
+    steersman_runtime::serve_as_first_process()
+}

@@ -1,0 +1,124 @@
+//! The listener of the dashboard, for `up`, `server`, `mirror` and `kube9`.
+
+use crate::DashboardAddress;
+use anyhow::{Context as _, anyhow};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use steersman_cli::out;
+use steersman_core::Cluster;
+use steersman_core::http::{LinkIssuer, User};
+use steersman_dashboard::{Files, Machines, Sessions, Site, Tls};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+/// Default address of the dashboard.
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6480);
+/// Directory to read the pages from, for dashboard development. Not a setting, since users do not
+/// need it.
+const FILES_ENV: &str = "STEER_DASHBOARD_FILES";
+
+/// Binds the port of the dashboard before anything else starts. If the default port is in use, a
+/// free one is chosen.
+///
+/// # Errors
+/// When the requested address cannot be bound.
+pub async fn bind(wanted: Option<DashboardAddress>, listen: SocketAddr) -> anyhow::Result<Option<TcpListener>> {
+    let bind = |address| async move {
+        let failed =
+            || format!("the dashboard cannot listen on {address}: set --dashboard to another address or `off`");
+        TcpListener::bind(address).await.with_context(failed)
+    };
+    let free = SocketAddr::new(DEFAULT_ADDRESS.ip(), 0);
+    match wanted {
+        Some(DashboardAddress::Off) => Ok(None),
+        Some(DashboardAddress::At(address)) => bind(address).await.map(Some),
+        // With `--listen` port 0, several clusters may run on this host.
+        None if listen.port() == 0 => bind(free).await.map(Some),
+        None => match bind(DEFAULT_ADDRESS).await {
+            Ok(listener) => Ok(Some(listener)),
+            Err(_) => {
+                let listener = bind(free).await?;
+                out::eprintln(format!(
+                    "note: {DEFAULT_ADDRESS} is in use: the dashboard listens on {}",
+                    listener.local_addr()?
+                ));
+                Ok(Some(listener))
+            }
+        },
+    }
+}
+
+/// Serves the dashboard of a cluster until it is dropped.
+#[derive(Debug)]
+pub struct RunningDashboard(JoinHandle<()>);
+
+impl Drop for RunningDashboard {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Creates sign-in links for a dashboard.
+struct Links {
+    /// Origin as browsers write it, without a path.
+    origin: String,
+    sessions: Arc<Sessions>,
+}
+
+impl LinkIssuer for Links {
+    fn issue(&self, user: &User) -> Result<String, String> {
+        let key = self
+            .sessions
+            .create_link(user)
+            .map_err(|error| format!("the system provides no random numbers: {error}"))?;
+        // Browsers never send the fragment after `#`, so it appears in no log and on no other site.
+        Ok(format!("{}/#/sign-in/{key}", self.origin))
+    }
+
+    fn url(&self) -> Option<String> {
+        Some(self.origin.clone())
+    }
+}
+
+/// Serves the dashboard and prints its URL. With `link`, the URL signs in an administrator.
+///
+/// # Errors
+/// When no link can be created.
+pub fn open(
+    listener: Option<TcpListener>,
+    cluster: &Cluster,
+    link: bool,
+    machines: Option<Arc<dyn Machines>>,
+) -> anyhow::Result<Option<RunningDashboard>> {
+    let Some(listener) = listener else { return Ok(None) };
+    let address = listener.local_addr()?;
+    let is_plain = address.ip().is_loopback();
+    let addresses = cluster.addresses_of(address);
+    let host = addresses.first().copied().unwrap_or(address.ip());
+    let scheme = if is_plain { "http" } else { "https" };
+    let origin = format!("{scheme}://{}", SocketAddr::new(host, address.port()));
+    let sessions = match cluster.data_dir() {
+        Some(dir) => Sessions::with_file(dir.join("dashboard-sessions.json")),
+        None => Sessions::default(),
+    };
+    let sessions = Arc::new(sessions);
+    let files = std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()));
+    let site = Site::new(cluster.http(), sessions.clone(), files, address.port(), !is_plain).with_machines(machines);
+    let tls = match is_plain {
+        true => None,
+        false => {
+            let authority = cluster.shared_authority().context("a dashboard for other hosts needs certificates")?;
+            Some(Tls::new(authority, vec!["localhost".to_owned()], addresses))
+        }
+    };
+    let links = Links { origin, sessions };
+    let url = if link {
+        links.issue(&User::master("steersman-admin")).map_err(|reason| anyhow!(reason))?
+    } else {
+        links.origin.clone()
+    };
+    cluster.http().link_to(Arc::new(links));
+    // The cluster keeps running when standard output is closed.
+    let _printed = out::println(format!("dashboard: {url}"));
+    Ok(Some(RunningDashboard(tokio::spawn(steersman_dashboard::serve(listener, site, tls)))))
+}

@@ -1,0 +1,57 @@
+//! Messages to the service manager, by the protocol of systemd (`sd_notify`). Without
+//! `NOTIFY_SOCKET` in the environment, these functions do nothing.
+
+use crate::stop::PodShutdown;
+use sd_notify::NotifyState;
+use tokio::task::JoinHandle;
+
+/// Sends keep-alive pings to the service manager until it is dropped.
+#[derive(Debug)]
+pub struct Watchdog(Option<JoinHandle<()>>);
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
+    }
+}
+
+fn send(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, "cannot notify the service manager (NOTIFY_SOCKET)");
+    }
+}
+
+/// Returns whether standard output is the journal of the machine, which other users may read.
+pub fn has_journal() -> bool {
+    // Terminals may inherit the variable, so it must name this very stream.
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else { return false };
+    rustix::fs::fstat(std::io::stdout()).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
+}
+
+/// Reports that the command is ready, with a status for people.
+pub fn ready(status: &str) -> Watchdog {
+    send(&[NotifyState::Ready, NotifyState::Status(status)]);
+    // Half of the time after which the manager restarts the service, as systemd recommends.
+    let interval = sd_notify::watchdog_enabled().map(|timeout| timeout / 2);
+    Watchdog(interval.map(|interval| {
+        // It runs among the cluster's own tasks: if they are stuck, it is too.
+        tokio::spawn(async move {
+            loop {
+                send(&[NotifyState::Watchdog]);
+                tokio::time::sleep(interval).await;
+            }
+        })
+    }))
+}
+
+/// Reports that the command is stopping.
+pub fn stopping(pods: PodShutdown) {
+    let status = match pods {
+        PodShutdown::Terminate => "stopping, with all pods",
+        PodShutdown::Leave => "stopping; pods keep running",
+    };
+    // After `up --detach`, the listener has ended with the command that waited for the start.
+    let _no_listener = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(status)]);
+}
