@@ -36,6 +36,7 @@ mod error;
 pub mod functions;
 mod handle;
 mod history;
+mod host_repositories;
 #[cfg(feature = "server")]
 pub mod http;
 pub mod kubernetes;

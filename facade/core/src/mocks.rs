@@ -9,7 +9,7 @@ mod loans;
 #[cfg(feature = "testing")]
 mod ports;
 
-use crate::cluster::repositories::HostRepositories;
+use crate::host_repositories::HostRepositories;
 use crate::nodes::adapters::NodeAdapters;
 use crate::{Autoscaling, Healing, Metrics, Scheduling};
 #[cfg(feature = "testing")]

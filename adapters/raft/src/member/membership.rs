@@ -35,7 +35,7 @@ fn unknown_member(id: MemberId) -> RaftResponse {
     RaftResponse::Impossible(format!("the cluster has no member {id}"))
 }
 
-/// Returns whether a member votes and its promotion is complete. A promotion passes through a joint
+/// Returns whether a member votes and its promotion is complete. A promotion can pass through a joint
 /// configuration, which still needs a majority of the former voters and so tolerates no more
 /// failures than they do.
 pub(super) fn is_committed_voter(metrics: &RaftMetrics<Types>, id: MemberId) -> bool {

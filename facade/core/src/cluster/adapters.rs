@@ -2,8 +2,8 @@
 
 use super::ClusterBuilder;
 use super::host_ports::HostConsensus;
-use super::repositories::HostRepositories;
 use crate::Provisioner;
+use crate::host_repositories::HostRepositories;
 use crate::mocks::{HostAdapters, Loans};
 use std::sync::Arc;
 use steersman_domain::ports::{Consensus, HealthMonitor, NodeRepository, PodRepository, Runtime};

@@ -4,35 +4,7 @@ use super::ClusterBuilder;
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
 use steersman_domain::KubernetesVersion;
-use steersman_driver::api::{ApiBuilder, ServiceCidr};
-
-/// The settings of this module.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ApiServerSettings {
-    pub(super) is_alone: bool,
-    pub(super) service_cidr: Option<ServiceCidr>,
-    pub(super) simulated_handlers: Vec<&'static str>,
-    ignores_service_accounts: bool,
-    adds_token_volumes: bool,
-    is_strict: bool,
-    closes_host_loopback: bool,
-    pod_security: PodSecurity,
-    continue_token_lifetime: Option<Duration>,
-    kubernetes_version: KubernetesVersion,
-    pub(crate) exempts_host: bool,
-}
-
-impl ApiServerSettings {
-    /// Turns admission steps on or off.
-    pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
-        let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
-        let mut api = api.host_loopback(!self.closes_host_loopback).kubernetes_version(self.kubernetes_version);
-        if let Some(lifetime) = self.continue_token_lifetime {
-            api = api.continue_token_lifetime(lifetime);
-        }
-        api.token_volumes(self.adds_token_volumes).strict(self.is_strict).pod_security(self.pod_security.clone())
-    }
-}
+use steersman_driver::api::ServiceCidr;
 
 impl ClusterBuilder {
     /// Runs only what kube-apiserver runs: no nodes, scheduler, workload controllers, garbage

@@ -3,14 +3,14 @@
 mod nodes;
 
 use super::Storage;
-use super::api_server::ApiServerSettings;
 use super::host_ports::{HostClock, HostConsensus, HostStore};
-use super::repositories::HostRepositories;
 use super::server::ServerOptions;
 use crate::functions::Registry;
 use crate::history::HistoryLimits;
+use crate::host_repositories::HostRepositories;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use crate::options::api_server::ApiServerSettings;
 use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, Healing, Metrics, Provisioner, Scheduling};
 use std::ffi::OsString;

@@ -13,7 +13,6 @@ mod migration;
 mod node_holders;
 mod nodes;
 mod registration;
-pub(crate) mod repositories;
 #[cfg_attr(not(feature = "server"), path = "no_server.rs")]
 pub(crate) mod server;
 #[cfg(any(feature = "raft", feature = "replication"))]

@@ -1,5 +1,6 @@
 //! Options of a cluster, by topic.
 
+pub(crate) mod api_server;
 pub(crate) mod autoscaling;
 pub(crate) mod controllers;
 pub(crate) mod healing;

@@ -4,10 +4,10 @@ mod start;
 
 use super::record::RecorderOptions;
 use super::{Life, Resources, RuntimeFactory, RuntimeSeat, Stalled};
-use crate::cluster::repositories::HostRepositories;
 use crate::error::describe_bootstrap;
 use crate::functions::Registry;
 use crate::history::HistoryLimits;
+use crate::host_repositories::HostRepositories;
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use crate::options::controllers::ControllerChoice;

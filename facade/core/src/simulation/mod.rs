@@ -96,7 +96,7 @@ pub struct Simulation {
     // Dropped first, since its tasks belong to the cluster.
     executor: Executor,
     cluster: SimulatedCluster,
-    _repositories: Option<crate::cluster::repositories::OpenRepositories>,
+    _repositories: Option<crate::host_repositories::OpenRepositories>,
     _loans: crate::mocks::Loans,
 }
 

@@ -92,13 +92,17 @@ async fn members_are_added_promoted_elected_and_removed() {
     assert_eq!((status.reported_by, status.members.len()), (3, 2));
 }
 
+/// Leaders of earlier releases pass a joint configuration for one voter. This one does so only for two.
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_promotion_is_not_reported_as_done_and_a_retry_completes_it() {
     let network = LocalNetwork::default();
     let first = start(&network, 1, Arc::default()).await;
     let _second = start(&network, 2, Arc::default()).await;
+    let _third = start(&network, 3, Arc::default()).await;
     first.bootstrap([(1, peer(1))].into()).await.expect("new");
     first.add_learner(2, peer(2)).await.expect("it comes");
+    first.add_learner(3, peer(3)).await.expect("it comes");
+    let promote_both = first.0.raft.change_membership(openraft::ChangeMembers::AddVoterIds([2, 3].into()), false);
     let voter_sets = || first.metrics().membership_config.membership().get_joint_config().len();
     let mut metrics = first.0.raft.metrics();
     let is_joint = async {
@@ -109,7 +113,7 @@ async fn an_interrupted_promotion_is_not_reported_as_done_and_a_retry_completes_
     tokio::select! {
         biased;
         () = is_joint => {}
-        done = first.promote(2) => panic!("it passed no joint configuration: {done:?}"),
+        done = promote_both => panic!("it passed no joint configuration: {done:?}"),
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!((voter_sets(), roles(&first.status().await)[1]), (2, (2, GroupRole::Learner)));

@@ -1,9 +1,9 @@
 //! The start of a simulated cluster from its builder.
 
 use super::{SimulationBuilder, StartError, size};
-use crate::cluster::repositories::OpenRepositories;
 use crate::core::{Authorities, Core, CorePorts};
 use crate::functions::{self, FunctionEnvironment, Functions};
+use crate::host_repositories::OpenRepositories;
 use crate::mocks::{HostAdapters, Loans};
 use crate::simulation::cluster::{RNG_STREAM_API, RNG_STREAM_FUNCTIONS, RNG_STREAM_REPOSITORIES};
 use crate::simulation::nodes::{Nodes, SharedNodeConfig};

@@ -30,7 +30,7 @@ pub(crate) struct OpenRepositories {
 
 impl OpenRepositories {
     /// Leaves the repositories after the running write.
-    pub(super) async fn close(self) {
+    pub(crate) async fn close(self) {
         self.store.flush().await;
     }
 }
