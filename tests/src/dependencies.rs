@@ -93,6 +93,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "steersman-core",
         &[
+            // Only for its examples.
+            "steersman",
             "steersman-apiserver",
             "steersman-application",
             "steersman-backup",

@@ -86,7 +86,7 @@ impl IoThread {
     async fn run<T: Send + 'static>(&self, query: PendingQuery<T>) -> Result<T, RepositoryError> {
         let (reply, result) = oneshot::channel();
         let _task = self.spawn(Box::pin(async move { drop(reply.send(query.await)) }));
-        result.await.map_err(unavailable)?.map_err(unavailable)
+        result.await.map_err(unavailable)?.map_err(query_error)
     }
 
     fn spawn(&self, task: Task) -> SpawnHandle {
@@ -103,6 +103,17 @@ impl std::fmt::Debug for PostgresRepository {
 
 fn unavailable(error: impl std::fmt::Display) -> RepositoryError {
     RepositoryError::Unavailable(error.to_string())
+}
+
+fn query_error(error: sqlx::Error) -> RepositoryError {
+    match error {
+        // The pool retries a refused connection, and does not keep the cause.
+        sqlx::Error::PoolTimedOut => unavailable(format_args!(
+            "PostgreSQL has accepted no connection within {CONNECT_TIMEOUT:?}: check that it runs at the host and port of the URL"
+        )),
+        sqlx::Error::Database(error) => unavailable(format_args!("PostgreSQL: {}", error.message())),
+        error => unavailable(error),
+    }
 }
 
 fn decode<T: DeserializeOwned>(row: &PgRow) -> Result<Arc<T>, RepositoryError> {

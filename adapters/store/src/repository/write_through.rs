@@ -136,8 +136,12 @@ impl WriteThroughStore {
         LOST_LOCK
     }
 
-    /// Returns the last error of the repositories, unless its object has been written since, or it is long ago.
+    /// Returns the last error of the repositories, unless its object has been written since, or it is long ago. After the
+    /// loss of the repositories there is none: [`Self::repair`] reports that.
     pub fn recent_failure(&self) -> Option<String> {
+        if self.pods.has_lost_lock(RepositoryLock::Cluster) {
+            return None;
+        }
         self.failures.lock().current(self.clock.monotonic()).next().map(|failure| failure.message.clone())
     }
 
@@ -255,6 +259,7 @@ impl WriteThroughStore {
         }
         if is_as_predicted {
             written.iter().for_each(|key| content.confirm(key));
+            self.forget_settled(content);
         }
         Ok(results)
     }
@@ -331,10 +336,14 @@ impl WriteThroughStore {
                 Ok(()) => {}
             }
         }
+        self.forget_settled(content);
+        result
+    }
+
+    fn forget_settled(&self, content: &Content) {
         if content.unsettled(true).is_empty() {
             self.failures.lock().forget(&Subject::Leftovers);
         }
-        result
     }
 }
 

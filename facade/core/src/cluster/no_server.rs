@@ -63,11 +63,16 @@ pub(super) async fn start(options: ClusterBuilder) -> Result<Cluster, StartError
 }
 
 fn refuse_server_settings(options: &ClusterBuilder) -> Result<(), ApiError> {
+    let runtime = options.pod_runtime();
+    let lacks_runtime = ["container", "process"].contains(&runtime.as_str())
+        && options.adapters.runtimes.is_empty()
+        && !options.api_server.simulated_handlers.contains(&runtime.as_str());
     let settings = [
         ("data-dir", options.data_dir.is_some()),
         ("listen", options.listen.is_some()),
         ("advertise-address", options.address.is_some()),
         ("cluster-cidr", options.cluster_cidr.is_some()),
+        ("default-runtime", lacks_runtime),
         ("provisioned_nodes", options.provisioned.is_some()),
     ];
     match settings.iter().find(|(_, is_set)| *is_set) {

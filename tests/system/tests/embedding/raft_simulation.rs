@@ -209,9 +209,13 @@ fn members_join_and_leave_without_a_lost_write() {
         // Two of these three are a majority.
         servers.crash(members[0]);
         write(&servers.server(servers.wait_for_leader().await), "after").await?;
+        // A removed server that runs again is not asked.
+        servers.start(2).await?;
         assert_eq!(servers.lost_writes().await?, []);
+        servers.crash(2);
+        assert!(servers.remove_member(9).await.is_err_and(|error| error.to_string().contains("no server 9")));
         servers.crash(members[1]);
-        assert!(servers.add_member().await.is_err());
+        assert!(servers.add_member().await.is_err_and(|error| error.to_string().contains("No leader has a majority")));
         Ok::<(), ApiError>(())
     };
     three_servers(3).run(scenario).expect("ends").expect("succeeds");

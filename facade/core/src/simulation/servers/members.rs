@@ -8,14 +8,18 @@ impl SimulatedServers {
     /// Starts a further server with its nodes, makes it a voter once it has caught up, and returns its number.
     ///
     /// # Errors
-    /// When the group does not commit the change in time, as without a majority. The new server is then crashed.
+    /// When the group does not commit the change in time, as without a majority. The new server is then crashed. The
+    /// change can still take effect once the majority is back: ask [`Self::members`].
     pub async fn add_member(&self) -> Result<usize, ApiError> {
         let asked = self.best_informed(None)?;
         let number = self.add_server();
         self.start(number).await?;
         if let Err(error) = asked.member.add_voter(member_id(number), peer(number)).await {
             self.crash(number);
-            return Err(ApiError::Unavailable(format!("server {number} cannot join: {error}")));
+            return Err(ApiError::Unavailable(format!(
+                "server {number} has not joined: {error}{}",
+                self.quorum_note()
+            )));
         }
         Ok(number)
     }
@@ -23,10 +27,16 @@ impl SimulatedServers {
     /// Removes a server from the group, whether it runs or not, and then ends it. Its number is not used again.
     ///
     /// # Errors
-    /// When it is the last voter, or the group does not commit the change in time.
+    /// When there is no such server, it is the last voter, or the group does not commit the change in time. In the last
+    /// case the change can still take effect: ask [`Self::members`].
     pub async fn remove_member(&self, number: usize) -> Result<(), ApiError> {
+        if number >= self.machines.lock().len() {
+            return Err(ApiError::BadRequest(format!("there is no server {number}")));
+        }
         let removed = self.best_informed(Some(number))?.member.remove_member(member_id(number)).await;
-        removed.map_err(|error| ApiError::Unavailable(format!("server {number} cannot be removed: {error}")))?;
+        removed.map_err(|error| {
+            ApiError::Unavailable(format!("server {number} is not removed: {error}{}", self.quorum_note()))
+        })?;
         self.crash(number);
         Ok(())
     }
@@ -34,6 +44,13 @@ impl SimulatedServers {
     /// Returns the numbers of the members, as the leader knows them, or else another running server.
     pub fn members(&self) -> Vec<usize> {
         self.best_informed(None).map(|server| members_of(&server)).unwrap_or_default()
+    }
+
+    fn quorum_note(&self) -> &'static str {
+        match self.leader_with_majority() {
+            Some(_) => "",
+            None => ". No leader has a majority, and the change may take effect when one has",
+        }
     }
 
     /// Returns the leader if it has a majority, or else the running server that reaches most others.

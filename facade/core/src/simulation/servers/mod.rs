@@ -152,17 +152,17 @@ impl SimulatedServers {
     /// Returns the handle of a running server. [`Self::lost_writes`] checks the writes through it.
     ///
     /// # Panics
-    /// When the server has crashed.
+    /// When the server has crashed or was removed.
     pub fn server(&self, number: usize) -> Handle {
-        self.machines.lock()[number].handle.clone().expect("the server is running")
+        self.machines.lock()[number].handle.clone().unwrap_or_else(|| not_running(number))
     }
 
     /// Returns the Raft member of a running server, with its term and its log. After a crash of the server, ask again.
     ///
     /// # Panics
-    /// When the server has crashed.
+    /// When the server has crashed or was removed.
     pub fn consensus(&self, number: usize) -> Arc<dyn Consensus> {
-        Arc::new(self.network.server(number).expect("the server is running").member)
+        Arc::new(self.network.server(number).unwrap_or_else(|| not_running(number)).member)
     }
 
     /// Returns the functions that the nodes of all servers can run.
@@ -293,14 +293,15 @@ impl SimulatedServers {
         self.disk(number).iter().for_each(|disk| disk.inject(Fault::LyingSync));
     }
 
-    /// Returns the objects for which a running server lacks the last write that a handle has
+    /// Returns the objects for which a running member lacks the last write that a handle has
     /// acknowledged.
     ///
     /// # Errors
-    /// When a running server cannot reach a leader: reconnect them first.
+    /// When a running member cannot reach a leader: reconnect them first.
     pub async fn lost_writes(&self) -> Result<Vec<Key>, ApiError> {
         let mut lost = std::collections::BTreeSet::new();
-        for server in self.network.running() {
+        let members = self.members();
+        for server in self.network.running().into_iter().filter(|server| members.contains(&server.number)) {
             lost.extend(self.acknowledged.missing_in(&server.member).await?);
         }
         Ok(lost.into_iter().collect())
@@ -311,4 +312,8 @@ impl SimulatedServers {
     pub fn trace_hash(&self) -> u64 {
         self.network.trace_hash()
     }
+}
+
+fn not_running(number: usize) -> ! {
+    panic!("server {number} does not run: it has crashed or was removed")
 }

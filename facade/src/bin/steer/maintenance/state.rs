@@ -119,7 +119,7 @@ impl StoreOptions {
 pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
     match state {
         State::Save(arguments) => Box::pin(save(arguments)).await?,
-        State::Load(arguments) => load(arguments).await?,
+        State::Load(arguments) => Box::pin(load(arguments)).await?,
         State::Move(arguments) => Box::pin(move_to(arguments)).await?,
         State::Recover(arguments) => Box::pin(recover::run(arguments)).await?,
         State::Diff(arguments) => return Ok(diff::run(arguments).await),
