@@ -55,7 +55,7 @@ pub fn size(cores: u16, memory_gib: u16) -> Resources {
     }
 }
 
-/// Configures and starts a [`Simulation`].
+/// Configures and starts a [`Simulation`](super::Simulation).
 #[derive(Clone)]
 pub struct SimulationBuilder {
     seed: u64,
