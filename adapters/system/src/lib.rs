@@ -1,4 +1,4 @@
-//! What a live cluster takes from its machine, and a simulation replaces.
+//! The system resources of a live cluster, which a simulation replaces.
 
 #![warn(missing_docs)]
 

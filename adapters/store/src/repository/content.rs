@@ -1,4 +1,4 @@
-//! What a cluster knows about the content of its repositories, and the writes that change it.
+//! The known content of a cluster's repositories, and the writes that change it.
 //!
 //! Repositories have no transactions. If a commit fails halfway, or its caller drops it, they may be ahead
 //! of the store. Its keys then stay *unsettled* until the repositories have the store's version again.

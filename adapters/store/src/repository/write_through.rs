@@ -3,7 +3,7 @@
 //! A transaction is tried on a copy of the objects that it concerns, then saved in the repositories object by
 //! object, and only then applied to the store. Readers therefore never see what a repository lacks.
 //!
-//! What a failed transaction has left in the repositories is taken back at once or after the next write, then at
+//! The changes of a failed transaction are rolled back at once or after the next write, then at
 //! intervals, and when the cluster stops.
 
 use super::calls::{CallError, Repositories, port_of};

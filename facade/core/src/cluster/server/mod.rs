@@ -1,4 +1,4 @@
-//! What makes a cluster a server: the HTTP API with its certificates, the data directory, nodes with processes and
+//! The parts of a server: the HTTP API with its certificates, the data directory, nodes with processes and
 //! containers, their network, and backups.
 
 mod access;
