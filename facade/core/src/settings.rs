@@ -46,6 +46,14 @@ pub struct Settings {
     /// `redis`: see [`ClusterBuilder::redis`].
     #[cfg(feature = "redis")]
     redis: Option<SecretUrl>,
+    #[cfg(not(feature = "redis"))]
+    #[serde(rename = "redis", deserialize_with = "refuse_redis")]
+    _redis: (),
+}
+
+#[cfg(not(feature = "redis"))]
+fn refuse_redis<'de, D: Deserializer<'de>>(_: D) -> Result<(), D::Error> {
+    Err(D::Error::custom("`redis`: build this program with the feature `redis` of the crate `steersman`"))
 }
 
 /// The value of the setting `repositories`.

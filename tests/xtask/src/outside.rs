@@ -110,7 +110,7 @@ default = ["steersman/default"]
     Ok(())
 }
 
-/// Runs the programs of the guide to `steersman-core`, and one that uses openraft itself, in a crate of their own.
+/// Runs the programs of the guide to `steersman-core`, one that uses openraft itself, and one that checks its refusals.
 fn run_small_library(dir: &Path, url: &str, commit: &str, used: &mut UsedCrates) -> Result<()> {
     let manifest = format!(
         r#"[package]
@@ -131,7 +131,7 @@ all = ["steersman/postgres", "steersman/raft", "dep:openraft", "dep:toml"]
     write(&dir.join("Cargo.toml"), manifest)?;
     let guide = std::fs::read_to_string(root()?.join("docs/guides/small-library.md"))?;
     let mut sources = guides::sources(&guide);
-    sources.push(include_str!("../host/beside_openraft.rs"));
+    sources.extend([include_str!("../host/beside_openraft.rs"), include_str!("../host/without_server.rs")]);
     let names: Vec<String> = (1..=sources.len()).map(|step| format!("step-{step}")).collect();
     for (name, source) in names.iter().zip(sources) {
         write(&dir.join(format!("src/bin/{name}.rs")), source)?;

@@ -27,10 +27,11 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     });
     steps.step("format", || run(&mut cargo(&["fmt", "--all", "--check"])?));
     steps.step("lints", || lint_workspace(options.contains(&"--cache")));
+    steps.step("lints of the core alone", || lint_alone("--package=steersman-core"));
     if is_thorough {
         steps.step("combinations of features", features::check);
         steps.step("programs of the guides", guides::check);
-        steps.step("small crates", lint_small_crates);
+        steps.step("lints of the library alone", || lint_alone("--package=steersman"));
         steps.step("documentation", check_documentation);
         steps.step("macOS", crate::targets::check_macos);
     }
@@ -68,12 +69,9 @@ fn lint_workspace(uses_cache: bool) -> Result<()> {
     Ok(())
 }
 
-/// Lints each embeddable crate alone, with only those features of its dependencies that it asks for.
-fn lint_small_crates() -> Result<()> {
-    for package in ["--package=steersman-core", "--package=steersman"] {
-        run(&mut cargo(&["clippy", "--quiet", package, "--no-default-features", "--", "--deny", "warnings"])?)?;
-    }
-    Ok(())
+/// Lints an embeddable crate with only those features of its dependencies that it asks for.
+fn lint_alone(package: &str) -> Result<()> {
+    run(&mut cargo(&["clippy", "--quiet", package, "--no-default-features", "--", "--deny", "warnings"])?)
 }
 
 fn check_documentation() -> Result<()> {

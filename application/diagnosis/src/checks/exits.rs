@@ -124,6 +124,13 @@ fn known_crash(end: &ContainerStateTerminated, detail: &str) -> Option<Crash> {
         });
     }
     let has_not_started = matches!(end.reason.as_str(), "StartError" | "ContainerCannotRun");
+    if has_not_started && mentions(detail, &["unknown function"]) {
+        return Some(Crash {
+            reason: "CommandFailed",
+            what: "cannot run its function".into(),
+            remedy: "Set `image` to a function that the host program registers.".into(),
+        });
+    }
     if has_not_started || matches!(code, NOT_EXECUTABLE | COMMAND_NOT_FOUND) {
         return Some(Crash {
             reason: "CommandFailed",

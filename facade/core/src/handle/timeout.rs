@@ -55,7 +55,7 @@ fn format_state(snapshot: &Snapshot) -> String {
         let ending = if meta.is_deleting() { ", ending" } else { "" };
         let node = if pod.spec.node_name.is_empty() { "no node" } else { pod.spec.node_name.as_str() };
         let conditions = pod.status.conditions.iter().filter(|condition| !condition.is_true());
-        let messages: Vec<&str> = conditions.map(|condition| condition.message.as_str()).collect();
+        let messages: Vec<&str> = conditions.map(|it| it.message.as_str()).filter(|text| !text.is_empty()).collect();
         let _ = writeln!(
             text,
             "pod {}/{} on {node}: {:?}, {ready}{ending} {}",

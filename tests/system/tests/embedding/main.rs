@@ -5,6 +5,7 @@ mod adapter_faults;
 mod clusters;
 mod existing;
 mod handle;
+mod host_network;
 mod mocks;
 mod mount;
 mod operator;
