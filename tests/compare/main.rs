@@ -1,4 +1,4 @@
-//! `cargo xtask compare`: sends the same requests to `steer` and to a real kube-apiserver, and
+//! `cargo xtask suite compare`: sends the same requests to `steer` and to a real kube-apiserver, and
 //! lists the fields in which the responses differ. Exits with 1 if a difference is not in
 //! `exceptions.txt`. Entries there that are no longer needed are listed.
 //!
@@ -37,7 +37,7 @@ use test_cluster::TestCluster;
 fn main() -> ExitCode {
     let programs = std::env::var_os("STEERSMAN_KUBERNETES").map(PathBuf::from);
     let programs =
-        programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask compare`");
+        programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask suite compare`");
     let older_version = std::env::var("STEERSMAN_OLDER_KUBERNETES").ok();
     let records = std::env::var_os("STEERSMAN_RECORD").is_some();
     let mut given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();

@@ -1,4 +1,4 @@
-"""Runs real applications on two hosts with the routed network: see `cargo xtask applications`."""
+"""Runs real applications on two hosts with the routed network: see `cargo xtask suite applications`."""
 
 import argparse
 import json
@@ -342,7 +342,7 @@ def passes(cluster: Cluster, name: str) -> bool:
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask applications", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite applications", description=__doc__)
     parser.add_argument("--only", action="append", choices=APPLICATIONS, help="an application; can be repeated")
     # Set by xtask: the directory with `sysroot`, that for results, and the binary.
     for name in ("--tools", "--output", "--steer"):

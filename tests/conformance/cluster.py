@@ -12,6 +12,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
+from stock_images import packaged
+
 # Each host has its own registry, with the same files.
 REGISTRY = "127.0.0.1:5055"
 ADDRESSES = ("192.0.2.1", "192.0.2.2")
@@ -65,6 +67,22 @@ class Host:
         self.run("mknod", "--mode=666", "/dev/net/tun", "c", "10", "200")
         os.chown(self.directory, NOBODY, NOBODY)
         return ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--pdeathsig=keep"]
+
+    def overlay_etc(self) -> None:
+        """Gives this host an `/etc` whose changes are its own."""
+        changes, work = "/var/lib/etc-changes", "/var/lib/etc-work"
+        self.run("mkdir", changes, work)
+        self.run("cp", "/etc/resolv.conf", changes)
+        layers = f"--options=lowerdir=/etc,upperdir={changes},workdir={work}"
+        self.run("mount", "--types=overlay", layers, "overlay", "/etc")
+
+    def add_user(self) -> list[Word]:
+        """Like `drop_root`, with subordinate IDs and the programs that map them. It needs `overlay_etc`."""
+        self.run("sh", "-c", f"echo {NOBODY}:700000:65536 | tee /etc/subuid > /etc/subgid")
+        mappers = (packaged(f"usr/bin/{name}") for name in ("newuidmap", "newgidmap"))
+        self.run("mount", "--types=tmpfs", "--options=mode=755", "tmpfs", "/usr/local/bin")
+        self.run("install", "--mode=4755", *mappers, "/usr/local/bin")
+        return self.drop_root()
 
     def start(self, name: str, *words: Word) -> subprocess.Popen[bytes]:
         """Starts a program, with its output in `name.log`."""

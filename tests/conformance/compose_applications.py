@@ -1,4 +1,4 @@
-"""Runs five applications from their Compose files, with and without root: see `cargo xtask compose-applications`."""
+"""Runs five Compose applications, with and without root: see `cargo xtask suite compose-applications`."""
 
 import argparse
 import json
@@ -61,22 +61,12 @@ class Machine:
     def __init__(self, stack: ExitStack, directory: Path, name: str, steer: Path, root: bool) -> None:
         self.host = Host(stack, directory, name)
         self.data = self.host.directory / "data"
-        self.as_user = [] if root else self.add_user()
+        self.as_user: list[Word] = []
+        if not root:
+            self.host.overlay_etc()
+            self.as_user = self.host.add_user()
         self.steer = steer
         self.host.environment["KUBECONFIG"] = str(self.data / "kubeconfig")
-
-    def add_user(self) -> list[Word]:
-        """Gives this host an `/etc` with subordinate IDs, and the programs that map them."""
-        changes, work = "/var/lib/etc-changes", "/var/lib/etc-work"
-        self.host.run("mkdir", changes, work)
-        self.host.run("cp", "/etc/resolv.conf", changes)
-        layers = f"--options=lowerdir=/etc,upperdir={changes},workdir={work}"
-        self.host.run("mount", "--types=overlay", layers, "overlay", "/etc")
-        self.host.run("sh", "-c", f"echo {NOBODY}:700000:65536 | tee /etc/subuid > /etc/subgid")
-        mappers = (stock_images.packaged(f"usr/bin/{name}") for name in ("newuidmap", "newgidmap"))
-        self.host.run("mount", "--types=tmpfs", "--options=mode=755", "tmpfs", "/usr/local/bin")
-        self.host.run("install", "--mode=4755", *mappers, "/usr/local/bin")
-        return self.host.drop_root()
 
     def command(self, folder: Path, *words: Word) -> list[Word]:
         return [*self.as_user, "env", f"--chdir={folder}", self.steer, *words]
@@ -280,7 +270,7 @@ def passes(name: str, options: argparse.Namespace, root: bool) -> bool:
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask compose-applications", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite compose-applications", description=__doc__)
     parser.add_argument("--only", action="append", choices=APPLICATIONS, help="an application; can be repeated")
     parser.add_argument("--as", dest="user", choices=("root", "user"), help="only with root, or only without")
     parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")

@@ -1,4 +1,4 @@
-"""Plays generated sequences of commands on Docker Compose and on `steer compose`: see `cargo xtask compose-sequences`.
+"""Plays generated commands on Docker Compose and on `steer compose`: see `cargo xtask suite compose-sequences`.
 
 Docker plays first, and its observations are a recording. `steer` has to reach each of them in turn.
 """
@@ -114,7 +114,7 @@ def replay(recording: Recording, directory: Path, steer: Path, patience: int) ->
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask compose-sequences", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite compose-sequences", description=__doc__)
     parser.add_argument("--only", action="append", choices=APPLICATIONS, help="an application; can be repeated")
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--seeds", type=int, default=2, help="the number of sequences for each application")

@@ -1,4 +1,4 @@
-"""Measures four commands of Docker Compose and of `steer compose` in turns: see `cargo xtask compose-speed`."""
+"""Measures four commands of Docker Compose and of `steer compose` in turns: see `cargo xtask bench compose-speed`."""
 
 import argparse
 import json
@@ -52,7 +52,7 @@ def measure(engine: Engine, folder: Path) -> dict[str, float]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask compose-speed", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask bench compose-speed", description=__doc__)
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")
     parser.add_argument("--output", type=Path, required=True, help=argparse.SUPPRESS)

@@ -158,7 +158,7 @@ def row(measurement: str, seconds: list[float]) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask develop", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask bench develop", description=__doc__)
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")
     parser.add_argument("--buildah", type=Path, required=True, help=argparse.SUPPRESS)

@@ -128,7 +128,7 @@ def run(plane: ControlPlane, cases: list[Case]) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask failures", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite failures", description=__doc__)
     cases = read_cases()
     names = [case.name for case in cases]
     parser.add_argument("--only", action="append", choices=names, metavar="NAME", help="record only this case")

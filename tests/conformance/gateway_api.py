@@ -1,4 +1,4 @@
-"""Runs the conformance suite of the Gateway API, and grpcurl, on two hosts: see `cargo xtask gateway`."""
+"""Runs the conformance suite of the Gateway API, and grpcurl, on two hosts: see `cargo xtask suite gateway`."""
 
 import argparse
 import json
@@ -67,7 +67,7 @@ def check_grpcurl(cluster: Cluster, programs: Path, suite: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask gateway", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite gateway", description=__doc__)
     parser.add_argument("--test", default="", metavar="NAME", help="one test, such as HTTPRouteWeight")
     # Set by xtask: the directory with `sysroot`, that for results, and the binary.
     for name in ("--tools", "--output", "--steer"):

@@ -1,4 +1,4 @@
-"""Runs the mirror, `steer why` and the library against a real Kubernetes: see `cargo xtask kubernetes`."""
+"""Runs the mirror, `steer why` and the library against a real Kubernetes: see `cargo xtask suite kubernetes`."""
 
 import argparse
 import http.client
@@ -213,7 +213,7 @@ def measure(plane: ControlPlane, user: User, pods: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask kubernetes", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite kubernetes", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="of the generated nodes and pods")
     parser.add_argument("--pods", type=int, default=0, metavar="N", help="also measure `steer why` with so many pods")
     parser.add_argument("--steer", type=Path, required=True, help="another binary, such as that of a package")

@@ -424,7 +424,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--steer", type=Path, required=True, help="the binary")
     tools = Path(__file__).resolve().parents[2] / "target/tools/conformance"
-    parser.add_argument("--tools", type=Path, default=tools, help="the tools that `cargo xtask conformance` prepares")
+    parser.add_argument(
+        "--tools", type=Path, default=tools, help="the tools that `cargo xtask suite conformance` prepares"
+    )
     parser.add_argument("--scale", type=float, default=1, help="factor for the traffic and the number of Services")
     parser.add_argument("--without-root", action="store_true", help="run steer as the user nobody")
     options = parser.parse_args()

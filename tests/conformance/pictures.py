@@ -1,4 +1,4 @@
-"""Takes the pictures in `docs/pictures` from a running `steer`: see `cargo xtask pictures`."""
+"""Takes the pictures in `docs/pictures` from a running `steer`: see `cargo xtask generate pictures`."""
 
 import html
 import json

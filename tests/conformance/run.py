@@ -1,4 +1,4 @@
-"""Runs tests of Kubernetes' e2e suite against `steer up` with real containers: see `cargo xtask conformance`."""
+"""Runs tests of Kubernetes' e2e suite against `steer up` with real containers: see `cargo xtask suite conformance`."""
 
 import argparse
 import json
@@ -34,7 +34,7 @@ REPOSITORIES = {
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask conformance", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite conformance", description=__doc__)
     parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
     parser.add_argument("--pod-network", choices=("shim", "routed"), default="routed", help="as for steer")
     parser.add_argument("--test-cluster", action="store_true", help="test steer test-cluster, by the list simulated")

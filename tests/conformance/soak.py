@@ -1,4 +1,4 @@
-"""Runs three hosts under churn, and fails if anything still grows in the second half: see `cargo xtask soak`."""
+"""Runs three hosts under churn, and fails if anything still grows in the second half: see `cargo xtask suite soak`."""
 
 import argparse
 import io
@@ -197,7 +197,7 @@ def report(series: Series) -> bool:
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask soak", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask suite soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="the duration. Default: 120")
     parser.add_argument("--round-seconds", type=float, default=10, help="the least time of a round. Default: 10")
     parser.add_argument("--memory", type=int, metavar="MIB", help="limit each server, and keep the default retention")

@@ -1,4 +1,4 @@
-//! Scripts of requests whose responses are recorded from a real kube-apiserver. `cargo xtask compare`
+//! Scripts of requests whose responses are recorded from a real kube-apiserver. `cargo xtask suite compare`
 //! records `tests/compare/exchanges/NAME.txt` in `NAME.jsonl`, and the tests replay it without one.
 //!
 //! ```text

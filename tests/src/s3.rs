@@ -29,7 +29,7 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server if `cargo xtask s3` has provided the program. It holds back the first writes until it has run for
+    /// Starts a server if `cargo xtask suite s3` has provided the program. It holds back the first writes until it has run for
     /// about 20 seconds, which is too slow for the suites.
     ///
     /// # Panics

@@ -1,5 +1,5 @@
 //! Variations of the valid objects in `tests/compare/fields`, each with one field of the spec removed or changed.
-//! `cargo xtask compare` records in `NAME.accepted` those that Kubernetes accepts, and a test compares a test cluster.
+//! `cargo xtask suite compare` records in `NAME.accepted` those that Kubernetes accepts, and a test compares a test cluster.
 
 use crate::exchanges::Request;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@
 //! It has the types and fields of all [versions](KubernetesVersion), and knows which of them have each.
 //!
 //! The table is embedded text, parsed on first use (about 2,700 lines). It has eight files.
-//! `cargo xtask schema` generates `types.tsv`. `defaults.tsv`, `neutral.tsv`, `values.tsv`,
+//! `cargo xtask generate schema` generates `types.tsv`. `defaults.tsv`, `neutral.tsv`, `values.tsv`,
 //! `acted.txt`, `quiet.txt`, `pointers.txt` and `always.txt` are maintained by hand. The table
 //! drives everything else in this crate. It contains no rules for values beyond their type.
 

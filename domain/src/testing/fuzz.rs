@@ -1,4 +1,4 @@
-//! Changed inputs for parsers. Tests use the seed 0, and `cargo xtask fuzz` repeats them with others.
+//! Changed inputs for parsers. Tests use the seed 0, and `cargo xtask suite fuzz` repeats them with others.
 
 use super::SeededEntropy;
 use crate::ports::Entropy as _;

@@ -1,4 +1,4 @@
-//! `cargo xtask simulate`: runs seeds in parallel, one per core, and prints the violations of each.
+//! `cargo xtask suite simulate`: runs seeds in parallel, one per core, and prints the violations of each.
 
 // The output of this program goes to standard output.
 #![allow(clippy::print_stdout)]
@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use steersman_simulator::{Bug, Plan, REPORT_FLAG, Report, Workload, run_parallel, simulate};
 
 const USAGE: &str = "\
-usage: cargo xtask simulate [--seeds N] [--seed FIRST] [--volumes | --backups] [--trace] [--bug NAME]
+usage: cargo xtask suite simulate [--seeds N] [--seed FIRST] [--volumes | --backups] [--trace] [--bug NAME]
 
   --seeds N     number of seeds; default: 20, or 1 with --seed
   --seed FIRST  first seed; default: 0
@@ -70,7 +70,7 @@ fn print_report(seed: u64, workload: Workload, report: &Report) -> bool {
         // The first violations explain the others.
         report.violations.iter().take(3).for_each(|violation| println!("  VIOLATION: {violation}"));
         let flag = workload.flag().map(|flag| format!(" {flag}")).unwrap_or_default();
-        println!("  reproduce with: cargo xtask simulate{flag} --seed {seed} --trace");
+        println!("  reproduce with: cargo xtask suite simulate{flag} --seed {seed} --trace");
     }
     report.violations.is_empty()
 }

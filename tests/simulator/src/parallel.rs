@@ -12,7 +12,7 @@ use std::sync::mpsc::channel;
 /// The flag that requests the report of one seed as JSON.
 pub const REPORT_FLAG: &str = "--report";
 
-/// Runs seeds in parallel with the program `cargo xtask simulate`, one per core. The next seed is
+/// Runs seeds in parallel with the program `cargo xtask suite simulate`, one per core. The next seed is
 /// only requested when a core is free. Reports are delivered in the order of the seeds.
 ///
 /// # Panics

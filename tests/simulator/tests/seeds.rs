@@ -25,7 +25,7 @@ fn clusters_survive_random_faults() {
         all += 1;
         seen += usize::from(report.terms > 1 && report.ordered > 50 && report.watched > 500);
         if !report.violations.is_empty() {
-            failed.push(format!("cargo xtask simulate --seed {seed} --trace shows {:?}", report.violations[0]));
+            failed.push(format!("cargo xtask suite simulate --seed {seed} --trace shows {:?}", report.violations[0]));
         }
     });
     assert_eq!(failed, Vec::<String>::new());
@@ -43,7 +43,7 @@ fn volumes_move_and_are_promoted_under_random_faults() {
         moves += report.moves;
         promotions += report.promotions;
         if let Some(violation) = report.violations.first() {
-            failed.push(format!("cargo xtask simulate --volumes --seed {seed} --trace shows {violation:?}"));
+            failed.push(format!("cargo xtask suite simulate --volumes --seed {seed} --trace shows {violation:?}"));
         }
     });
     assert_eq!(failed, Vec::<String>::new());
@@ -59,7 +59,7 @@ fn no_sequence_of_backups_losses_and_restores_loses_a_write() {
         eprintln!("seed {seed}: {report}");
         checked += report.checked_backups;
         if let Some(violation) = report.violations.first() {
-            failed.push(format!("cargo xtask simulate --backups --seed {seed} --trace shows {violation:?}"));
+            failed.push(format!("cargo xtask suite simulate --backups --seed {seed} --trace shows {violation:?}"));
         }
     });
     assert_eq!(failed, Vec::<String>::new());
@@ -82,7 +82,7 @@ fn the_seed_determines_the_run() {
 }
 
 /// Returns the seed with which the search for a bug begins. It only saves time: if a change of the product makes this
-/// seed miss the bug, the search goes on. `cargo xtask simulate --bug NAME` shows the seeds that detect it.
+/// seed miss the bug, the search goes on. `cargo xtask suite simulate --bug NAME` shows the seeds that detect it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::LostVotes | Bug::MissedFence | Bug::UnfencedPromotions | Bug::UnlockedStandbys => 1,

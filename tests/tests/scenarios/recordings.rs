@@ -20,7 +20,7 @@ struct Recording {
 impl Recording {
     fn read(case: &str, age: &str) -> Self {
         let bytes = std::fs::read(format!("{DIRECTORY}/{age}/{case}.json"))
-            .unwrap_or_else(|error| panic!("{error}: run `cargo xtask failures --only {case}`"));
+            .unwrap_or_else(|error| panic!("{error}: run `cargo xtask suite failures --only {case}`"));
         let mut list: Value = serde_json::from_slice(&bytes).expect("JSON");
         Recording {
             time: serde_json::from_value(list["time"].take()).expect("a time"),

@@ -14,7 +14,7 @@ async fn replay(script: &Path) -> Vec<String> {
     let requests = exchanges::parse(&read(script));
     let recorded = read(&script.with_extension("jsonl"));
     let name = script.file_name().unwrap_or_default().display();
-    let remedy = format!("record {name} with `cargo xtask compare --kubernetes-version {RECORDED}`");
+    let remedy = format!("record {name} with `cargo xtask suite compare --kubernetes-version {RECORDED}`");
     assert_eq!(requests.len(), recorded.lines().count(), "{remedy}");
     let mut normalizer = Normalizer::default();
     let mut errors = Vec::new();

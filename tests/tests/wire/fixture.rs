@@ -17,7 +17,7 @@ use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, EvictionTimeou
 use steersman_http::{ApiService, ApiServiceBuilder, Body, ServiceConfig, TokenTable, User};
 use steersman_store::MemoryStore;
 
-/// The version of Kubernetes whose responses `cargo xtask compare` records.
+/// The version of Kubernetes whose responses `cargo xtask suite compare` records.
 pub(crate) const RECORDED: KubernetesVersion = KubernetesVersion::OLDEST;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -1,5 +1,5 @@
 //! The life of an object of each built-in kind: the responses, the reviews that webhooks receive, and the events that a
-//! watch delivers, in order. `cargo xtask compare` records those of a real kube-apiserver in `tests/compare/lives`.
+//! watch delivers, in order. `cargo xtask suite compare` records those of a real kube-apiserver in `tests/compare/lives`.
 //!
 //! A line of the recording lists the fields that differ from the previous object, or from the previous review.
 

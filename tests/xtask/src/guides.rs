@@ -1,15 +1,19 @@
-//! Checks each program of the guides with the dependency lines that precede it in its guide.
+//! Plays the commands of the guides, and checks each of their programs with the dependency lines that precede it in its guide.
 //!
 //! A crate of its own for each guide would compile the workspace again. So rustc gets the results of
 //! [`clippy`] instead: `steersman` with exactly the features of its line, and no crate that has
 //! no line. Other crates have their features in the workspace, which must include those of their lines.
 
+use crate::binaries::build_steer;
 use crate::features::clippy;
-use crate::run::{capture, root, run};
+use crate::kubectl::kubectls;
+use crate::packages::with_libraries;
+use crate::run::{capture, root, run, target_dir};
+use crate::test_tools::TestTool;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// A line of `[dependencies]`.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +33,28 @@ struct Program<'a> {
     line: usize,
     source: &'a str,
     dependencies: Vec<Dependency<'a>>,
+}
+
+/// Plays the commands of the guides with the options of `tests/conformance/guides.py`.
+///
+/// # Errors
+/// When a tool is not available, the build fails, or a command prints another output than its guide.
+pub(crate) fn play(options: &[&str]) -> Result<()> {
+    let kubectl = kubectls()?.pop().context("there is no kubectl")?;
+    let mut path = vec![with_libraries("nftables")?.join("usr/sbin")];
+    path.extend(kubectl.parent().map(Path::to_owned));
+    for tool in [TestTool::Restic, TestTool::ClientPrograms] {
+        path.extend(tool.fetch()?.into_iter().map(|(_, dir)| PathBuf::from(dir)));
+    }
+    path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+
+    let mut script = Command::new("python3");
+    script.arg("-B").arg(root()?.join("tests/conformance/guides.py")).args(options);
+    script.envs(TestTool::Images.fetch()?).env("PATH", std::env::join_paths(path)?);
+    if !options.contains(&"--steer") {
+        script.arg("--steer").arg(build_steer(&[])?);
+    }
+    run(script.arg("--output").arg(target_dir()?.join("played/guides")).stdin(Stdio::null()))
 }
 
 /// Checks the programs of all guides.

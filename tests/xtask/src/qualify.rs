@@ -62,8 +62,8 @@ pub(crate) fn qualify() -> Result<()> {
 fn checks() -> Vec<Check> {
     let of_code = |line: &str| Check { line: line.to_owned(), reads_documents: false };
     let mut checks = vec![of_code("semver"), of_code("vm"), of_code("outside")];
-    checks.push(Check { line: "verify --all".to_owned(), reads_documents: true });
-    checks.extend(COMMITS.iter().rev().map(|commit| of_code(&format!("released --commit {commit}"))));
+    checks.extend(["suite guides", "verify --all"].map(|line| Check { line: line.to_owned(), reads_documents: true }));
+    checks.extend(COMMITS.iter().rev().map(|commit| of_code(&format!("suite released --commit {commit}"))));
     checks
 }
 
@@ -127,7 +127,7 @@ impl Record {
                     }
                 }
             };
-            summary.push_str(&format!("{:<28} {result}\n", check.line));
+            summary.push_str(&format!("{:<34} {result}\n", check.line));
         }
         println!("\n{summary}");
         Ok(failed)

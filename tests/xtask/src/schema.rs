@@ -1,4 +1,4 @@
-//! `cargo xtask schema`: writes `application/kubernetes/src/schema/types.tsv`, the table of all fields
+//! `cargo xtask generate schema`: writes `application/kubernetes/src/schema/types.tsv`, the table of all fields
 //! of all served types.
 //!
 //! It reads the API types of each of the [`RELEASES`] from Kubernetes' Go modules, as text, and merges
@@ -43,7 +43,7 @@ pub(crate) fn run(check: bool) -> Result<()> {
     if check {
         let committed = std::fs::read_to_string(&path).with_context(|| format!("cannot read {TABLE}"))?;
         if committed != table {
-            bail!("{TABLE} is not what Kubernetes' modules say: run `cargo xtask schema` and commit it");
+            bail!("{TABLE} is not what Kubernetes' modules say: run `cargo xtask generate schema` and commit it");
         }
         return Ok(());
     }
@@ -54,7 +54,7 @@ pub(crate) fn run(check: bool) -> Result<()> {
 fn render(types: &BTreeMap<String, History<Type>>) -> Result<String> {
     let releases: Vec<String> = RELEASES.iter().map(|(minor, patch)| format!("1.{minor}.{patch}")).collect();
     let mut out = String::new();
-    writeln!(out, "# Written by `cargo xtask schema` from Kubernetes {}. Do not edit.", releases.join(", "))?;
+    writeln!(out, "# Written by `cargo xtask generate schema` from Kubernetes {}. Do not edit.", releases.join(", "))?;
     writeln!(out, "# T name, flags, description; F JSON name (- is inlined), field number, type, flags, description.")?;
     writeln!(out, "# The flags in=FIRST-LAST and required=FIRST-LAST name minor versions. Either end may be open.")?;
     for (name, history) in types {

@@ -1,4 +1,4 @@
-//! `cargo xtask simulate`: builds the simulator as for the tests, and runs it with the given arguments.
+//! `cargo xtask suite simulate`: builds the simulator as for the tests, and runs it with the given arguments.
 
 use crate::binaries::build_steer;
 use crate::run::run;

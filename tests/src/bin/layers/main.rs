@@ -1,7 +1,7 @@
 //! Compares the files that a container of `steer` sees with those that containerd mounts, for generated
 //! layers: types, content, modes, owners, times, links and extended attributes.
 //!
-//! `cargo xtask layers` runs it as `layers TOOLS BUSYBOX FIRST COUNT`, in namespaces of its own. `TOOLS` is
+//! `cargo xtask suite layers` runs it as `layers TOOLS BUSYBOX FIRST COUNT`, in namespaces of its own. `TOOLS` is
 //! the directory of `containerd` and `ctr`.
 
 // Its report goes to standard output.
@@ -121,7 +121,7 @@ fn write_image(file: &Path, name: &str, layers: Vec<Vec<u8>>) -> io::Result<()> 
 
 fn main() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [tools, busybox, first, count] = &args[..] else { return Err("run `cargo xtask layers`".into()) };
+    let [tools, busybox, first, count] = &args[..] else { return Err("run `cargo xtask suite layers`".into()) };
     let mut programs = Archive::default();
     programs.add(Entry::file("busybox", fs::read(busybox)?));
     let programs = programs.finish(Some(2));

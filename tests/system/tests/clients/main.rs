@@ -1,5 +1,5 @@
 //! Real clients against the test clusters of `steer`: Helm, Kustomize, and the example operators in
-//! `docs/examples/operators`. `cargo xtask clients` runs those in Go and Java, which build slowly.
+//! `docs/examples/operators`. `cargo xtask suite clients` runs those in Go and Java, which build slowly.
 
 mod envtest;
 mod helm;

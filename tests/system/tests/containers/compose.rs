@@ -1,4 +1,4 @@
-//! A small application from its Compose file. `cargo xtask compose-applications` runs larger ones.
+//! A small application from its Compose file. `cargo xtask suite compose-applications` runs larger ones.
 
 mod days;
 mod project;

@@ -1,4 +1,4 @@
-//! `build` and `--watch` of Compose files, with a script in place of Docker. `cargo xtask develop` uses buildah.
+//! `build` and `--watch` of Compose files, with a script in place of Docker. `cargo xtask bench develop` uses buildah.
 
 use crate::catalog::busybox;
 use crate::image::{Image, Layer, digest};

@@ -1,4 +1,4 @@
-//! `Handle` and `KubernetesOrchestrator` on a cluster in another process. `cargo xtask kubernetes` runs the same tests
+//! `Handle` and `KubernetesOrchestrator` on a cluster in another process. `cargo xtask suite kubernetes` runs the same tests
 //! against Kubernetes, whose nodes there start no pods.
 
 use std::path::PathBuf;

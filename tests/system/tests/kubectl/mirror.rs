@@ -1,4 +1,4 @@
-//! `steer mirror` of a Steersman cluster and of a dump. `cargo xtask kubernetes` has the same for Kubernetes.
+//! `steer mirror` of a Steersman cluster and of a dump. `cargo xtask suite kubernetes` has the same for Kubernetes.
 
 mod findings;
 mod renewal;

@@ -1,5 +1,5 @@
 //! Compares the model of each project in `cases` with the output of `docker compose config`, which is recorded beside
-//! it. `cargo xtask compose-config` makes those records.
+//! it. `cargo xtask suite compose-config` makes those records.
 //!
 //! Both sides are brought to one spelling, and then listed as lines without the values that are absent or false.
 

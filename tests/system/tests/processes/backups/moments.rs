@@ -1,4 +1,4 @@
-//! Backups of volumes that are in use: a few of the copies of `cargo xtask copies`.
+//! Backups of volumes that are in use: a few of the copies of `cargo xtask suite copies`.
 
 use super::ok;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! Backups in a restic repository, with the real program. `cargo xtask s3` runs one of the tests with a bucket.
+//! Backups in a restic repository, with the real program. `cargo xtask suite s3` runs one of the tests with a bucket.
 
 use super::{backup, command, names, ok, refused, text};
 use serde_json::{Value, json};

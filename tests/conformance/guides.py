@@ -1,0 +1,166 @@
+"""Plays the guides as they are printed, each on hosts of its own: see `cargo xtask suite guides`.
+
+`transcript.py` has the notation. The hosts of a guide are on one network, with the addresses 192.0.2.1, 192.0.2.2 and
+so on, in the order of their first commands. They share the working directory and the exported variables.
+"""
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import stock_registry
+import transcript
+from cluster import NOBODY, TIMEOUT, Host, Word, prepare
+from enclosure import enclose
+from transcript import Command, File
+
+ROOT = Path(__file__).resolve().parents[2]
+REGISTRY_PORT = 5055
+# Seconds for which a command that only reads is repeated, since it may come too early.
+PATIENCE = 90
+READS = re.compile(
+    r"(curl|cat|ls|grep) |(steer|kubectl)( --?[\w-]+[ =]\S+)* (compose )?"
+    r"(get|describe|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume status)\b"
+)
+# Log lines, of which a busy host prints more.
+LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)
+
+
+class Terminal:
+    """The hosts of one guide."""
+
+    def __init__(self, stack: ExitStack, directory: Path, options: argparse.Namespace) -> None:
+        self.stack = stack
+        self.directory = directory
+        self.options = options
+        self.hosts: dict[str | None, Host] = {}
+        self.as_user: list[Word] = []
+        self.folder = directory / "work"
+        shutil.copytree(ROOT / "docs/examples", self.folder / "docs/examples")
+        self.session = directory / "session"
+        self.session.write_text(f"export PWD='{self.folder}'\n")
+        for path in (self.session, self.folder, *self.folder.rglob("*")):
+            os.chown(path, NOBODY, NOBODY)
+        subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
+
+    def add_host(self, name: str | None) -> Host:
+        number = len(self.hosts) + 1
+        host = Host(self.stack, self.directory, name or "laptop")
+        peer = ("peer", "name", "eth0", "netns", str(host.holder.pid))
+        subprocess.run(
+            ["ip", "link", "add", f"port{number}", "up", "master", "switch", "type", "veth", *peer], check=True
+        )
+        host.run("ip", "address", "add", f"192.0.2.{number}/24", "dev", "eth0")
+        host.run("ip", "link", "set", "eth0", "up")
+        host.run("ip", "route", "add", "default", "dev", "eth0")
+        host.run("mount", "--types=tmpfs", "--options=mode=755", "tmpfs", "/run")
+        host.overlay_etc()
+        if name is None:
+            self.as_user = host.add_user()
+        serve = (Path(stock_registry.__file__), self.options.output.parent / "stock-images", str(REGISTRY_PORT))
+        host.start_until("listening", "registry", sys.executable, "-B", *serve)
+        host.environment["STEERSMAN_REGISTRY_MIRROR"] = f"http://127.0.0.1:{REGISTRY_PORT}"
+        host.environment["PATH"] = f"{self.options.steer.parent}:{os.environ['PATH']}"
+        # Without `steer down`, the cgroups of root's pods would outlive the namespaces.
+        self.stack.callback(self.run, Command(name, "steer down --grace 0", ""))
+        return host
+
+    def run(self, command: Command) -> str:
+        if command.host not in self.hosts:
+            self.hosts[command.host] = self.add_host(command.host)
+        host = self.hosts[command.host]
+        save = f"unset HOME; export PWD; export -p > '{self.session}'"
+        script = f". '{self.session}'; cd \"$PWD\"\n{command.line}\n{save}"
+        words = host.command(*(() if command.host else self.as_user), "bash", "-c", script)
+        # A program in the background would keep a pipe open.
+        with tempfile.TemporaryFile("w+", errors="replace") as output:
+            process = subprocess.Popen(
+                words, env=host.environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            )
+            try:
+                process.wait(TIMEOUT)
+                remark = ""
+            except subprocess.TimeoutExpired:
+                process.kill()
+                remark = f"(no end within {TIMEOUT} s)\n"
+            output.seek(0)
+            return LOG_LINE.sub("", output.read()) + remark
+
+    def save(self, file: File) -> None:
+        path = self.folder / file.name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(file.content)
+        for owned in (path, path.parent):
+            os.chown(owned, NOBODY, NOBODY)
+
+    def play(self, command: Command) -> bool:
+        """Runs a command until it prints what the guide shows. Reports another output."""
+        deadline = time.monotonic() + (self.options.patience if READS.match(command.line) else 0)
+        while not transcript.matches(command.output, output := self.run(command)):
+            if time.monotonic() > deadline:
+                print(
+                    f"$ {command.line}\n-- the guide shows:\n{command.output}-- it has printed:\n{output}", flush=True
+                )
+                return False
+            time.sleep(1)
+        if self.options.verbose:
+            print(f"$ {command.line}\n{output}", end="", flush=True)
+        return True
+
+
+def play(page: Path, options: argparse.Namespace) -> bool:
+    with ExitStack() as stack:
+        terminal = Terminal(stack, options.output / page.stem, options)
+        has_passed = True
+        for step in transcript.read(page.read_text()):
+            if isinstance(step, File):
+                terminal.save(step)
+            elif not terminal.play(step):
+                has_passed = False
+                if not options.keep_going:
+                    break
+        return has_passed
+
+
+def passes(page: Path, options: argparse.Namespace) -> bool:
+    """Plays a guide in an enclosure, which ends all that the guide has started, and prints the result."""
+    start = time.monotonic()
+    if child := os.fork():
+        has_passed = os.waitpid(child, 0)[1] == 0
+        print(f"{page.name:32} {'passed' if has_passed else 'FAILED'} in {time.monotonic() - start:.0f} s", flush=True)
+        return has_passed
+    enclose()
+    sys.exit(0 if play(page, options) else 1)
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="cargo xtask suite guides", description=__doc__)
+    parser.add_argument("pages", nargs="*", type=Path, help="the default is each guide with a block `console`")
+    parser.add_argument("--verbose", action="store_true", help="print each command with its output")
+    parser.add_argument("--keep-going", action="store_true", help="go on after a command with another output")
+    parser.add_argument("--patience", type=int, default=PATIENCE, help="seconds for which a read is repeated")
+    parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")
+    parser.add_argument("--output", type=Path, required=True, help=argparse.SUPPRESS)
+    return parser.parse_args()
+
+
+def main() -> None:
+    options = arguments()
+    options.steer = options.steer.resolve()
+    prepare(options.output)
+    stock_registry.fill(options.output.parent / "stock-images")
+    guides = sorted((ROOT / "docs/guides").rglob("*.md"))
+    pages = options.pages or [page for page in guides if "```console" in page.read_text()]
+    results = [passes(page, options) for page in pages]
+    sys.exit(0 if all(results) else 1)
+
+
+if __name__ == "__main__":
+    main()
