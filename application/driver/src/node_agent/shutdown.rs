@@ -1,6 +1,6 @@
 //! The stop of all pods when their agent ends.
 
-use super::registry::Registry;
+use super::core::Registry;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::pod::{Observation, deletion_grace, grace};

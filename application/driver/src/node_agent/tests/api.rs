@@ -1,7 +1,8 @@
 //! An in-memory API for tests: no validation, but revisions, conflicts, watches, uids and graceful
 //! deletion of pods.
 
-use crate::node_agent::{SimulatedImages, image_supply};
+use crate::node_agent::SimulatedImages;
+use crate::node_agent::images;
 use crate::replies;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -218,13 +219,13 @@ impl Client for ApiHandle {
         let secrets = Vec::new();
         match ImageCommand::of(&request.target) {
             Some(ImageCommand::Offers { image, .. }) => {
-                let reply = image_supply::open(&*images, ImageCommand::Describe { image, secrets }).await?;
+                let reply = images::supply::open(&*images, ImageCommand::Describe { image, secrets }).await?;
                 let held = replies::read_json(reply, usize::MAX).await?;
                 let now = self.0.clock.lock().unwrap().now();
                 Ok(replies::json(&[Offer::new(&node, held, now)]))
             }
             Some(ImageCommand::Fetch { image, digest, .. }) if !self.0.loses_blobs.load(Ordering::Relaxed) => {
-                image_supply::open(&*images, ImageCommand::Send { image, secrets, digest }).await
+                images::supply::open(&*images, ImageCommand::Send { image, secrets, digest }).await
             }
             _ => Err(ApiError::Unavailable("the link is lost".into())),
         }

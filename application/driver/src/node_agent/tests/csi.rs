@@ -276,6 +276,6 @@ async fn a_file_system_grows_when_the_resizer_asks_for_it() {
     pass(&fixture, 5).await;
     assert_eq!(claim_status(), json!({"capacity": {"storage": "2Gi"}}));
     assert_eq!(driver.calls.lines(), ["stage", "publish", "expand", "expand"]);
-    let readings = fixture.agent.shared.csi.get().unwrap().readings();
+    let readings = Vec::from_iter(fixture.agent.features.storage.readings());
     assert_eq!(readings[0].1.usage.disk.map(|disk| disk.capacity), Some(2 << 30));
 }

@@ -1,7 +1,8 @@
 //! Pulls of images, in virtual time.
 
 use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
-use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife, image_supply};
+use crate::node_agent::images;
+use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
 use serde_json::json;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -156,7 +157,7 @@ async fn a_node_sends_only_the_blobs_of_an_image_that_the_pod_may_use() {
         [("private:1", "shop/s", true), ("private:1", "other/s", false), ("public:1", "other/s", false)]
     {
         let command = ImageCommand::Send { image: image.into(), secrets: vec![secret.into()], digest: digest.clone() };
-        assert_eq!(image_supply::open(&images, command).await.is_ok(), is_sent, "{image} {secret}");
+        assert_eq!(images::supply::open(&images, command).await.is_ok(), is_sent, "{image} {secret}");
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::fixture::{AgentFixture, yield_to_tasks};
 use crate::node_agent::SimulatedLife;
-use crate::node_agent::pod_files::PodFiles;
-use crate::node_agent::rounds::{self, Outcome, RoundError, Transfer};
+use crate::node_agent::core::PodFiles;
+use crate::node_agent::volumes::rounds::{self, Outcome, RoundError, Transfer};
 use serde_json::json;
 use std::time::Duration;
 use steersman_domain::ports::{RoundRequest, VolumeDirectories as _};
@@ -40,21 +40,21 @@ fn volume(fixture: &AgentFixture) -> PodFiles {
 
 /// Runs a round to the standby `s`. The volume changes after each of its first `writes` copies.
 async fn round(fixture: &AgentFixture, max_pause: Duration, writes: u32) -> Result<Outcome, RoundError> {
-    let shared = &fixture.agent.shared;
+    let features = &fixture.agent.features;
     let standby = fixture.directories.receive_round("s").await.expect("a stream");
     let transfers = vec![Transfer { files: volume(fixture), request: RoundRequest::new("v"), standby }];
     // The round waits for this other pause between its copy and its capture.
-    let mut other = shared.pauses.hold(Vec::new()).await;
+    let mut other = features.core.pauses.hold(Vec::new()).await;
     let write = async move {
         for number in 1..=writes {
             yield_to_tasks().await;
             assert!(fixture.directories.write("v", &format!("write {number}")));
             drop(other);
-            other = shared.pauses.hold(Vec::new()).await;
+            other = features.core.pauses.hold(Vec::new()).await;
         }
         drop(other);
     };
-    tokio::join!(rounds::run(shared, transfers, max_pause), write).0
+    tokio::join!(rounds::run(&features.storage, transfers, max_pause), write).0
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn a_writer_that_is_no_container_fails_the_round() {
 async fn probes_and_starts_of_the_pods_with_the_volume_wait_for_the_end_of_a_pause() {
     let fixture = with_pod().await;
     let probes = || fixture.journal.lines().iter().filter(|line| *line == "get 80/alive").count();
-    let hold = fixture.agent.shared.pauses.hold(vec![volume(&fixture)]).await;
+    let hold = fixture.agent.features.core.pauses.hold(vec![volume(&fixture)]).await;
     let before = probes();
     fixture.create_pod("second", POD);
     fixture.create_pod("unrelated", r#"{"containers":[{"name":"a"}]}"#);
@@ -103,9 +103,9 @@ async fn probes_and_starts_of_the_pods_with_the_volume_wait_for_the_end_of_a_pau
 #[tokio::test]
 async fn the_next_agent_removes_only_temporary_standbys() {
     let fixture = with_pod().await;
-    let temporary = rounds::temporary_name(&fixture.agent.shared).await;
+    let temporary = rounds::temporary_name(&fixture.agent.features.storage).await;
     let copies = [(volume(&fixture), temporary), (volume(&fixture), "kept".to_owned())];
-    rounds::copy(&fixture.agent.shared, &copies).await.expect("a round");
+    rounds::copy(&fixture.agent.features.storage, &copies).await.expect("a round");
     let fixture = fixture.restarted(false).await;
     yield_to_tasks().await;
     assert_eq!(fixture.directories.standbys().await.expect("a list"), ["kept"]);

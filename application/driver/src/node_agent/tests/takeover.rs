@@ -1,7 +1,7 @@
 //! Successive agents: adoption after a crash, graceful shutdown, reboot, orphaned sandboxes.
 
 use super::fixture::AgentFixture;
-use crate::node_agent::context::{DEPENDENCY_RETRY_INTERVAL, RETRY_INTERVAL};
+use crate::node_agent::core::{DEPENDENCY_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::{SimulatedConfig, SimulatedLife, Stop};
 use std::net::Ipv4Addr;
 use std::time::Duration;

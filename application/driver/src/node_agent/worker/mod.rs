@@ -2,21 +2,20 @@
 //! itself, but ensures the order: a dead process is first reported to the proxies, then applied to
 //! the state, then written to the status.
 
+mod effects;
 mod resize;
+mod sandbox;
+mod start;
 mod steps;
+mod stop;
 mod stop_log;
 
-use super::context::Context;
-use super::effects::{CredentialsReady, discard_kept_files};
-use super::events::EventRecord;
-use super::inbox::Inbox;
-use super::lease_fence::lift_deadline;
-use super::registry::PodView;
-use super::shared::Shared;
-use super::shared_status::SharedStatus;
-use super::unkept_volumes;
-use super::write_queue::PendingStatus;
-use crate::spawner::SpawnHandle;
+use super::core::{Context, Core, EventRecord, Inbox, PendingStatus, PodView, SharedStatus};
+use super::features::{Features, PodState};
+use super::fence::lift_deadline;
+use super::volumes::CredentialsReady;
+use effects::{Effect, EffectInput, Effects};
+pub(super) use sandbox::discard_kept_files;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,38 +33,12 @@ use steersman_domain::compose::{RunRequest, keeps_containers};
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
 
-/// A background task; a newer one of the same kind replaces it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Effect {
-    Sandbox,
-    Volumes,
-    Credentials,
-    Start(Str),
-    Ports(Str),
-    Probe(Str, ProbeKind),
-    Drain,
-    Stop(Str),
-    Departure,
-}
-
-/// The tasks of a pod. They are few, so a list is smaller than a tree.
-#[derive(Default)]
-struct Effects(Vec<(Effect, SpawnHandle)>);
-
-impl Effects {
-    /// Aborts the tasks that `is_ended` selects.
-    fn end(&mut self, is_ended: impl Fn(&Effect) -> bool) {
-        self.0.retain(|(effect, _)| !is_ended(effect));
-    }
-
-    fn remove(&mut self, effect: &Effect) {
-        self.end(|other| other == effect);
-    }
-}
-
 pub(super) struct Worker {
-    shared: Arc<Shared>,
+    core: Arc<Core>,
+    features: Arc<Features>,
     inbox: Arc<Inbox>,
+    /// The state of the features for this pod.
+    shared: Arc<PodState>,
     /// The pod with the resources that the node has allocated to it.
     pod: Arc<Pod>,
     state: PodRuntimeState,
@@ -99,13 +72,22 @@ const CLOCK_CHANGE_THRESHOLD_MICROS: i64 = 1_000_000;
 const OVERWRITE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Worker {
-    pub(super) fn new(shared: Arc<Shared>, inbox: Arc<Inbox>, pod: Arc<Pod>, state: PodRuntimeState) -> Self {
+    pub(super) fn new(
+        features: Arc<Features>,
+        inbox: Arc<Inbox>,
+        pod: Arc<Pod>,
+        state: PodRuntimeState,
+        shared: PodState,
+    ) -> Self {
+        let core = Arc::clone(&features.core);
         let status = SharedStatus::Stored(Arc::clone(&pod));
-        let clocks = (shared.clock.now(), shared.clock.monotonic());
+        let clocks = (core.clock.now(), core.clock.monotonic());
         let (resize, pod) = Resize::restore(&pod, clocks.0);
         Worker {
-            shared,
+            core,
+            features,
             inbox,
+            shared: Arc::new(shared),
             pod,
             state,
             resize,
@@ -152,23 +134,22 @@ impl Worker {
             }
         }
         let uid = self.inbox.uid().clone();
-        self.shared.sources.unsubscribe(&uid);
+        self.core.sources.unsubscribe(&uid);
         let gone = self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone);
         if keeps_containers(&self.pod) && (gone || self.pod.metadata.is_deleting()) {
-            Box::pin(discard_kept_files(&self.shared, &uid)).await;
+            Box::pin(discard_kept_files(&self.core, &uid)).await;
         }
-        self.shared.registry.remove(&uid, gone);
+        self.core.registry.remove(&uid, gone);
     }
 
     /// Returns the next step, and releases the CSI volumes of a pod that has ended. A deleted pod stays until they are
     /// unpublished, since its claims could be deleted right after it.
     fn next_step(&self, now: Time) -> Step {
         let step = next(&self.pod, &self.state, now);
-        let Some(csi) = self.shared.csi.get() else { return step };
         if self.pod.spec.volumes.is_empty() || !is_released(&self.pod, &self.state, &step) {
             return step;
         }
-        let is_published = csi.release(|pod| pod == self.inbox.uid());
+        let is_published = self.features.storage.release_mounts(|pod| pod == self.inbox.uid());
         if is_published && matches!(step, Step::Report { .. }) { Step::Wait { until: None } } else { step }
     }
 
@@ -177,7 +158,7 @@ impl Worker {
         if !matches!(step, Step::Begin { cause: TerminationCause::Deleted, .. }) {
             return step;
         }
-        let monotonic = self.shared.clock.monotonic();
+        let monotonic = self.core.clock.monotonic();
         let waited = monotonic.saturating_sub(*self.deleted_at.get_or_insert(monotonic));
         let remaining = stop_delay(&self.pod).saturating_sub(waited);
         if remaining.is_zero() { step } else { Step::Wait { until: Some(now.after(remaining)) } }
@@ -186,8 +167,8 @@ impl Worker {
     /// Returns the wall clock time. Deadlines use the wall clock, like those in objects. If it is
     /// set, they are adjusted.
     fn now(&mut self) -> Time {
-        let now = self.shared.clock.now();
-        let monotonic = self.shared.clock.monotonic();
+        let now = self.core.clock.now();
+        let monotonic = self.core.clock.monotonic();
         let (before, since) = self.clocks;
         let jump = now.micros().saturating_sub(before.after(monotonic.saturating_sub(since)).micros());
         if jump.saturating_abs() > CLOCK_CHANGE_THRESHOLD_MICROS {
@@ -201,7 +182,7 @@ impl Worker {
     }
 
     async fn wait(&mut self, until: Option<Time>) {
-        let clock = Arc::clone(&self.shared.clock);
+        let clock = Arc::clone(&self.core.clock);
         let pause = async {
             match until {
                 Some(until) => clock.sleep(until.since(clock.now())).await,
@@ -237,7 +218,7 @@ impl Worker {
             return;
         }
         if was_overwritten(&self.pod.status, &pod.status, &self.status) {
-            let now = self.shared.clock.now();
+            let now = self.core.clock.now();
             self.overwrite_at = Some(self.last_overwrite.map_or(now, |last| now.max(last.after(OVERWRITE_INTERVAL))));
         }
         self.status = SharedStatus::new(&pod, merge(&pod.status, &self.status));
@@ -249,7 +230,7 @@ impl Worker {
         let has_new_mounts =
             pod.spec.extra != self.pod.spec.extra && used_volumes(&pod).len() != used_volumes(&self.pod).len();
         if has_new_files || has_new_mounts {
-            self.state.observe(&pod, Observation::SourcesChanged, self.shared.clock.now());
+            self.state.observe(&pod, Observation::SourcesChanged, self.core.clock.now());
         }
         let grace = deletion_grace(&pod);
         let shorter =
@@ -258,11 +239,11 @@ impl Worker {
         if run_request != RunRequest::of(&self.pod)
             && let Some(RunRequest::Stop { grace_seconds: Some(seconds) }) = run_request
         {
-            self.kill_by(self.shared.clock.now().after(Duration::from_secs(seconds.into())));
+            self.kill_by(self.core.clock.now().after(Duration::from_secs(seconds.into())));
         }
         self.pod = self.resize.update(pod, &self.pod);
         if shorter && self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted) {
-            let now = self.shared.clock.now();
+            let now = self.core.clock.now();
             self.state.shorten(now.after(grace), now);
             self.limit_kill_times();
         }
@@ -272,11 +253,11 @@ impl Worker {
         let now = self.now();
         if self.state.is_endpoint_lost(&self.pod, &observation) {
             self.endpoint_down = true;
-            self.shared.traffic.endpoint_down(self.inbox.uid()).await;
+            self.features.traffic.endpoint_down(self.inbox.uid()).await;
         }
         let subject = observation.ended_container().cloned();
         if let Observation::SandboxLost { message } = &observation {
-            self.shared.record_event(
+            self.core.record_event(
                 &self.pod,
                 EventRecord::warning("SandboxChanged", "", format!("sandbox lost: {message}")),
             );
@@ -298,7 +279,7 @@ impl Worker {
 
     fn record_back_off(&self, name: &str) {
         if let Some(message) = back_off_event(&self.pod, &self.state, name) {
-            self.shared.record_event(&self.pod, EventRecord::warning("BackOff", name, message));
+            self.core.record_event(&self.pod, EventRecord::warning("BackOff", name, message));
         }
     }
 
@@ -316,17 +297,21 @@ impl Worker {
     }
 
     fn context(&self) -> Context {
-        Context { shared: Arc::clone(&self.shared), inbox: Arc::clone(&self.inbox), pod: Arc::clone(&self.pod) }
+        Context { core: Arc::clone(&self.core), inbox: Arc::clone(&self.inbox), pod: Arc::clone(&self.pod) }
+    }
+
+    fn effect_input(&self) -> EffectInput {
+        EffectInput { context: self.context(), features: Arc::clone(&self.features), state: Arc::clone(&self.shared) }
     }
 
     fn current_status(&self) -> PodStatus {
-        let now = self.shared.clock.now();
-        let mut status = status(&self.pod, &self.status, &self.state, &self.shared.config.host_ips, now);
+        let now = self.core.clock.now();
+        let mut status = status(&self.pod, &self.status, &self.state, &self.core.config.host_ips, now);
         if !self.status.phase.is_terminal() {
             self.resize.report(&self.pod, &self.state, &mut status, now);
-            unkept_volumes::report(&self.inbox, &mut status, now);
+            self.shared.images.unkept_volumes.report(&mut status, now);
         }
-        if self.shared.disk_state.failure().is_some() {
+        if self.features.pressure.disks.failure().is_some() {
             withhold_readiness(&mut status, &self.status, now);
         }
         status
@@ -338,7 +323,7 @@ impl Worker {
             return;
         }
         let mut status = self.current_status();
-        let now = self.shared.clock.now();
+        let now = self.core.clock.now();
         let overwrite = self.overwrite_at.is_some_and(|due| due <= now);
         if overwrite {
             update_transition_times(&self.pod.status, &mut status, now);
@@ -350,25 +335,25 @@ impl Worker {
         }
         self.update_view();
         if changed {
-            self.shared.writes.push_status(self.pending(None));
+            self.core.writes.push_status(self.pending(None));
         }
         let ready = meta::condition(&self.status.conditions, "Ready").is_some_and(|c| c.is_true());
         if self.endpoint_down && ready && self.state.termination.is_none() {
             self.endpoint_down = false;
-            self.shared.traffic.endpoint_up(self.inbox.uid()).await;
+            self.features.traffic.endpoint_up(self.inbox.uid()).await;
         }
     }
 
     fn update_view(&self) {
         let view =
             PodView { pod: Arc::clone(&self.pod), status: self.status.clone(), handler: self.state.sandbox.handler() };
-        self.shared.registry.set_view(self.inbox.uid(), view);
+        self.core.registry.set_view(self.inbox.uid(), view);
     }
 
     fn report(&mut self, delete: bool) {
         self.status = SharedStatus::new(&self.pod, self.current_status());
         self.update_view();
-        self.shared.writes.push_status(self.pending(Some(delete)));
+        self.core.writes.push_status(self.pending(Some(delete)));
     }
 
     fn pending(&self, report: Option<bool>) -> PendingStatus {

@@ -1,8 +1,7 @@
 //! Carries out the resize of a pod, which [`Resize`](steersman_application::pod::Resize) decides.
 
 use super::Worker;
-use crate::node_agent::events::EventRecord;
-use crate::node_agent::guarded::guarded;
+use crate::node_agent::core::{EventRecord, guarded};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::config::has_downward_files;
@@ -34,7 +33,7 @@ impl Worker {
                 Ok(()) => {
                     self.resize.record_enacted(&container);
                     let event = EventRecord::normal("ResizeCompleted", name, format!("Resized container {name}"));
-                    self.shared.record_event(&self.pod, event);
+                    self.core.record_event(&self.pod, event);
                 }
                 Err(refusal) => error = Some(format!("container {name}: {refusal}").into()),
             }
@@ -43,9 +42,8 @@ impl Worker {
     }
 
     fn allocate(&mut self, desired: Arc<Pod>, now: Time) {
-        let allocatable = self.shared.config.allocatable();
-        let outcome =
-            self.shared.registry.allocate(&desired, |others| self.resize.fits(&self.pod, others, &allocatable));
+        let allocatable = self.core.config.allocatable();
+        let outcome = self.core.registry.allocate(&desired, |others| self.resize.fits(&self.pod, others, &allocatable));
         let is_new = self.resize.record_allocation(outcome.clone(), now);
         match outcome {
             Ok(()) => {
@@ -56,7 +54,7 @@ impl Worker {
             }
             Err(refusal) if is_new => {
                 let reason = if refusal.reason == "Deferred" { "ResizeDeferred" } else { "ResizeInfeasible" };
-                self.shared.record_event(&self.pod, EventRecord::warning(reason, "", refusal.message));
+                self.core.record_event(&self.pod, EventRecord::warning(reason, "", refusal.message));
             }
             Err(_) => {}
         }
@@ -68,7 +66,7 @@ impl Worker {
         tokio::select! {
             biased;
             outcome = guarded(runtime.resize_container_with(self.inbox.uid(), container, limits, &of_pod)) => outcome,
-            () = self.shared.clock.sleep(TIMEOUT) => Err(RuntimeError::Unavailable("the runtime is still busy".into())),
+            () = self.core.clock.sleep(TIMEOUT) => Err(RuntimeError::Unavailable("the runtime is still busy".into())),
         }
     }
 }

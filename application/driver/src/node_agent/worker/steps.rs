@@ -1,10 +1,10 @@
 //! Execution of the state machine's steps by the pod worker.
 
-use super::{Effect, Worker};
-use crate::node_agent::effects;
-use crate::node_agent::events::EventRecord;
-use crate::node_agent::ports;
-use crate::node_agent::probes::{self, ProbeTask};
+use super::effects::{ContainerTarget, Effect, EffectInput};
+use super::{Worker, sandbox, start, stop};
+use crate::node_agent::core::EventRecord;
+use crate::node_agent::health::{self, ProbeTask};
+use crate::node_agent::{network, volumes};
 use crate::spawner::Task;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ const RESTART_PROBES: &[ProbeKind] = &[ProbeKind::Startup, ProbeKind::Liveness];
 
 impl Worker {
     pub(super) fn runtime(&self) -> Option<Arc<dyn Runtime>> {
-        self.state.sandbox.handler().and_then(|h| self.shared.runtimes.get(h)).cloned()
+        self.state.sandbox.handler().and_then(|h| self.core.runtimes.get(h)).cloned()
     }
 
     fn container(&self, name: &str) -> Option<Sub<Container>> {
@@ -31,12 +31,16 @@ impl Worker {
             Step::RunSandbox => {
                 // All other tasks concern a lost sandbox.
                 self.effects.0.clear();
-                let lost = self.state.remains.and_then(|handler| self.shared.runtimes.get(handler)).cloned();
-                self.spawn(Effect::Sandbox, Box::pin(effects::run_sandbox(self.context(), lost)));
+                let lost = self.state.remains.and_then(|handler| self.core.runtimes.get(handler)).cloned();
+                self.spawn(Effect::Sandbox, Box::pin(sandbox::run_sandbox(self.effect_input(), lost)));
             }
             Step::PrepareVolumes => {
                 let Some(runtime) = self.runtime() else { return };
-                self.spawn(Effect::Volumes, Box::pin(effects::prepare_volumes(self.context(), runtime)));
+                let EffectInput { context, features, state } = self.effect_input();
+                let task = async move {
+                    volumes::prepare_volumes(context, &features.storage, &state.certificates, runtime).await
+                };
+                self.spawn(Effect::Volumes, Box::pin(task));
             }
             Step::Start { container, attempt } => self.start(&container, attempt),
             Step::ProbePorts { container, attempt } => {
@@ -45,7 +49,7 @@ impl Worker {
                     Some(ContainerPhase::Running(running)) => running.started_at,
                     _ => return,
                 };
-                let task = ports::wait(self.context(), runtime, spec, attempt, started_at);
+                let task = health::wait_for_ports(self.context(), runtime, spec, attempt, started_at);
                 self.spawn(Effect::Ports(container), Box::pin(task));
             }
             Step::Watch { container, attempt, probe } => self.start_probe(&container, attempt, probe),
@@ -56,7 +60,7 @@ impl Worker {
                         Some(message) => EventRecord::warning("Evicted", "", message.to_string()),
                         None => EventRecord::normal("DeadlineExceeded", "", exceeded),
                     };
-                    self.shared.record_event(&self.pod, event);
+                    self.core.record_event(&self.pod, event);
                 }
                 self.limit_kill_times();
                 self.effects.end(|effect| matches!(effect, Effect::Probe(_, kind) if RESTART_PROBES.contains(kind)));
@@ -65,21 +69,22 @@ impl Worker {
                 self.publish().await;
             }
             Step::Drain { until } => {
-                let timeout = until.since(self.shared.clock.now());
-                self.spawn(Effect::Drain, Box::pin(effects::drain(self.context(), timeout)));
+                let timeout = until.since(self.core.clock.now());
+                let task = network::drain(self.context(), Arc::clone(&self.features.traffic), timeout);
+                self.spawn(Effect::Drain, Box::pin(task));
             }
             Step::Stop { container, attempt, deadline } => self.stop(container, attempt, deadline),
-            Step::RemoveSandbox { handler } => match self.shared.runtimes.get(handler).cloned() {
+            Step::RemoveSandbox { handler } => match self.core.runtimes.get(handler).cloned() {
                 Some(runtime) => {
                     // All other tasks concern the sandbox that is now removed.
                     self.effects.0.clear();
-                    self.spawn(Effect::Sandbox, Box::pin(effects::remove_sandbox(self.context(), runtime)));
+                    self.spawn(Effect::Sandbox, Box::pin(sandbox::remove_sandbox(self.effect_input(), runtime)));
                 }
                 None => self.inbox.push(Observation::Removed(Ok(()))),
             },
-            Step::Release { handler } => match self.shared.runtimes.get(handler).cloned() {
+            Step::Release { handler } => match self.core.runtimes.get(handler).cloned() {
                 Some(runtime) => {
-                    self.spawn(Effect::Sandbox, Box::pin(effects::release_sandbox(self.context(), runtime)));
+                    self.spawn(Effect::Sandbox, Box::pin(sandbox::release_sandbox(self.effect_input(), runtime)));
                 }
                 None => self.inbox.push(Observation::Released(Ok(()))),
             },
@@ -95,10 +100,10 @@ impl Worker {
             return;
         };
         self.resize.record_enacted(&container);
-        let start = effects::ContainerTarget { runtime, ip, container, attempt };
+        let target = ContainerTarget { runtime, ip, container, attempt };
         self.effects.remove(&Effect::Ports(name.clone()));
         self.effects.remove(&Effect::Stop(name.clone()));
-        let task = effects::start(self.context(), start, self.credentials.clone());
+        let task = start::start(self.effect_input(), target, self.credentials.clone());
         self.spawn(Effect::Start(name.clone()), Box::pin(task));
     }
 
@@ -117,8 +122,8 @@ impl Worker {
         self.kill_times.insert(container.clone(), sender);
         let reason = self.stop_reason(&container);
         self.log_stop(&container);
-        let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
-        let task = effects::stop(self.context(), target, reason, kill_time);
+        let target = ContainerTarget { runtime, ip, container: spec, attempt };
+        let task = stop::stop(self.context(), target, reason, kill_time);
         self.spawn(Effect::Stop(container), Box::pin(task));
     }
 
@@ -129,11 +134,12 @@ impl Worker {
             self.credentials = None;
         } else if self.credentials.is_none()
             && let Some(runtime) =
-                self.runtime().filter(|it| effects::provides_credentials(&self.shared, &self.pod, &**it))
+                self.runtime().filter(|it| volumes::provides_credentials(&self.core, &self.pod, &**it))
         {
             let (ready, receiver) = watch::channel(false);
             self.credentials = Some(receiver);
-            self.spawn(Effect::Credentials, Box::pin(effects::keep_credentials(self.context(), runtime, ready)));
+            let task = volumes::keep_credentials(self.context(), Arc::clone(&self.features.storage), runtime, ready);
+            self.spawn(Effect::Credentials, Box::pin(task));
         }
     }
 
@@ -145,10 +151,11 @@ impl Worker {
             self.departure = None;
             return step;
         }
-        if self.departure.is_none() && effects::may_depart(&self.shared, &self.pod) {
+        if self.departure.is_none() && volumes::may_depart(&self.features.storage, &self.pod) {
             let is_over = Arc::new(AtomicBool::new(false));
             self.departure = Some(Arc::clone(&is_over));
-            self.spawn(Effect::Departure, Box::pin(effects::await_departure(self.context(), is_over)));
+            let task = volumes::await_departure(self.context(), Arc::clone(&self.features.storage), is_over);
+            self.spawn(Effect::Departure, Box::pin(task));
         }
         match &self.departure {
             Some(is_over) if !is_over.load(Ordering::Acquire) => Step::Wait { until: None },
@@ -166,8 +173,9 @@ impl Worker {
         let started_at = running.started_at;
         let adopted = running.adopted;
         let healthy = running.probes.of(kind).well;
-        let task = ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, healthy };
-        self.spawn(Effect::Probe(name.clone(), kind), Box::pin(probes::run(self.context(), task)));
+        let Some(monitor) = self.features.monitors.of(&*runtime) else { return };
+        let task = ProbeTask { runtime, monitor, ip, container, attempt, kind, started_at, adopted, healthy };
+        self.spawn(Effect::Probe(name.clone(), kind), Box::pin(health::run_probes(self.context(), task)));
     }
 
     /// Ends the probes of a container that has exited or is about to.
@@ -198,7 +206,7 @@ impl Worker {
     fn spawn(&mut self, effect: Effect, task: Task) {
         // Aborts the old task before the new one starts.
         self.effects.remove(&effect);
-        let handle = self.shared.spawner.spawn("agent-effect", task);
+        let handle = self.core.spawner.spawn("agent-effect", task);
         self.effects.0.push((effect, handle));
     }
 }

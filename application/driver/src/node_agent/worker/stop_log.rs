@@ -54,7 +54,7 @@ impl Worker {
 
     /// Logs the end of a container if fencing has caused it. The runtime does that by itself.
     pub(super) fn log_fencing(&self, container: &Str) {
-        let Some(silence) = self.shared.fence.fatal_silence(&self.pod) else { return };
+        let Some(silence) = self.features.fence.fatal_silence(&self.pod) else { return };
         tracing::warn!(
             namespace = %self.pod.metadata.namespace,
             pod = %self.pod.metadata.name,

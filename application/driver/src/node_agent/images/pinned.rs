@@ -1,0 +1,93 @@
+//! Provides the image that a pod names by its ID.
+
+use super::provide::{self, Wanted};
+use super::{PodImages, peers};
+use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, EventRecord, RETRY_INTERVAL};
+use steersman_application::image_sharing::{Search, Sources};
+use steersman_application::pod::Block;
+use steersman_domain::compose::ImagePin;
+use steersman_domain::ports::{Image, ImageOrigin, ImageStore};
+use steersman_domain::{ImageReference, PullPolicy};
+
+/// Looks for the image on this node, then on the others, and then in its registry. `wanted` has the name in the pod.
+pub(super) async fn provide(
+    context: &Context,
+    state: &PodImages,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+    pin: &ImagePin,
+) -> Result<Image, Block> {
+    for name in [&pin.name, wanted.reference] {
+        let found = provide::guarded(store.find(name)).await;
+        let found = found.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
+        if let Some(image) = found.filter(|image| is_pinned(image, pin)) {
+            context.record_event(EventRecord::normal("Pulled", wanted.subject, wanted.already_present()));
+            return Ok(keep(store, name, image, pin).await);
+        }
+    }
+    if let Some(image) = copy_from_peer(context, store, wanted, pin).await {
+        return Ok(image);
+    }
+    let by_digest = pin.in_registry.as_ref().map(|reference| Wanted { reference, ..*wanted });
+    let wanted = by_digest.as_ref().unwrap_or(wanted);
+    let image = provide::find_or_pull(context, state, store, wanted).await?;
+    if is_pinned(&image, pin) {
+        return Ok(keep(store, wanted.reference, image, pin).await);
+    }
+    let missing = format!("no node has the image {:?} with the ID {} any longer", wanted.name, pin.id);
+    if pin.is_binding {
+        let message = format!("{missing}: apply the Compose file again, or load that image with `steer image load`");
+        context.record_event(EventRecord::warning("Failed", wanted.subject, message.clone()));
+        return Err(context.block("ErrImagePull", message, DEPENDENCY_RETRY_INTERVAL));
+    }
+    let message = format!("{missing}, so the container runs the one that has this name now");
+    context.record_event(EventRecord::warning("ImageReplaced", wanted.subject, message));
+    Ok(image)
+}
+
+/// On a node of another architecture, the same digest stands for an image with another ID.
+fn is_pinned(image: &Image, pin: &ImagePin) -> bool {
+    let digest = pin.in_registry.as_ref().and_then(ImageReference::digest);
+    image.id == pin.id || !image.is_loaded && digest == Some(image.digest.as_str())
+}
+
+/// Stores an image under its pinned name too, since the next build or pull takes `name` from it.
+async fn keep(store: &dyn ImageStore, name: &ImageReference, image: Image, pin: &ImagePin) -> Image {
+    if *name != pin.name
+        && let Err(error) = provide::guarded(store.add_name(name, &image.id, &pin.name)).await
+    {
+        tracing::warn!(%error, image = %name, "cannot keep an image under its ID");
+    }
+    image
+}
+
+async fn copy_from_peer(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+    pin: &ImagePin,
+) -> Option<Image> {
+    let mut offers = peers::offers(context, &pin.name, Search::All).await;
+    // The first blob is the configuration, and the copy verifies its digest.
+    offers.retain(|offer| offer.held.blobs.first().is_some_and(|blob| blob.digest == pin.id));
+    let sources = Sources {
+        reference: pin.name.clone(),
+        policy: PullPolicy::IfNotPresent,
+        is_confined: provide::is_confined(context),
+        present: None,
+        origin: ImageOrigin::default(),
+        offers,
+    };
+    let offer = sources.best_copy()?;
+    let wanted = Wanted { reference: &pin.name, ..*wanted };
+    let copied = tokio::select! {
+        biased;
+        () = context.inbox.terminating() => return None,
+        copied = provide::fetch_with_reports(context, store, &wanted, &sources, Some(offer)) => copied,
+    };
+    if let Err(error) = &copied {
+        let message = format!("failed to pull image {:?}: {error}", wanted.name);
+        context.record_event(EventRecord::warning("Failed", wanted.subject, message));
+    }
+    copied.ok()
+}

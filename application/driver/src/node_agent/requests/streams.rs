@@ -1,0 +1,46 @@
+//! Opens streams into the node's pods.
+
+use crate::api::saves::FilesCommand;
+use crate::api::streams::VolumeCommand as _;
+use crate::node_agent::features::Features;
+use crate::node_agent::images;
+use crate::node_agent::network::trials;
+use steersman_application::client::ApiError;
+use steersman_application::image_sharing::ImageCommand;
+use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
+use steersman_domain::{Key, Kind};
+
+/// Opens a stream to a volume, to the node itself, or in the runtime of a pod.
+pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    let core = &features.core;
+    if pod.kind == Kind::PersistentVolume {
+        return features.storage.open_volume(pod, request).await;
+    }
+    if pod.kind == Kind::Node {
+        if let Some(command) = FilesCommand::of(&request.target) {
+            return features.storage.open_files(command).await;
+        }
+        let Some(command) = ImageCommand::of(&request.target) else {
+            return trials::open(core, &*features.traffic, request).await;
+        };
+        let store = core.runtimes.values().find_map(|runtime| runtime.images());
+        let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()))?;
+        return images::supply::open(&*store, command).await;
+    }
+    let not_running = || {
+        ApiError::BadRequest(match request.target.container() {
+            Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
+            None => format!("pod {:?} is not running", pod.name),
+        })
+    };
+    // The address of an ended pod may belong to another one.
+    let view = core.registry.view(&request.pod).filter(|view| !view.status.phase.is_terminal());
+    let runtime = view.and_then(|view| core.runtimes.get(view.handler?)).ok_or_else(not_running)?;
+    runtime.open_stream(request).await.map_err(|error| match error {
+        RuntimeError::NotFound(_) => not_running(),
+        RuntimeError::Refused(message) | RuntimeError::CannotRun { message, .. } => ApiError::BadRequest(message),
+        RuntimeError::Unavailable(message) => {
+            ApiError::Unavailable(format!("node {}: {message}", core.config.node_name))
+        }
+    })
+}
