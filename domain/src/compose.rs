@@ -1,5 +1,5 @@
 //! The annotations that give objects the behaviour of Docker Compose where Kubernetes has no field for it.
-//! `docs/guides/docker-behaviour.md` describes each. Kubernetes and earlier releases ignore them.
+//! `docs/reference/docker-behaviour.md` describes each. Kubernetes and earlier releases ignore them.
 
 mod image_pin;
 mod run;

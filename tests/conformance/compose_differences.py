@@ -1,4 +1,4 @@
-"""The differences between Docker Compose and `steer compose` that stay. `docs/guides/compose.md` lists each."""
+"""The differences between Docker Compose and `steer compose` that stay. `docs/reference/compose.md` lists each."""
 
 from dataclasses import dataclass
 

@@ -27,7 +27,7 @@ REGISTRY_PORT = 5055
 PATIENCE = 90
 READS = re.compile(
     r"(curl|cat|ls|grep) |(steer|kubectl)( --?[\w-]+[ =]\S+)* (compose )?"
-    r"(get|describe|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume status)\b"
+    r"(get|describe|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume list)\b"
 )
 # Log lines, of which a busy host prints more.
 LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)

@@ -250,7 +250,14 @@ pub(crate) fn input_in(current: &Path, profiles: &[String], env_files: &[PathBuf
     input.profiles = profiles.to_vec();
     input.env_files = env_files.iter().map(|file| current.join(file)).collect();
     for (name, value) in std::env::vars_os() {
-        input.environment.insert(name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
+        // No Compose file can name such a variable.
+        let Ok(name) = name.into_string() else { continue };
+        match value.into_string() {
+            Ok(value) => _ = input.environment.insert(name, value),
+            Err(_) => {
+                out::eprintln(format!("warning: the variable {name} is not UTF-8, so Compose files see it as unset"))
+            }
+        }
     }
     input
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use steersman_domain::backups::{Bind, Place, RepositoryBackup, VolumeCopy};
-use steersman_domain::compose::{IMAGE_ID, PROJECT_LABEL, items};
+use steersman_domain::compose::{IMAGE_ID, ImagePin, PROJECT_LABEL, items};
 use steersman_domain::ports::is_directory_name;
 use steersman_domain::{
     DIRECTORY, Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Str,
@@ -259,9 +259,10 @@ impl Contents {
 
     /// Names the images of a pod that no registry has.
     fn add_local_images(&mut self, pod: &Pod) {
-        let is_built = pod.metadata.annotations.contains_key(IMAGE_ID);
+        let has_id = pod.metadata.annotations.contains_key(IMAGE_ID);
         for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-            if is_built || container.never_pulls() {
+            let is_in_registry = ImagePin::of(pod, container).is_some_and(|pin| pin.in_registry.is_some());
+            if has_id && !is_in_registry || container.never_pulls() {
                 let what = format!("image {}", container.image);
                 self.leave_out(&pod.metadata.namespace, &what, "build it again, or keep it with `steer image save`");
             }

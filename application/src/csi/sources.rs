@@ -2,7 +2,7 @@
 
 use super::names;
 use super::volume::{Bound, CsiVolume};
-use crate::pod::config::{ConfigError, Sources, bound_volume, secret_texts};
+use crate::pod::config::{ConfigError, Sources, bound_volume, secret_values};
 use std::sync::Arc;
 use steersman_domain::csi::{CsiSource, VolumeDevice};
 use steersman_domain::{Map, Node, PersistentVolumeClaim, Pod, Secret, Str, Volume};
@@ -49,7 +49,17 @@ pub fn check_volume_mode(pod: &Pod, volume: &Str, is_block: bool) -> Result<(), 
 
 /// Returns the content of a Secret as drivers get it.
 pub fn driver_secrets(secret: &Arc<Secret>) -> Result<Map<Str>, ConfigError> {
-    Ok(secret_texts(secret)?.into_iter().map(|(key, value)| (key, Str::from(value))).collect())
+    let mut texts = Map::new();
+    for (key, value) in secret_values(secret)? {
+        let Ok(text) = String::from_utf8(value) else {
+            let name = &secret.metadata.name;
+            return Err(ConfigError(format!(
+                "key {key} of Secret {name} is not UTF-8, and CSI passes only text to drivers"
+            )));
+        };
+        texts.insert(key, Str::from(text));
+    }
+    Ok(texts)
 }
 
 #[cfg(test)]

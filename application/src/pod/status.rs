@@ -56,6 +56,12 @@ pub fn status(pod: &Pod, previous: &PodStatus, observed: &PodRuntimeState, host_
     };
     status.init_container_statuses = statuses(false);
     status.container_statuses = statuses(true);
+    // Clients show the reason of a waiting container in place of that of its pod.
+    if observed.rejected.is_some() {
+        let has_run = |it: &ContainerStatus| it.state.waiting.is_none() || it.last_state.terminated.is_some();
+        status.init_container_statuses.retain(has_run);
+        status.container_statuses.retain(has_run);
+    }
     let ephemeral_status =
         |c: &Container| Some(container_status(pod, observed, Role::Ephemeral, c, observed.run(&c.name)?, now));
     let ephemeral: Vec<_> = pod.spec.ephemeral_containers().iter().filter_map(|c| ephemeral_status(c)).collect();

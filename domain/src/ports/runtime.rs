@@ -268,6 +268,12 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         false
     }
 
+    /// Returns whether variables are those of an operating system: any bytes except NUL. Such a runtime sets
+    /// [`StartOptions::binary_variables`]. In any other, a container with such a variable waits. The default is false.
+    fn accepts_binary_variables(&self) -> bool {
+        false
+    }
+
     /// Returns whether anything reads the variables of a container. If not, the agent may leave out those of Services,
     /// which are seven for each Service of the namespace. The default is true.
     fn reads_variables(&self) -> bool {

@@ -264,6 +264,9 @@ pub struct StartOptions {
     pub volume_devices: Vec<(Str, PathBuf)>,
     /// The mounts that propagate, by their [`Mount::path`].
     pub propagation: Vec<(PathBuf, MountPropagation)>,
+    /// The variables whose values are not UTF-8, which [`ContainerSpec::env`] therefore lacks. See
+    /// [`Runtime::accepts_binary_variables`](super::Runtime::accepts_binary_variables).
+    pub binary_variables: Vec<(String, Vec<u8>)>,
     /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.
     pub image: Option<Image>,
     /// The images of the volumes that the container mounts, by the names of these volumes. They are not prepared like

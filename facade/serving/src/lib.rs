@@ -6,6 +6,7 @@
 
 mod addresses;
 pub mod dashboard;
+mod host_shutdown;
 pub mod log_file;
 pub mod notify;
 pub mod stop;

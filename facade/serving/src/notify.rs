@@ -3,7 +3,12 @@
 
 use crate::stop::PodShutdown;
 use sd_notify::NotifyState;
+use std::time::Duration;
 use tokio::task::JoinHandle;
+
+/// Interval at which a stopping service asks for more time, and the time that it asks for.
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(5);
+const EXTENSION_MICROS: u32 = 60_000_000;
 
 /// Sends keep-alive pings to the service manager until it is dropped.
 #[derive(Debug)]
@@ -54,4 +59,15 @@ pub fn stopping(pods: PodShutdown) {
     };
     // After `up --detach`, the listener has ended with the command that waited for the start.
     let _no_listener = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(status)]);
+}
+
+/// Keeps the service manager from killing this process while its pods use their grace periods. The agent of each node
+/// limits that time itself.
+pub(crate) fn extend_stop_timeout() -> Watchdog {
+    Watchdog(Some(tokio::spawn(async {
+        loop {
+            let _no_listener = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(EXTENSION_MICROS)]);
+            tokio::time::sleep(EXTENSION_INTERVAL).await;
+        }
+    })))
 }

@@ -3,7 +3,7 @@
 
 use crate::BACKGROUND_ENV;
 use crate::log_file::LogWriter;
-use crate::notify;
+use crate::{host_shutdown, notify};
 use anyhow::Context as _;
 use std::future::Future;
 use std::io::IsTerminal as _;
@@ -145,6 +145,11 @@ pub enum PodShutdown {
 }
 
 impl PodShutdown {
+    /// Returns `Terminate` if the host shuts down, since no pod outlives that. Otherwise returns `self`.
+    pub async fn for_this_stop(self) -> Self {
+        if self == PodShutdown::Leave && host_shutdown::has_begun().await { PodShutdown::Terminate } else { self }
+    }
+
     /// Prints what the shutdown does to the pods. `running` is empty if they are unknown.
     pub fn announce(self, running: &[Arc<Pod>]) {
         notify::stopping(self);
@@ -173,6 +178,7 @@ async fn local_pods(cluster: &Cluster) -> Vec<Arc<Pod>> {
 /// Stops a cluster gracefully. A second signal skips the grace period, and a third one exits
 /// without waiting.
 pub async fn shut_down(cluster: Cluster, stop: &mut StopSignals, pods: PodShutdown) {
+    let pods = pods.for_this_stop().await;
     pods.announce(&local_pods(&cluster).await);
     match pods {
         PodShutdown::Terminate => stop_with_signals(stop, async |force| cluster.stop_or_kill(force).await).await,
@@ -193,6 +199,7 @@ pub async fn stop_with_signals(
     stop: &mut StopSignals,
     shutdown: impl AsyncFnOnce(Pin<Box<dyn Future<Output = ()> + Send>>),
 ) {
+    let _extensions = notify::extend_stop_timeout();
     let (force, forced) = tokio::sync::oneshot::channel::<()>();
     let more_signals = async {
         stop.signalled().await;

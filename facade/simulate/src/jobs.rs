@@ -24,7 +24,7 @@ pub(crate) struct Job {
     pub(crate) object: Value,
 }
 
-/// Reads a table of jobs; see `docs/guides/simulate.md` for its columns.
+/// Reads a table of jobs; see `docs/reference/simulate.md` for its columns.
 ///
 /// # Errors
 /// When a row is invalid; the error names the line.

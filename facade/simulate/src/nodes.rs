@@ -120,7 +120,7 @@ fn expand_short_form(item: &Value) -> anyhow::Result<Vec<Value>> {
     })
 }
 
-/// Reads a table of nodes; see `docs/guides/simulate.md` for its columns.
+/// Reads a table of nodes; see `docs/reference/simulate.md` for its columns.
 fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
     let node = |row: &Row<'_>| -> anyhow::Result<Value> {
         let name = row

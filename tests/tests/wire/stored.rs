@@ -2,6 +2,7 @@
 //! without both.
 
 use crate::fixture::{DEPLOYMENTS, PODS, TestEnv, deployment, pod};
+use http::{Method, header};
 use serde_json::{Value, json};
 use steersman_domain::ports::{Op, Precondition, Store as _, Txn};
 use steersman_domain::{Key, Kind, Object};
@@ -245,5 +246,51 @@ async fn a_host_binary_replaces_an_image_only_on_request() {
                 (0, &json!(explicit))
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn the_creator_of_a_pod_sees_its_runtime_class_as_it_has_written_it() {
+    let env = TestEnv::with_runtime("container", Some("process")).await;
+    let send = async |program: &str, method: Method, path: &str, body: &Value| {
+        let request = env.request(method, path).header(header::USER_AGENT, program);
+        if body.is_null() {
+            request.send().await
+        } else {
+            request.body("application/json", body.to_string()).send().await
+        }
+    };
+    for (name, class) in [("omitted", Value::Null), ("written", json!("container"))] {
+        let spec = json!({"containers": [{"name": "c", "image": "nginx"}], "runtimeClassName": class});
+        let path = format!("{PODS}/{name}");
+        let created = send("tofu/1", Method::POST, PODS, &json!({"metadata": {"name": name}, "spec": spec})).await;
+        let mut created = created.expect(201);
+        assert_eq!(created["spec"]["runtimeClassName"], class);
+        created["metadata"]["labels"] = json!({"changed": "yes"});
+        assert_eq!(send("tofu/1", Method::PUT, &path, &created).await.expect(200)["spec"]["runtimeClassName"], class);
+        for other in ["kubectl/1", "steer/1", ""] {
+            let read = send(other, Method::GET, &path, &Value::Null).await.expect(200);
+            assert_eq!(read["spec"]["runtimeClassName"], "container", "{other}");
+        }
+    }
+    let list = send("tofu/1", Method::GET, PODS, &Value::Null).await.expect(200);
+    assert_eq!([0, 1].map(|at| list["items"][at]["spec"]["runtimeClassName"].as_str()), [None, Some("container")]);
+}
+
+#[tokio::test]
+async fn an_update_keeps_the_stored_times_and_begins_no_deletion() {
+    let env = TestEnv::new().await;
+    let path = format!("{PODS}/held");
+    let mut held = pod("held");
+    held["metadata"]["finalizers"] = json!(["example.com/hold"]);
+    let mut alive = env.post(PODS, &held).await.expect(201);
+    alive["metadata"]["deletionTimestamp"] = json!("2001-01-01T00:00:00Z");
+    assert!(env.put(&path, &alive).await.failure(422, "Invalid").contains("metadata.deletionTimestamp"));
+
+    let deleted = env.delete(&path).await.expect(200);
+    let mut changed = deleted.clone();
+    for field in ["creationTimestamp", "deletionTimestamp"] {
+        changed["metadata"][field] = json!("2001-01-01T00:00:00Z");
+        assert_eq!(env.put(&path, &changed).await.expect(200)["metadata"][field], deleted["metadata"][field]);
     }
 }

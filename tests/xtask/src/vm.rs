@@ -4,6 +4,7 @@
 use crate::arch::Arch;
 use crate::binaries::{self, Profile};
 use crate::machine::{self, Boot, Kernel, Machine};
+use crate::run::root;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
@@ -49,6 +50,8 @@ pub(crate) fn vm(args: &[&str]) -> Result<()> {
     if options.is_short {
         return run(Kernel::current(Arch::X86_64)?, &files, "short");
     }
+    let unit = (root()?.join("tests/xtask/package/steersman.service"), "steersman.service".to_owned());
+    run(Kernel::current(Arch::X86_64)?, &[files[0].clone(), unit], "shutdown")?;
     run(Kernel::of_debian_11()?, &files, "old-kernel")?;
     let tests = options.runtime_tests.map_or_else(build_runtime_tests, Ok)?;
     let helpers = tests.parent().and_then(Path::parent).context("the tests are not in cargo's directory `deps`")?;

@@ -254,6 +254,10 @@ impl Runtime for MailboxRuntime {
         self.0.inner.accepts_credentials()
     }
 
+    fn accepts_binary_variables(&self) -> bool {
+        self.0.inner.accepts_binary_variables()
+    }
+
     fn accepts_image_volumes(&self) -> bool {
         self.0.inner.accepts_image_volumes()
     }

@@ -46,6 +46,12 @@ impl Call<'_> {
         }))
     }
 
+    /// Returns the name of the client program, from its `User-Agent`.
+    pub(crate) fn program(&self) -> &str {
+        let agent = self.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+        agent.split('/').next().filter(|name| name.len() <= MAX_MANAGER_BYTES).unwrap_or_default()
+    }
+
     /// Returns the write options. The field manager is the one in the request, else the name of the
     /// client program, as in Kubernetes.
     pub(crate) fn write_options(&self) -> Result<WriteOptions, Failure> {
@@ -53,11 +59,7 @@ impl Call<'_> {
         if manager.len() > MAX_MANAGER_BYTES {
             return Err(Failure::invalid_parameter("fieldManager", "may not be more than 128 bytes"));
         }
-        let program = || {
-            let agent = self.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-            agent.split('/').next().filter(|name| name.len() <= MAX_MANAGER_BYTES).unwrap_or_default()
-        };
-        let field_manager = if manager.is_empty() { program() } else { manager };
+        let field_manager = if manager.is_empty() { self.program() } else { manager };
         Ok(WriteOptions {
             dry_run: self.query.dry_run()?,
             field_manager: field_manager.into(),

@@ -1,5 +1,6 @@
 //! Bodies and messages on the wire: encoding, negotiation, errors.
 
+mod as_written;
 pub(crate) mod body;
 pub(crate) mod continuation;
 pub(crate) mod decode;

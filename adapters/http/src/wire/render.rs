@@ -2,6 +2,7 @@
 //! bytes.
 
 use crate::service::Call;
+use crate::wire::as_written;
 use crate::wire::body::Body;
 use crate::wire::continuation::Continuation;
 use crate::wire::error::{bytes_response, json_response};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use steersman_apiserver::address::{Address, Representation};
 use steersman_apiserver::resource::Resource;
 use steersman_apiserver::versions::{wire_json, wire_value};
-use steersman_domain::{Revision, Stored};
+use steersman_domain::{Revision, Stored, Str};
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::protobuf::{Encoder, MEDIA_TYPE};
 use steersman_kubernetes::table::{self, IncludeObject};
@@ -34,6 +35,8 @@ pub(crate) struct Renderer {
     /// built-in kinds, and typed Go clients compare such items with objects that have none. Other
     /// clients get them, as from earlier releases.
     bare_items: bool,
+    /// The name of the client program, for pods.
+    program: Str,
     /// Set if lists and watch events are sent as protobuf, which Go decodes several times faster.
     pub(crate) protobuf: Option<Encoder>,
 }
@@ -53,6 +56,7 @@ impl Call<'_> {
             now: self.api().now().secs(),
             columns_sent: false,
             bare_items: typed.is_some(),
+            program: if address.wire.kind == "Pod" { self.program().into() } else { Str::default() },
             protobuf: typed
                 .filter(|_| is_plain)
                 .and_then(|kind| Encoder::of(Gvk::new(kind.group, kind.version, kind.kind))),
@@ -83,6 +87,8 @@ impl Renderer {
 
     /// Returns one object in the requested format.
     pub(crate) fn object(&self, stored: &Stored) -> Bytes {
+        let as_written = as_written::for_creator(stored, &self.program);
+        let stored = as_written.as_ref().unwrap_or(stored);
         match self.format {
             Format::Json | Format::Aggregated(_) if self.representation == Representation::Stored => wire_json(stored),
             Format::Json | Format::Aggregated(_) => self.value(stored).to_string().into(),
@@ -131,11 +137,16 @@ impl Renderer {
     /// Returns a list in the requested format.
     pub(crate) fn list(
         &self,
-        items: Vec<Arc<Stored>>,
+        mut items: Vec<Arc<Stored>>,
         revision: Revision,
         next: Option<&Continuation>,
         remaining: Option<usize>,
     ) -> Response<Body> {
+        for item in &mut items {
+            if let Some(as_written) = as_written::for_creator(item, &self.program) {
+                *item = Arc::new(as_written);
+            }
+        }
         let mut metadata = json!({"resourceVersion": revision});
         if let Some(next) = next {
             metadata["continue"] = json!(next.encode());

@@ -3,7 +3,7 @@
 use super::custom::CustomNames;
 use super::projects::Projects;
 use crate::proxy::{Protocol, ServiceKey};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use steersman_domain::DNS_SERVICE;
@@ -88,8 +88,8 @@ pub struct Zone {
     further_names: BTreeMap<ServiceKey, Vec<String>>,
     /// The addresses that headless Services have in place of those of their pods.
     stable_addresses: BTreeMap<ServiceKey, Ipv4Addr>,
-    /// Full names by address.
-    addresses: BTreeMap<Ipv4Addr, String>,
+    /// Full names by address. A pod has one for each headless Service that selects it.
+    addresses: BTreeMap<Ipv4Addr, BTreeSet<String>>,
     pub(super) custom: CustomNames,
     /// The names that only the pods of Compose projects get.
     pub projects: Projects,
@@ -140,7 +140,7 @@ impl Zone {
         }
         self.remove(key);
         for (address, name) in self.names(key, &service) {
-            self.addresses.insert(address, name);
+            self.addresses.entry(address).or_default().insert(name);
         }
         self.services.insert(key.clone(), service);
     }
@@ -186,8 +186,9 @@ impl Zone {
         self.stable_addresses.remove(key);
         let Some(old) = self.services.remove(key) else { return };
         for (address, name) in self.names(key, &old) {
-            // The address may belong to another Service by now, and a pod can be behind several.
-            if self.addresses.get(&address) == Some(&name) {
+            let Some(names) = self.addresses.get_mut(&address) else { continue };
+            names.remove(&name);
+            if names.is_empty() {
                 self.addresses.remove(&address);
             }
         }
@@ -381,8 +382,14 @@ impl Zone {
 
     /// Resolves `9.34.64.127.in-addr.arpa`: the name of a cluster address.
     fn pointer(&self, name: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
-        let name = self.addresses.get(&parse_reverse_name(name)?)?;
-        Some(if matches_type(qtype, QueryType::Pointer) { vec![RecordData::Pointer(name.clone())] } else { Vec::new() })
+        let names = self.addresses.get(&parse_reverse_name(name)?)?;
+        if !matches_type(qtype, QueryType::Pointer) {
+            return Some(Vec::new());
+        }
+        // Clients take the first name. The host name of a pod says more than a label that is made of its address.
+        let mut names: Vec<&String> = names.iter().collect();
+        names.sort_by_key(|name| name.starts_with(|first: char| first.is_ascii_digit()));
+        Some(names.into_iter().cloned().map(RecordData::Pointer).collect())
     }
 
     /// Returns whether this zone is authoritative for a name. Queries for all others are forwarded.
@@ -412,4 +419,25 @@ fn parse_reverse_name(name: &str) -> Option<Ipv4Addr> {
         name.strip_suffix(".in-addr.arpa")?.split('.').map(str::parse).collect::<Result<_, _>>().ok()?;
     let [d, c, b, a] = parts[..] else { return None };
     Some(Ipv4Addr::new(a, b, c, d))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_keeps_a_reverse_name_for_each_of_its_services() {
+        let mut zone = Zone::new("cluster.local");
+        for (service, host) in [("db", "db-0"), ("metrics", "10-216-0-1")] {
+            let pod = NamedEndpoint { host: host.into(), address: Ipv4Addr::new(10, 216, 0, 1), ports: Vec::new() };
+            zone.put(&ServiceKey::new("shop", service), NamedService::Headless(vec![pod]));
+        }
+        let names = |zone: &Zone| zone.find("1.0.216.10.in-addr.arpa", QueryType::Pointer);
+        let pointer = |name: &str| RecordData::Pointer(format!("{name}.shop.svc.cluster.local"));
+        assert_eq!(names(&zone), Some(vec![pointer("db-0.db"), pointer("10-216-0-1.metrics")]));
+        zone.remove(&ServiceKey::new("shop", "metrics"));
+        assert_eq!(names(&zone), Some(vec![pointer("db-0.db")]));
+        zone.remove(&ServiceKey::new("shop", "db"));
+        assert_eq!(names(&zone), None);
+    }
 }

@@ -134,6 +134,21 @@ impl Disk {
         serde_json::from_slice(&fs::read(self.record_path(name)).ok()?).ok()
     }
 
+    /// Like [`Disk::record`], but a name with a digest also stands for the loaded image of its repository that has this digest.
+    pub(super) fn resolve(&self, name: &str) -> Result<Option<Record>, ImageError> {
+        let record = self.record(name);
+        let (None, Some((location, digest))) = (&record, name.split_once('@')) else { return Ok(record) };
+        let is_in_repository =
+            |image: &Image| image.name.parse().is_ok_and(|own: ImageReference| own.location() == location);
+        let mut loaded = self.records()?.into_iter().map(|(_, record)| record).filter(|record| record.image.is_loaded);
+        let Some(mut record) = loaded.find(|record| record.image.digest == digest && is_in_repository(&record.image))
+        else {
+            return Ok(None);
+        };
+        record.image.name = name.into();
+        Ok(Some(record))
+    }
+
     /// Returns all records with the time of their last use.
     pub(super) fn records(&self) -> Result<Vec<(SystemTime, Record)>, ImageError> {
         let mut found = Vec::new();
@@ -196,7 +211,7 @@ impl Disk {
     /// Returns a usable image, and records its use.
     pub(super) fn find(&self, name: &str) -> Result<Option<Record>, ImageError> {
         let _protected = self.protect()?;
-        let Some(record) = self.record(name) else { return Ok(None) };
+        let Some(record) = self.resolve(name)? else { return Ok(None) };
         match self.unpack_all(&record.manifest) {
             Ok(()) => {}
             Err(ImageError::Unavailable(message)) => return Err(ImageError::Unavailable(message)),

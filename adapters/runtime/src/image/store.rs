@@ -208,7 +208,7 @@ impl ImageStore for LocalImages {
     async fn describe(&self, reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
         let disk = self.disk.clone();
         let name = reference.to_string();
-        blocking(move || Ok(disk.record(&name).map(copies::describe))).await
+        blocking(move || Ok(disk.resolve(&name)?.map(copies::describe))).await
     }
 
     async fn read_blob(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {

@@ -30,6 +30,9 @@ pub(super) struct SandboxFile {
     /// Set if its containers run in images.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) isolation: Option<Isolation>,
+    /// True if its shim sets variables that are not UTF-8. Those of releases up to 0.1.3 would leave them out.
+    #[serde(default)]
+    pub(super) sets_binary_variables: bool,
 }
 
 /// The settings of a pod whose containers run in images.

@@ -158,6 +158,9 @@ pub(super) struct Launch {
     pub(super) id: Str,
     pub(super) command: Vec<String>,
     pub(super) env: Vec<(String, String)>,
+    /// The variables whose values are not UTF-8. `env` has none of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) binary_env: Vec<(String, Vec<u8>)>,
     pub(super) working_dir: Option<PathBuf>,
     pub(super) credentials: Credentials,
     pub(super) limits: Limits,

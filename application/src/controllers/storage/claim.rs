@@ -9,6 +9,7 @@ use crate::storage::{MatchingVolumes, ProvisioningMethod, SELECTED_NODE, bound, 
 use std::sync::Arc;
 use steersman_domain::csi::{CsiSource, field, set_field};
 use steersman_domain::meta::condition;
+use steersman_domain::volume_copies::Copies;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
     PersistentVolumeClaimStatus, Pod, Quantity, Resource, StorageClass, Str, Time, default_class,
@@ -310,13 +311,23 @@ pub(super) fn unreachable_since(node: &Node) -> Option<Time> {
 
 /// Explains a claim whose directory is on a lost node.
 fn stranded(snapshot: &Snapshot, claim: &Claim) -> Option<String> {
-    let name = snapshot.get::<PersistentVolume>("", &claim.spec.volume_name)?.made_by()?;
+    let volume = snapshot.get::<PersistentVolume>("", &claim.spec.volume_name)?;
+    let name = volume.made_by()?;
     // A pod on an unreachable node keeps the claim for as long as that node exists.
     let (state, to_delete) = match snapshot.get::<Node>("", name) {
         Some(node) => (format!("has been unreachable since {}", unreachable_since(node)?), "the node and the claim"),
         None => ("was deleted".to_owned(), "the claim"),
     };
+    let namespace = &claim.metadata.namespace;
     let claim = &claim.metadata.name;
+    // Deleting the claim would delete its standby too.
+    if let Some(standby) = Copies::of(volume).and_then(|copies| copies.standby).filter(|it| it.taken_at.is_some()) {
+        return Some(format!(
+            "The latest data of claim {claim} is on node {name}, which {state}. Start it, or go on from the standby on \
+             node {} with `steer volume promote {claim} -n {namespace}`",
+            standby.node
+        ));
+    }
     Some(format!(
         "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete {to_delete} to begin empty"
     ))

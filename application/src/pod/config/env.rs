@@ -6,7 +6,8 @@ use super::downward;
 use super::error::ConfigError;
 use super::expand::expand_within;
 use super::service_env::{service_env, variable_part};
-use super::sources::{Sources, config_texts, decode_base64, secret_texts};
+use super::sources::{Sources, config_values, decode_base64, secret_values};
+use super::variables::{Origin, ValueKind, Variables};
 use crate::pod::roles::find_container;
 use crate::sandbox::Budget;
 use std::collections::BTreeMap;
@@ -53,32 +54,57 @@ impl Environment {
     }
 }
 
-/// Builds the environment of a container.
+/// Builds the environment of a container. Fails for a value that is not UTF-8.
 pub fn environment(input: EnvInput<'_>) -> Result<Environment, ConfigError> {
-    let mut set = node_defaults(input);
-    set.extend(service_env(&input.sources.services));
+    environment_for(input, ValueKind::Text, &mut Vec::new())
+}
+
+/// Builds the environment of a container for a runtime. Puts the values that are not UTF-8 into `binary`.
+pub fn environment_for(
+    input: EnvInput<'_>,
+    kind: ValueKind,
+    binary: &mut Vec<(String, Vec<u8>)>,
+) -> Result<Environment, ConfigError> {
+    let container = input.container;
+    let mut defaults = node_defaults(input);
+    defaults.extend(service_env(&input.sources.services));
     let budget = Budget::for_texts(input.pod);
-    set.iter().try_for_each(|(name, value)| budget.take_text(name.len() + value.len()))?;
+    defaults.iter().try_for_each(|(name, value)| budget.take_text(name.len() + value.len()))?;
+    let mut set = Variables::new(defaults);
     let mut skipped = Vec::new();
     env_from(input, &budget, &mut set, &mut skipped)?;
-    let mut order: Vec<String> = Vec::with_capacity(input.container.env.len());
-    for variable in &input.container.env {
+    let mut order: Vec<String> = Vec::with_capacity(container.env.len());
+    for variable in &container.env {
+        let mut origin = Origin { kind: "container", name: &container.name };
         let value = match &variable.value_from {
             Some(source) if variable.value.is_empty() => {
                 let Some(value) = resolve(input, source)? else { continue };
                 budget.take_text(value.len())?;
+                origin = origin_of(source).unwrap_or(origin);
                 value
             }
-            Some(_) | None => expand_within(&budget, &variable.value, |name| set.get(name).map(String::as_str))?,
+            Some(_) | None => {
+                set.check_references(&variable.value)?;
+                expand_within(&budget, &variable.value, |name| set.texts.get(name).map(String::as_str))?.into_bytes()
+            }
         };
-        set.insert(variable.name.to_string(), value);
+        set.set(variable.name.to_string(), value, origin);
         order.push(variable.name.to_string());
     }
+    container.command.iter().chain(&container.args).try_for_each(|word| set.check_references(word))?;
+    container.volume_mounts.iter().try_for_each(|mount| set.check_references(&mount.sub_path_expr()))?;
+    *binary = set.take_binary(kind)?;
+    let mut texts = set.texts;
     // A name that is repeated has the place of its last definition.
-    let mut explicit: Vec<(String, String)> = order.iter().rev().filter_map(|name| set.remove_entry(name)).collect();
+    let mut explicit: Vec<(String, String)> = order.iter().rev().filter_map(|name| texts.remove_entry(name)).collect();
     explicit.reverse();
-    let variables = set.into_iter().chain(explicit).collect();
+    let variables = texts.into_iter().chain(explicit).collect();
     Ok(Environment { variables, skipped })
+}
+
+fn origin_of(source: &EnvVarSource) -> Option<Origin<'_>> {
+    let secret = source.secret_key_ref.as_ref().map(|key| Origin { kind: "Secret", name: &key.name });
+    secret.or(source.config_map_key_ref.as_ref().map(|key| Origin { kind: "ConfigMap", name: &key.name }))
 }
 
 /// Returns the variables that tell a process where it runs. They would override those of an image.
@@ -119,28 +145,28 @@ fn node_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
 fn env_from(
     input: EnvInput<'_>,
     budget: &Budget,
-    set: &mut BTreeMap<String, String>,
+    set: &mut Variables,
     skipped: &mut Vec<String>,
 ) -> Result<(), ConfigError> {
     let namespace = &input.pod.metadata.namespace;
     for from in &input.container.env_from {
         let (kind, name, data) = if let Some(reference) = &from.config_map_ref {
             let data = input.sources.config_map(namespace, &reference.name, reference.optional == Some(true))?;
-            ("ConfigMap", &reference.name, data.map(config_texts))
+            ("ConfigMap", &reference.name, data.map(config_values))
         } else if let Some(reference) = &from.secret_ref {
             let data = input.sources.secret(namespace, &reference.name, reference.optional == Some(true))?;
-            ("Secret", &reference.name, data.map(secret_texts).transpose()?)
+            ("Secret", &reference.name, data.map(secret_values).transpose()?)
         } else {
             continue;
         };
         let mut invalid = Vec::new();
         for (key, value) in data.into_iter().flatten() {
-            let name = format!("{}{key}", from.prefix);
-            budget.take_text(name.len() + value.len())?;
-            if names::env_name(&name).is_ok() {
-                set.insert(name, value);
+            let variable = format!("{}{key}", from.prefix);
+            budget.take_text(variable.len() + value.len())?;
+            if names::env_name(&variable).is_ok() {
+                set.set(variable, value, Origin { kind, name });
             } else {
-                invalid.push(name);
+                invalid.push(variable);
             }
         }
         if !invalid.is_empty() {
@@ -155,19 +181,19 @@ fn env_from(
 }
 
 /// Resolves a reference; `None` if an optional one has no target.
-fn resolve(input: EnvInput<'_>, source: &EnvVarSource) -> Result<Option<String>, ConfigError> {
+fn resolve(input: EnvInput<'_>, source: &EnvVarSource) -> Result<Option<Vec<u8>>, ConfigError> {
     let namespace = &input.pod.metadata.namespace;
     if let Some(field) = &source.field_ref {
-        return field_value(input, field).map(Some);
+        return field_value(input, field).map(|text| Some(text.into_bytes()));
     }
     if let Some(field) = &source.resource_field_ref {
-        return resource_value(input, field).map(Some);
+        return resource_value(input, field).map(|text| Some(text.into_bytes()));
     }
     if let Some(key) = &source.config_map_key_ref {
         let optional = key.optional == Some(true);
         let Some(map) = input.sources.config_map(namespace, &key.name, optional)? else { return Ok(None) };
         return match map.data.get(&key.key) {
-            Some(value) => Ok(Some(value.to_string())),
+            Some(value) => Ok(Some(value.as_bytes().to_vec())),
             None if optional => Ok(None),
             None => Err(ConfigError(format!("couldn't find key {} in ConfigMap {namespace}/{}", key.key, key.name))),
         };
@@ -176,10 +202,7 @@ fn resolve(input: EnvInput<'_>, source: &EnvVarSource) -> Result<Option<String>,
         let optional = key.optional == Some(true);
         let Some(secret) = input.sources.secret(namespace, &key.name, optional)? else { return Ok(None) };
         return match secret.data.get(&key.key) {
-            Some(value) => {
-                let bytes = decode_base64("Secret", &key.name, &key.key, value)?;
-                Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
-            }
+            Some(value) => decode_base64("Secret", &key.name, &key.key, value).map(Some),
             None if optional => Ok(None),
             None => Err(ConfigError(format!("couldn't find key {} in Secret {namespace}/{}", key.key, key.name))),
         };

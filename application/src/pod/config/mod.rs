@@ -16,6 +16,7 @@ mod oom_score;
 mod service_env;
 mod sources;
 mod trust_bundles;
+mod variables;
 mod volumes;
 
 #[doc(hidden)]
@@ -28,11 +29,15 @@ pub use credentials::{
 };
 pub use dns::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;
+#[doc(hidden)]
+pub use env::environment_for;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
 pub use isolation::{host_seen_from, image_start_options, sandbox_options, with_image};
-pub(crate) use sources::secret_texts;
+pub(crate) use sources::secret_values;
 pub use sources::{Sources, pull_credentials};
+#[doc(hidden)]
+pub use variables::ValueKind;
 pub(crate) use volumes::bound_volume;
 pub use volumes::{NodeContext, container_volume_content, local_volume, nfs_volume, volume_content};

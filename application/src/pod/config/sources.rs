@@ -75,15 +75,13 @@ pub fn pull_credentials(secret: &Secret, image: &ImageReference) -> Result<Vec<R
 }
 
 /// Returns the text values of a ConfigMap by key.
-pub(super) fn config_texts(map: &Arc<ConfigMap>) -> Vec<(String, String)> {
-    map.data.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
+pub(super) fn config_values(map: &Arc<ConfigMap>) -> Vec<(String, Vec<u8>)> {
+    map.data.iter().map(|(key, text)| (key.to_string(), text.as_bytes().to_vec())).collect()
 }
 
-/// Returns the values of a Secret as text, by key.
-pub(crate) fn secret_texts(secret: &Arc<Secret>) -> Result<Vec<(String, String)>, ConfigError> {
-    let text = |(k, v): (&Str, &Str)| {
-        let bytes = decode_base64("Secret", &secret.metadata.name, k, v)?;
-        Ok((k.to_string(), String::from_utf8_lossy(&bytes).into_owned()))
-    };
-    secret.data.iter().map(text).collect()
+/// Returns the values of a Secret by key.
+pub(crate) fn secret_values(secret: &Arc<Secret>) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
+    let decode =
+        |(key, text): (&Str, &Str)| Ok((key.to_string(), decode_base64("Secret", &secret.metadata.name, key, text)?));
+    secret.data.iter().map(decode).collect()
 }

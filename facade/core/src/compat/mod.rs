@@ -183,7 +183,7 @@ impl KubernetesOrchestrator {
 
     /// Drives an existing cluster of Kubernetes or Steersman, which [`Handle::connect`] selects. Pods run their images
     /// there, and stay when the orchestrator is dropped. That cluster's controllers scale and heal them, and its Raft log
-    /// is not accessible: `docs/guides/kubernetes.md` lists the differences.
+    /// is not accessible: `docs/reference/kubernetes.md` lists the differences.
     ///
     /// Needs the feature `kube`.
     ///

@@ -35,7 +35,7 @@ impl Transport for Kube {
 impl Handle {
     /// Connects to an existing cluster of Kubernetes or Steersman. Without a file, it reads those in `KUBECONFIG` or
     /// `~/.kube/config`; without a context, it takes the current one. Credential plugins run again when their token
-    /// expires. `docs/guides/kubernetes.md` lists what differs from a cluster in this process.
+    /// expires. `docs/reference/kubernetes.md` lists what differs from a cluster in this process.
     ///
     /// Needs the feature `kube`.
     ///

@@ -128,6 +128,7 @@ forward! {
         disks() -> Vec<Arc<dyn DiskCheck>>;
         accepts_credentials() -> bool;
         accepts_image_volumes() -> bool;
+        accepts_binary_variables() -> bool;
         reads_variables() -> bool;
     }
     async {

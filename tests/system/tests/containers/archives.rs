@@ -56,6 +56,19 @@ fn images_move_between_hosts_in_archives() {
     assert!(link.is_symlink() && target.metadata().unwrap().len() > 0, "a link is written through");
 }
 
+#[test]
+#[ignore = "needs root"]
+fn a_loaded_image_is_found_by_its_digest() {
+    let (up, k) = cluster();
+    image(up.data().path(), &["load"], &busybox().docker_archive(&["pinned:1"])).unwrap();
+    start(&k, &[pod("tagged", json!({}), json!({"image": "pinned:1"}))]);
+    let id = k.ok(&["get", "pod", "tagged", "--output=jsonpath={.status.containerStatuses[0].imageID}"]);
+    let (_, digest) = id.split_once('@').unwrap();
+    start(&k, &[pod("pinned", json!({}), json!({"image": format!("pinned:1@{digest}")}))]);
+    apply(&k, &[pod("other", json!({}), json!({"image": format!("other@{digest}"), "imagePullPolicy": "Never"}))]);
+    waiting_message(&k, "other", "ErrImageNeverPull");
+}
+
 #[tokio::test]
 async fn an_embedded_cluster_runs_a_loaded_image_without_a_listener() {
     let data = tempfile::tempdir().unwrap();

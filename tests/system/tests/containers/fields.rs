@@ -64,6 +64,7 @@ fn the_node_rejects_pods_and_waits_for_readiness_gates() {
     let windows = pod("windows", json!({"os": {"name": "windows"}}), json!({}));
     apply(&k, &[gated, windows]);
     assert_eq!(wait_for_status(&k, "windows", |status| status["phase"] == "Failed")["reason"], "PodOSNotSupported");
+    has(&k.ok(&["get", "pod", "windows"]), " PodOSNotSupported ");
     let wait_until_closed = || wait_for_status(&k, "gated", |status| status.to_string().contains("GatesNotReady"));
     let set_gate = |value: &str| {
         let patch = json!({"status": {"conditions": [{"type": "example.com/ok", "status": value}]}});

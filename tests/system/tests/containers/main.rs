@@ -13,6 +13,7 @@ mod catalog;
 mod cloud;
 mod collectors;
 mod compose;
+mod configuration;
 mod copies;
 mod csi;
 mod develop;

@@ -1,9 +1,10 @@
 //! Pods that keep running without `steer`, after a requested stop and after a crash.
 
 use super::{TIMEOUT, pods, serve, serving, version};
+use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use steersman_tests::manifests::Web;
-use steersman_tests::process::Signal;
+use steersman_tests::process::{Signal, write_script};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
 
@@ -43,6 +44,35 @@ fn pods_survive_an_update_and_stop_with_steer_down() {
 
     let up = SteerUp::start_with(again());
     until(TIMEOUT, "the next start runs them again", || serving(&version).len() == 2, || up.output());
+}
+
+#[test]
+fn a_shutdown_of_the_host_stops_the_pods_that_a_restart_leaves() {
+    let host = tempfile::tempdir().expect("a directory");
+    let _service_manager = UnixDatagram::bind(host.path().join("notify")).expect("a socket");
+    let state = host.path().join("state");
+    write_script(&host.path().join("systemctl"), &format!("#!/bin/sh\nexec cat '{}'\n", state.display()));
+    let path = format!("{}:{}", host.path().display(), std::env::var("PATH").expect("a search path"));
+    let environment = vec![("PATH", path.into()), ("NOTIFY_SOCKET", host.path().join("notify").into())];
+    let service =
+        |data| SteerUp::start_with(Options { data, environment: environment.clone(), ..Options::with(&LEAVE_PODS) });
+
+    let mut up = service(None);
+    let version = version("shutdown");
+    serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
+    std::fs::write(&state, "running\n").expect("written");
+    assert!(up.stop(Signal::TERM).success(), "{}", up.output());
+    assert_eq!(serving(&version).len(), 2, "{}", up.output());
+
+    let mut up = service(Some(up.data()));
+    // An agent stops only the pods that it has adopted, and it runs commands only in those.
+    for pod in up.kubectl().ok(&["get", "pods", "--output=name"]).lines() {
+        let is_adopted = || up.kubectl().run(&["exec", pod, "--", "true"]).status == Some(0);
+        until(TIMEOUT, "the pod is adopted", is_adopted, || up.output());
+    }
+    std::fs::write(&state, "stopping\n").expect("written");
+    assert!(up.stop(Signal::TERM).success(), "{}", up.output());
+    assert_eq!(serving(&version).len(), 0, "{}", up.output());
 }
 
 #[test]

@@ -47,7 +47,11 @@ impl Container {
         let copying = async {
             for paths in changes.removals().chunks(MAX_REMOVED_PATHS) {
                 let mut command = vec!["rm".to_owned(), "-rf".to_owned()];
-                command.extend(paths.iter().map(|path| path.to_string_lossy().into_owned()));
+                for path in paths {
+                    let name =
+                        path.to_str().with_context(|| format!("cannot remove {path:?}: its name is not UTF-8"))?;
+                    command.push(name.to_owned());
+                }
                 self.run(api, command, &[]).await?;
             }
             if changes.has_files() {

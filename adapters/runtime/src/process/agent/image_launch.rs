@@ -87,6 +87,7 @@ pub(super) async fn prepare(
         id: container_id(pod, spec),
         command: command(config, spec, options.keeps_entrypoint)?,
         env: environment(pod, config, spec, &account.home),
+        binary_env: Vec::new(),
         working_dir: Some(directory.map_or_else(|| PathBuf::from("/"), |directory| Path::new("/").join(directory))),
         credentials: credentials(inner, images.helper().ids(), account, spec, options)?,
         limits: spec.limits,

@@ -11,7 +11,7 @@ use crate::process::identity;
 use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{Launch, MountPoint};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -41,6 +41,20 @@ pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeEr
         let reason = missing.first().map_or("", |(_, reason)| reason.as_str());
         tracing::warn!("limits of {} are not enforced on this node: {reason}", names.join(", "));
     }
+    Ok(())
+}
+
+/// Adds the variables that are not UTF-8. They replace those of the image.
+pub(super) fn add_binary_variables(pod: &Pod, options: &StartOptions, launch: &mut Launch) -> Result<(), RuntimeError> {
+    let Some((first, _)) = options.binary_variables.first() else { return Ok(()) };
+    if !pod.sandbox.sets_binary_variables {
+        return refuse(format!(
+            "an earlier release has started this pod, and cannot set {first}, which is not UTF-8: create the pod again"
+        ));
+    }
+    let names: BTreeSet<&String> = options.binary_variables.iter().map(|(name, _)| name).collect();
+    launch.env.retain(|(name, _)| !names.contains(name));
+    launch.binary_env.clone_from(&options.binary_variables);
     Ok(())
 }
 
@@ -128,6 +142,7 @@ pub(super) fn prepare(
         id: container_id(pod, spec),
         command: spec.command.clone(),
         env,
+        binary_env: Vec::new(),
         working_dir: spec.working_dir.clone(),
         credentials,
         limits: spec.limits,

@@ -36,6 +36,9 @@ pub(super) struct Pod {
     pub(super) released: AtomicBool,
     /// Locked while a volume is written and while the directory is removed.
     pub(super) volumes: Mutex<()>,
+    /// Exclusive while a volume is updated, and shared while a container mounts a `subPath`. An update removes the former
+    /// files, and the kernel mounts no file that was removed after it was opened.
+    pub(super) file_updates: Arc<tokio::sync::RwLock<()>>,
     /// Notified when a process of the pod is about to listen.
     pub(super) listening: Notify,
     /// The time until which the pod may run without a renewal, and its grace period, which is the
@@ -59,6 +62,7 @@ impl Pod {
             starting: Arc::default(),
             removing: AtomicBool::new(false),
             volumes: Mutex::default(),
+            file_updates: Arc::default(),
             listening: Notify::new(),
             lease: Mutex::default(),
             open_checks: AtomicU32::new(0),

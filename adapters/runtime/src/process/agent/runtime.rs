@@ -69,6 +69,10 @@ impl Runtime for ProcessRuntime {
         true
     }
 
+    fn accepts_binary_variables(&self) -> bool {
+        true
+    }
+
     fn accepts_image_volumes(&self) -> bool {
         self.inner.images.is_some()
     }
@@ -136,8 +140,9 @@ impl Runtime for ProcessRuntime {
         let inner = self.inner.clone();
         let name = name.to_owned();
         let content = content.clone();
+        let updating = Arc::clone(&pod.file_updates).write_owned().await;
         let prepared = tokio::task::spawn_blocking(move || {
-            // Two concurrent updates of one volume would remove each other's files.
+            let _updating = updating;
             let _guard = pod.volumes.lock();
             volumes::prepare(&inner, &pod, &name, &content, &options)
         });
@@ -182,9 +187,14 @@ impl Runtime for ProcessRuntime {
             Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
+        launch::add_binary_variables(&pod, options, &mut launch)?;
         block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
         devices::add(&self.inner, &pod, &options.devices, &mut launch).await?;
-        match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
+        let has_sub_path = launch.mounts.iter().any(|mount| !mount.sub_path.as_os_str().is_empty());
+        let mounting = if has_sub_path { Some(pod.file_updates.read().await) } else { None };
+        let reply = pod.request(&self.inner, Request::Start(Box::new(launch))).await;
+        drop(mounting);
+        match reply? {
             Reply::Started(state) => {
                 pod.record_state(&self.inner, state.clone());
                 // The container may have ended already, and its exit may be recorded before this

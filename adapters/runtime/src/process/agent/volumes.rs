@@ -56,10 +56,13 @@ pub(super) fn prepare(
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };
             create_data_dir(&data, &kind)?;
-            write_files(&data, files, |written| {
-                restrict(inner, pod, written, options)?;
-                set_group(inner, pod, &data, false)
-            })?;
+            if !has_files(&data.join(CURRENT), files, pod, options) {
+                write_files(&data, files, |written| {
+                    restrict(inner, pod, written, options)?;
+                    set_group(inner, pod, &data, false)
+                })?;
+            }
+            link_names(&data, files).map_err(|e| unavailable(&data, &e))?;
             VolumeFile::Managed { files: true, limit_bytes: 0, pending_memory: None }
         }
         VolumeContent::Persistent { path } => {
@@ -189,6 +192,35 @@ fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
     fs::create_dir_all(path).map_err(|e| unavailable(path, &e))
 }
 
+/// Returns whether a directory has exactly these files. Programs that watch their files would take a rewrite for a change.
+fn has_files(dir: &Path, files: &[(PathBuf, Vec<u8>, u32)], pod: &Pod, options: &VolumeOptions) -> bool {
+    // The group of a pod gets the right to read.
+    let of_group = if pod.sandbox.spec.fs_group.is_some() { 0o440 } else { 0 };
+    let is_present = |(path, bytes, mode): &(PathBuf, Vec<u8>, u32)| {
+        let file = dir.join(path);
+        let has_mode = |found: fs::Metadata| (found.permissions().mode() ^ mode) & 0o777 & !of_group == 0;
+        let is_private = options.private_files.contains(path);
+        (is_private || fs::metadata(&file).is_ok_and(has_mode)) && fs::read(file).is_ok_and(|found| found == *bytes)
+    };
+    count_files(dir).is_ok_and(|count| count == files.len()) && files.iter().all(is_present)
+}
+
+fn count_files(dir: &Path) -> io::Result<usize> {
+    let mut count = 0;
+    let mut pending = vec![dir.to_owned()];
+    while let Some(dir) = pending.pop() {
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                pending.push(entry.path());
+            } else {
+                count += 1;
+            }
+        }
+    }
+    Ok(count)
+}
+
 /// Writes all files to a new directory and then switches the symbolic link, so that readers see
 /// either all old or all new files.
 fn write_files(
@@ -225,7 +257,6 @@ fn write_files(
     let _none = fs::remove_file(&temporary);
     std::os::unix::fs::symlink(&name, &temporary).map_err(at)?;
     fs::rename(&temporary, data.join(CURRENT)).map_err(at)?;
-    link_names(data, files).map_err(at)?;
     if let Some(old) = old.filter(|old| old.as_os_str() != name.as_str()) {
         let _ignored = fs::remove_dir_all(data.join(old));
     }

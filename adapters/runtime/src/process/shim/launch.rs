@@ -127,12 +127,12 @@ impl Command {
             .filter(|name| !name.is_empty())
             .ok_or_else(|| Failure::Refused("the container has no command: set `command`".to_owned()))?;
         let text = |bytes: &[u8]| {
-            CString::new(bytes)
-                .map_err(|_| Failure::Refused("the command or environment contains a NUL character".to_owned()))
+            CString::new(bytes).map_err(|_| Failure::Refused("the command contains a NUL character".to_owned()))
         };
         let args = program.command.iter().map(|arg| text(arg.as_bytes())).collect::<Result<_, _>>()?;
-        let mut env: Vec<_> =
-            program.launch.env.iter().map(|(k, v)| text(format!("{k}={v}").as_bytes())).collect::<Result<_, _>>()?;
+        let texts = program.launch.env.iter().map(|(name, value)| variable(name, value.as_bytes()));
+        let binary = program.launch.binary_env.iter().map(|(name, value)| variable(name, value));
+        let mut env: Vec<_> = texts.chain(binary).collect::<Result<_, _>>()?;
         if program.stdio.terminal.is_some() && !program.launch.env.iter().any(|(name, _)| name == "TERM") {
             env.push(c"TERM=xterm".to_owned());
         }
@@ -145,6 +145,11 @@ impl Command {
         };
         Ok(Command { args, env, candidates })
     }
+}
+
+fn variable(name: &str, value: &[u8]) -> Result<CString, Failure> {
+    CString::new([name.as_bytes(), b"=", value].concat())
+        .map_err(|_| Failure::Refused(format!("the variable {name:?} contains a NUL character")))
 }
 
 fn step<T, E: std::fmt::Display>(context: &str, result: Result<T, E>) -> Result<T, Failure> {

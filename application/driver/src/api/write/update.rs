@@ -18,7 +18,7 @@ use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::validate::{
     FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize_in, validate_update_in,
 };
-use steersman_domain::{Job, Kind, KubernetesVersion, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
+use steersman_domain::{Job, Kind, KubernetesVersion, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored};
 
 /// The fields of a pod's spec that an update may change. Other kinds have only the usual ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -219,16 +219,13 @@ fn check_preconditions(old: &Stored, new: &ObjectMeta) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Preserves metadata that only the server writes, and rejects attempts to change it.
+/// Preserves metadata that only the server writes. As in Kubernetes, other times in an update are ignored, while an update
+/// that begins a deletion or changes its grace period is rejected.
 fn merge_meta(new: &mut ObjectMeta, old: &ObjectMeta) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let mut check_immutable = |path: &str, new: Option<Time>, old: Option<Time>| {
-        if new.is_some() && new.map(Time::truncated) != old.map(Time::truncated) {
-            errors.push(immutable(path));
-        }
-    };
-    check_immutable("metadata.creationTimestamp", new.creation_timestamp, old.creation_timestamp);
-    check_immutable("metadata.deletionTimestamp", new.deletion_timestamp, old.deletion_timestamp);
+    if new.deletion_timestamp.is_some() && !old.is_deleting() {
+        errors.push(immutable("metadata.deletionTimestamp"));
+    }
     if new.deletion_grace_period_seconds.is_some()
         && new.deletion_grace_period_seconds != old.deletion_grace_period_seconds
     {

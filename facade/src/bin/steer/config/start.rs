@@ -46,7 +46,7 @@ pub(crate) struct Start {
     pub(crate) directory: PathBuf,
     /// The settings from flags and variables.
     flags: Flags,
-    /// The settings whose values are left out, since they have a password.
+    /// The settings whose values are left out, since they have a password or are not UTF-8.
     withheld: BTreeSet<String>,
     /// True if `steer up` applies the Compose file of its directory by default. The first start of a cluster sets it.
     #[serde(default)]
@@ -130,11 +130,12 @@ impl Start {
             return;
         }
         let values = matches.get_raw(id).into_iter().flatten();
-        let values: Vec<String> = values.map(|value| value.to_string_lossy().into_owned()).collect();
-        if values.iter().any(|value| has_password(value)) {
-            self.withheld.insert(key.to_owned());
-        } else {
-            self.flags.insert(key.to_owned(), values);
+        let texts: Option<Vec<String>> = values.map(|value| value.to_str().map(str::to_owned)).collect();
+        match texts {
+            Some(values) if !values.iter().any(|value| has_password(value)) => {
+                _ = self.flags.insert(key.to_owned(), values)
+            }
+            _ => _ = self.withheld.insert(key.to_owned()),
         }
     }
 
@@ -168,7 +169,7 @@ impl Start {
             let name = variable(key);
             anyhow::ensure!(
                 std::env::var_os(&name).is_some_and(|value| !value.is_empty()),
-                "--{key} had a password, so it was not recorded: set {name} to its value"
+                "--{key} had a password or was not UTF-8, so it was not recorded: set {name} to its value"
             );
         }
         let mut flags = self.flags.clone();

@@ -248,8 +248,9 @@ pub(crate) fn run_agent(options: AgentOptions, start: Option<Start>) -> anyhow::
             () = stop.signalled() => {}
         }
         drop(watchdog);
-        options.pods.announce(&[]);
-        match options.pods {
+        let pods = options.pods.for_this_stop().await;
+        pods.announce(&[]);
+        match pods {
             PodShutdown::Terminate => {
                 stop::stop_with_signals(&mut stop, async |force| joined.stop_or_kill(force).await).await
             }

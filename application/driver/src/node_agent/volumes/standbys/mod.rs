@@ -242,7 +242,7 @@ async fn activate(storage: &Storage, volumes: &[VolumeStep], accepts_mixed_momen
         {
             return Err(CommandError::Damaged(own.volume.clone(), damage));
         }
-        // A last round has given all standbys one moment. Otherwise one that an earlier attempt has turned may be older.
+        // In a move, the last round has given all standbys one moment. In a promotion, each standby has its own.
         if copies.stage == Stage::Promoting {
             moments.insert(standby.map(|standby| standby.taken_at));
         }
