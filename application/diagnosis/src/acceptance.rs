@@ -67,49 +67,47 @@ fn holders(finding: &Finding) -> Vec<&ObjectRef> {
     holders
 }
 
-impl<'a> View<'a> {
-    /// Removes the accepted findings and returns a line for each. Adds a warning for each malformed annotation.
-    pub(crate) fn remove_accepted(&self, findings: &mut Vec<Finding>) -> Vec<String> {
-        let mut acceptances: BTreeMap<ObjectRef, Vec<Acceptance<'_>>> = BTreeMap::new();
-        for (key, lines) in self.annotations(findings) {
-            if let Some(line) = lines.iter().find(|line| Acceptance::parse(line).is_none()) {
-                findings.push(malformed(&key, line));
-            }
-            acceptances.insert((&key).into(), lines.into_iter().filter_map(Acceptance::parse).collect());
+/// Removes the accepted findings and returns a line for each. Adds a warning for each malformed annotation.
+pub(crate) fn remove_accepted(view: &View<'_>, findings: &mut Vec<Finding>) -> Vec<String> {
+    let mut acceptances: BTreeMap<ObjectRef, Vec<Acceptance<'_>>> = BTreeMap::new();
+    for (key, lines) in annotations(view, findings) {
+        if let Some(line) = lines.iter().find(|line| Acceptance::parse(line).is_none()) {
+            findings.push(malformed(&key, line));
         }
-        let mut accepted = Vec::new();
-        for finding in std::mem::take(findings) {
-            let of_holders = holders(&finding).into_iter().filter_map(|holder| acceptances.get(holder)).flatten();
-            let fitting = of_holders.filter(|acceptance| acceptance.reason.eq_ignore_ascii_case(&finding.reason));
-            let Some(acceptance) = fitting.max_by_key(|acceptance| acceptance.end) else {
-                findings.push(finding);
-                continue;
-            };
-            let terms = format!("until {}: {}", acceptance.date, acceptance.justification);
-            if self.scene.now.truncated() <= acceptance.end {
-                accepted.push(one_line(&format!("{} of {}, {terms}", finding.reason, finding.object.with_namespace())));
-            } else {
-                findings.push(finding.evidence(format!("it was accepted {terms}")));
-            }
-        }
-        accepted
+        acceptances.insert((&key).into(), lines.into_iter().filter_map(Acceptance::parse).collect());
     }
+    let mut accepted = Vec::new();
+    for finding in std::mem::take(findings) {
+        let of_holders = holders(&finding).into_iter().filter_map(|holder| acceptances.get(holder)).flatten();
+        let fitting = of_holders.filter(|acceptance| acceptance.reason.eq_ignore_ascii_case(&finding.reason));
+        let Some(acceptance) = fitting.max_by_key(|acceptance| acceptance.end) else {
+            findings.push(finding);
+            continue;
+        };
+        let terms = format!("until {}: {}", acceptance.date, acceptance.justification);
+        if view.scene.now.truncated() <= acceptance.end {
+            accepted.push(one_line(&format!("{} of {}, {terms}", finding.reason, finding.object.with_namespace())));
+        } else {
+            findings.push(finding.evidence(format!("it was accepted {terms}")));
+        }
+    }
+    accepted
+}
 
-    /// Returns the lines of the annotation of each object that was checked, or that a finding is about.
-    fn annotations(&self, findings: &[Finding]) -> BTreeMap<Key, Vec<&'a str>> {
-        let snapshot = &self.scene.snapshot;
-        let mut objects: Vec<&Object> = self.checked.borrow().keys().filter_map(|key| snapshot.object(key)).collect();
-        for finding in findings {
-            let ObjectRef { group, kind, namespace, name } = &finding.object;
-            if let Some(kind) = Kind::find(group, kind) {
-                objects.extend(self.object(&Key::new(kind, namespace, name)));
-            }
-            let own = finding.suspects.iter().filter(|suspect| finding.object == (&suspect.key).into());
-            objects.extend(own.filter_map(|suspect| self.object(&suspect.key)));
+/// Returns the lines of the annotation of each object that was checked, or that a finding is about.
+fn annotations<'a>(view: &View<'a>, findings: &[Finding]) -> BTreeMap<Key, Vec<&'a str>> {
+    let snapshot = &view.scene.snapshot;
+    let mut objects: Vec<&Object> = view.checked.borrow().keys().filter_map(|key| snapshot.object(key)).collect();
+    for finding in findings {
+        let ObjectRef { group, kind, namespace, name } = &finding.object;
+        if let Some(kind) = Kind::find(group, kind) {
+            objects.extend(view.object(&Key::new(kind, namespace, name)));
         }
-        objects.retain(|object| object.meta().annotations.contains_key(ANNOTATION));
-        objects.into_iter().map(|object| (object.key(), lines(object))).collect()
+        let own = finding.suspects.iter().filter(|suspect| finding.object == (&suspect.key).into());
+        objects.extend(own.filter_map(|suspect| view.object(&suspect.key)));
     }
+    objects.retain(|object| object.meta().annotations.contains_key(ANNOTATION));
+    objects.into_iter().map(|object| (object.key(), lines(object))).collect()
 }
 
 #[cfg(test)]

@@ -85,97 +85,95 @@ fn is_data(path: &str, key: Option<&Str>) -> bool {
     key.is_none_or(|key| rest.trim_matches(['.', '[', ']', '"']) == key)
 }
 
-impl<'a> View<'a> {
-    /// Describes the latest change of a suspected field. If none is known, it describes where a suspect came from.
-    pub(crate) fn change(&self, suspects: &[Suspect]) -> Option<String> {
-        let latest = suspects.iter().filter_map(|suspect| self.last_change(suspect)).max_by_key(|change| change.time);
-        let change = match latest {
-            Some(change) => change,
-            None => suspects.iter().find_map(|suspect| self.origin(suspect))?,
-        };
-        let age = self.age(Some(change.time));
-        if change.by.is_empty() {
-            Some(format!("{}, {age} ago", change.what))
-        } else {
-            Some(format!("{} by {}, {age} ago", change.what, change.by))
-        }
+/// Describes the latest change of a suspected field. If none is known, it describes where a suspect came from.
+pub(crate) fn describe_change(view: &View<'_>, suspects: &[Suspect]) -> Option<String> {
+    let latest = suspects.iter().filter_map(|suspect| last_change(view, suspect)).max_by_key(|change| change.time);
+    let change = match latest {
+        Some(change) => change,
+        None => suspects.iter().find_map(|suspect| origin(view, suspect))?,
+    };
+    let age = view.age(Some(change.time));
+    if change.by.is_empty() {
+        Some(format!("{}, {age} ago", change.what))
+    } else {
+        Some(format!("{} by {}, {age} ago", change.what, change.by))
     }
+}
 
-    /// Returns when one key of a ConfigMap or a Secret has last changed, or any key if none is given.
-    pub(crate) fn last_change_of_data(&self, object: &Key, key: Option<&Str>) -> Option<Time> {
-        let meta = self.object(object)?.meta();
-        let history = self.history(object);
-        if history.is_empty() && key.is_none() {
-            // Managed fields have one time for all fields of a manager, which says nothing about a single key.
-            return last_write(meta, Some("data")).map(|write| write.time);
-        }
-        let edit = history.iter().rfind(|edit| edit.differences.iter().any(|field| is_data(&field.path, key)))?;
-        Some(edit.time.truncated())
+/// Returns when one key of a ConfigMap or a Secret has last changed, or any key if none is given.
+pub(crate) fn last_change_of_data(view: &View<'_>, object: &Key, key: Option<&Str>) -> Option<Time> {
+    let meta = view.object(object)?.meta();
+    let history = history(view, object);
+    if history.is_empty() && key.is_none() {
+        // Managed fields have one time for all fields of a manager, which says nothing about a single key.
+        return last_write(meta, Some("data")).map(|write| write.time);
     }
+    let edit = history.iter().rfind(|edit| edit.differences.iter().any(|field| is_data(&field.path, key)))?;
+    Some(edit.time.truncated())
+}
 
-    /// Returns the edits of an object, oldest first.
-    fn history(&self, key: &Key) -> &'a [Edit] {
-        let Some(edits) = self.scene.edits.get(key) else {
-            self.want(Want::History(key.clone()));
-            return &[];
-        };
-        // The edits before the last creation belong to an earlier object with the same name.
-        let creation = edits.iter().rposition(Edit::is_creation).unwrap_or(0);
-        &edits[creation..]
-    }
+/// Returns the edits of an object, oldest first.
+fn history<'a>(view: &View<'a>, key: &Key) -> &'a [Edit] {
+    let Some(edits) = view.scene.edits.get(key) else {
+        view.want(Want::History(key.clone()));
+        return &[];
+    };
+    // The edits before the last creation belong to an earlier object with the same name.
+    let creation = edits.iter().rposition(Edit::is_creation).unwrap_or(0);
+    &edits[creation..]
+}
 
-    fn last_change(&self, suspect: &Suspect) -> Option<Change> {
-        for edit in self.history(&suspect.key).iter().rev() {
-            if suspect.is_in_time(edit.time)
-                && let Some(change) = Change::of(edit, suspect)
-            {
-                return Some(change);
-            }
-        }
-        Change::of(&self.last_rollout(suspect)?, suspect)
-    }
-
-    /// Reconstructs the last edit of a workload from the difference between its last two templates.
-    fn last_rollout(&self, suspect: &Suspect) -> Option<Edit> {
-        let workload = self.scene.snapshot.object(&suspect.key)?;
-        let mut revisions = self.revisions(workload);
-        revisions.retain(|revision| suspect.is_in_time(revision.created));
-        revisions.sort_by_key(|revision| revision.number);
-        let [.., old, new] = &revisions[..] else { return None };
-
-        let mut fields = Vec::new();
-        for difference in differences(&old.template, &new.template) {
-            let path = format!("spec.template.{}", difference.path);
-            fields.push(Field { path, from: difference.from, to: difference.to });
-        }
-        let write = last_write(workload.meta(), Some(field_name(&fields.first()?.path)));
-        let by = write.map(|write| write.manager).unwrap_or_default();
-        Some(Edit { r#type: "MODIFIED".into(), time: new.created, by, differences: fields })
-    }
-
-    fn revisions(&self, workload: &Object) -> Vec<Revision> {
-        match workload {
-            Object::Deployment(_) => {
-                self.controlled(workload.meta()).into_iter().filter_map(Revision::of_replica_set).collect()
-            }
-            Object::StatefulSet(_) | Object::DaemonSet(_) => {
-                self.controlled(workload.meta()).into_iter().filter_map(Revision::of_controller_revision).collect()
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    /// Returns the creation of an object, or its last write if that is all that is known.
-    fn origin(&self, suspect: &Suspect) -> Option<Change> {
-        let meta = self.scene.snapshot.object(&suspect.key)?.meta();
-        let object = named(&suspect.key);
-        if let Some(first) = self.history(&suspect.key).first()
-            && first.is_creation()
+fn last_change(view: &View<'_>, suspect: &Suspect) -> Option<Change> {
+    for edit in history(view, &suspect.key).iter().rev() {
+        if suspect.is_in_time(edit.time)
+            && let Some(change) = Change::of(edit, suspect)
         {
-            return Some(Change { what: format!("{object} was created"), time: first.time, by: first.by.clone() });
+            return Some(change);
         }
-        let write = last_write(meta, None)?;
-        let verb = if meta.creation_timestamp == Some(write.time) { "created" } else { "last written" };
-        Some(Change { what: format!("{object} was {verb}"), time: write.time, by: write.manager })
     }
+    Change::of(&last_rollout(view, suspect)?, suspect)
+}
+
+/// Reconstructs the last edit of a workload from the difference between its last two templates.
+fn last_rollout(view: &View<'_>, suspect: &Suspect) -> Option<Edit> {
+    let workload = view.scene.snapshot.object(&suspect.key)?;
+    let mut revisions = revisions(view, workload);
+    revisions.retain(|revision| suspect.is_in_time(revision.created));
+    revisions.sort_by_key(|revision| revision.number);
+    let [.., old, new] = &revisions[..] else { return None };
+
+    let mut fields = Vec::new();
+    for difference in differences(&old.template, &new.template) {
+        let path = format!("spec.template.{}", difference.path);
+        fields.push(Field { path, from: difference.from, to: difference.to });
+    }
+    let write = last_write(workload.meta(), Some(field_name(&fields.first()?.path)));
+    let by = write.map(|write| write.manager).unwrap_or_default();
+    Some(Edit { r#type: "MODIFIED".into(), time: new.created, by, differences: fields })
+}
+
+fn revisions(view: &View<'_>, workload: &Object) -> Vec<Revision> {
+    match workload {
+        Object::Deployment(_) => {
+            view.controlled(workload.meta()).into_iter().filter_map(Revision::of_replica_set).collect()
+        }
+        Object::StatefulSet(_) | Object::DaemonSet(_) => {
+            view.controlled(workload.meta()).into_iter().filter_map(Revision::of_controller_revision).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the creation of an object, or its last write if that is all that is known.
+fn origin(view: &View<'_>, suspect: &Suspect) -> Option<Change> {
+    let meta = view.scene.snapshot.object(&suspect.key)?.meta();
+    let object = named(&suspect.key);
+    if let Some(first) = history(view, &suspect.key).first()
+        && first.is_creation()
+    {
+        return Some(Change { what: format!("{object} was created"), time: first.time, by: first.by.clone() });
+    }
+    let write = last_write(meta, None)?;
+    let verb = if meta.creation_timestamp == Some(write.time) { "created" } else { "last written" };
+    Some(Change { what: format!("{object} was {verb}"), time: write.time, by: write.manager })
 }

@@ -1,5 +1,8 @@
 //! The loop that runs the checks, and reads what they want.
 
+use crate::acceptance::remove_accepted;
+use crate::change::describe_change;
+use crate::checks;
 use crate::finding::{Diagnosis, merge};
 use crate::reader::Reader;
 use crate::scene::{Scene, Subject, Want};
@@ -68,21 +71,23 @@ pub async fn examine(reader: &(impl Reader + ?Sized), subject: &Subject, now: Ti
 fn run_checks(scene: &Scene, subject: &Subject) -> Round {
     let view = View::new(scene, subject);
     let mut findings = match subject {
-        Subject::Cluster => view.check_all(""),
-        Subject::Namespaces(namespaces) => namespaces.iter().flat_map(|namespace| view.check_all(namespace)).collect(),
-        Subject::Object(object) => view.check_in_depth(object),
-        Subject::Awaited(object) => view.check(object),
+        Subject::Cluster => checks::check_all(&view, ""),
+        Subject::Namespaces(namespaces) => {
+            namespaces.iter().flat_map(|namespace| checks::check_all(&view, namespace)).collect()
+        }
+        Subject::Object(object) => checks::check_in_depth(&view, object),
+        Subject::Awaited(object) => checks::check(&view, object),
     };
-    findings.extend(view.usage_of_mounted_claims());
-    findings.extend(view.unkept_volumes());
+    findings.extend(checks::usage_of_mounted_claims(&view));
+    findings.extend(checks::check_unkept_volumes(&view));
     let mut findings = merge(findings);
-    let accepted = view.remove_accepted(&mut findings);
+    let accepted = remove_accepted(&view, &mut findings);
     // Sorting comes first, so that the worst findings get their history if there is not enough budget for all.
     findings.sort_by_key(|finding| (finding.severity, Reverse(finding.affected.len())));
     for finding in &mut findings {
-        finding.change = view.change(&finding.suspects).unwrap_or_default();
+        finding.change = describe_change(&view, &finding.suspects).unwrap_or_default();
     }
-    let pending = view.pending_rollouts();
+    let pending = checks::pending_rollouts(&view);
     Round { diagnosis: Diagnosis { findings, unseen: view.unseen(), pending, accepted }, wants: view.into_wants() }
 }
 

@@ -1,6 +1,7 @@
 //! RBAC: requests that were forbidden, and bindings that grant nothing.
 
 use super::messages::{before, quoted_after};
+use super::{blame, check};
 use crate::finding::{Finding, named};
 use crate::kinds::content_of;
 use crate::kinds::rbac::{Binding, BindingSubject, Role};
@@ -73,91 +74,89 @@ fn names_account(object: &Object, account: &Key) -> bool {
     })
 }
 
-impl View<'_> {
-    /// Returns whether a line of a log is about a forbidden request that a role allows by now.
-    pub(super) fn is_granted_by_now(&self, line: &str) -> bool {
-        let Some(request) = ForbiddenRequest::parse(line) else { return false };
-        let mut bindings = self.dynamic(&CLUSTER_ROLE_BINDING, "");
-        if let Some(namespace) = request.namespace {
-            bindings.extend(self.dynamic(&ROLE_BINDING, namespace));
-        }
-        bindings.retain(|binding| names_account(binding, &request.account));
-        let mut roles = bindings.into_iter().filter_map(|it| self.object(&role_of(&it.key(), &content_of(it))));
-        roles.any(|role| content_of::<Role>(role).allows(request.verb, request.group, request.plural))
+/// Returns whether a line of a log is about a forbidden request that a role allows by now.
+pub(super) fn is_granted_by_now(view: &View<'_>, line: &str) -> bool {
+    let Some(request) = ForbiddenRequest::parse(line) else { return false };
+    let mut bindings = view.dynamic(&CLUSTER_ROLE_BINDING, "");
+    if let Some(namespace) = request.namespace {
+        bindings.extend(view.dynamic(&ROLE_BINDING, namespace));
     }
+    bindings.retain(|binding| names_account(binding, &request.account));
+    let mut roles = bindings.into_iter().filter_map(|it| view.object(&role_of(&it.key(), &content_of(it))));
+    roles.any(|role| content_of::<Role>(role).allows(request.verb, request.group, request.plural))
+}
 
-    /// Checks the RoleBindings of a pod that has a ServiceAccount of its own.
-    pub(super) fn bindings_of(&self, pod: &Pod) -> Vec<Finding> {
-        let account = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, &pod.spec.service_account_name);
-        if matches!(account.name.as_str(), "" | "default") {
-            return Vec::new();
-        }
-        let mut bindings = self.dynamic(&ROLE_BINDING, &account.namespace);
-        bindings.retain(|binding| names_account(binding, &account));
-        bindings.into_iter().flat_map(|binding| self.check(binding)).collect()
+/// Checks the RoleBindings of a pod that has a ServiceAccount of its own.
+pub(super) fn bindings_of(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let account = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, &pod.spec.service_account_name);
+    if matches!(account.name.as_str(), "" | "default") {
+        return Vec::new();
     }
+    let mut bindings = view.dynamic(&ROLE_BINDING, &account.namespace);
+    bindings.retain(|binding| names_account(binding, &account));
+    bindings.into_iter().flat_map(|binding| check(view, binding)).collect()
+}
 
-    /// Explains a line of a pod's log in which the API refuses a request.
-    pub(super) fn forbidden(&self, pod: &Pod, line: &str) -> Option<Finding> {
-        let request = ForbiddenRequest::parse(line)?;
-        let finding = match self.broken_binding(&request) {
-            Some(finding) => finding.into_error(),
-            None => self.missing_permission(pod, &request),
-        };
-        Some(self.blame_template(finding, pod, &["serviceAccount", "image"]))
-    }
+/// Explains a line of a pod's log in which the API refuses a request.
+pub(super) fn forbidden(view: &View<'_>, pod: &Pod, line: &str) -> Option<Finding> {
+    let request = ForbiddenRequest::parse(line)?;
+    let finding = match broken_binding(view, &request) {
+        Some(finding) => finding.into_error(),
+        None => missing_permission(view, pod, &request),
+    };
+    Some(blame::template(view, finding, pod, &["serviceAccount", "image"]))
+}
 
-    /// Returns the fault of a binding that names the account, and was probably meant to allow the request.
-    fn broken_binding(&self, request: &ForbiddenRequest<'_>) -> Option<Finding> {
-        let bindings = match request.namespace {
-            Some(namespace) => self.dynamic(&ROLE_BINDING, namespace),
-            None => self.dynamic(&CLUSTER_ROLE_BINDING, ""),
-        };
-        let account = request.account.name.as_str();
-        for object in bindings {
-            let binding: Binding = content_of(object);
-            if binding.subjects.iter().any(|subject| subject.service_account() == Some(account))
-                && let Some(finding) = self.check(object).into_iter().next()
-            {
-                return Some(finding);
-            }
-        }
-        None
-    }
-
-    fn missing_permission(&self, pod: &Pod, request: &ForbiddenRequest<'_>) -> Finding {
-        let place = match request.namespace {
-            Some(namespace) => format!("in the namespace {namespace}"),
-            None => "in all namespaces".to_owned(),
-        };
-        let workload = named(&self.workload(pod));
-        let cause = format!("it may not {} {} {place}, which {workload} needs", request.verb, request.resource);
-        Finding::error(&request.account, "Forbidden", cause).remedy(request.remedy()).part(&request.resource)
-    }
-
-    /// Checks that the role and the accounts of a RoleBinding or a ClusterRoleBinding exist.
-    pub(super) fn binding(&self, object: &Object) -> Vec<Finding> {
-        let key = object.key();
+/// Returns the fault of a binding that names the account, and was probably meant to allow the request.
+fn broken_binding(view: &View<'_>, request: &ForbiddenRequest<'_>) -> Option<Finding> {
+    let bindings = match request.namespace {
+        Some(namespace) => view.dynamic(&ROLE_BINDING, namespace),
+        None => view.dynamic(&CLUSTER_ROLE_BINDING, ""),
+    };
+    let account = request.account.name.as_str();
+    for object in bindings {
         let binding: Binding = content_of(object);
-        let role = role_of(&key, &binding);
-        let mut findings = Vec::from_iter(self.missing(&role, &format!("{} grants it", named(&key))));
-        for subject in &binding.subjects {
-            findings.extend(self.misspelt_account(&key, subject));
+        if binding.subjects.iter().any(|subject| subject.service_account() == Some(account))
+            && let Some(finding) = check(view, object).into_iter().next()
+        {
+            return Some(finding);
         }
-        findings.into_iter().map(|finding| finding.into_warning().suspect(&key, &["subjects"])).collect()
     }
+    None
+}
 
-    /// Reports a missing ServiceAccount if another one has a similar name. Bindings for accounts that do not exist are
-    /// common, above all in kube-system, so an absence alone is no sign of a mistake.
-    fn misspelt_account(&self, binding: &Key, subject: &BindingSubject) -> Option<Finding> {
-        let name = subject.service_account()?;
-        let namespace = subject.namespace.as_deref().unwrap_or(binding.object_namespace());
-        if namespace == "kube-system" {
-            return None;
-        }
-        let accounts = self.all::<ServiceAccount>(namespace);
-        let similar = near::name(name, accounts.iter().map(|account| account.metadata.name.as_str()));
-        let key = Key::new(Kind::ServiceAccount, namespace, name);
-        if similar.is_some() { self.missing(&key, &format!("{} names it", named(binding))) } else { None }
+fn missing_permission(view: &View<'_>, pod: &Pod, request: &ForbiddenRequest<'_>) -> Finding {
+    let place = match request.namespace {
+        Some(namespace) => format!("in the namespace {namespace}"),
+        None => "in all namespaces".to_owned(),
+    };
+    let workload = named(&view.workload(pod));
+    let cause = format!("it may not {} {} {place}, which {workload} needs", request.verb, request.resource);
+    Finding::error(&request.account, "Forbidden", cause).remedy(request.remedy()).part(&request.resource)
+}
+
+/// Checks that the role and the accounts of a RoleBinding or a ClusterRoleBinding exist.
+pub(super) fn check_binding(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let key = object.key();
+    let binding: Binding = content_of(object);
+    let role = role_of(&key, &binding);
+    let mut findings = Vec::from_iter(view.missing(&role, &format!("{} grants it", named(&key))));
+    for subject in &binding.subjects {
+        findings.extend(misspelt_account(view, &key, subject));
     }
+    findings.into_iter().map(|finding| finding.into_warning().suspect(&key, &["subjects"])).collect()
+}
+
+/// Reports a missing ServiceAccount if another one has a similar name. Bindings for accounts that do not exist are
+/// common, above all in kube-system, so an absence alone is no sign of a mistake.
+fn misspelt_account(view: &View<'_>, binding: &Key, subject: &BindingSubject) -> Option<Finding> {
+    let name = subject.service_account()?;
+    let namespace = subject.namespace.as_deref().unwrap_or(binding.object_namespace());
+    if namespace == "kube-system" {
+        return None;
+    }
+    let accounts = view.all::<ServiceAccount>(namespace);
+    let similar = near::name(name, accounts.iter().map(|account| account.metadata.name.as_str()));
+    let key = Key::new(Kind::ServiceAccount, namespace, name);
+    if similar.is_some() { view.missing(&key, &format!("{} names it", named(binding))) } else { None }
 }

@@ -109,36 +109,34 @@ fn distinct(addresses: Vec<Address<'_>>) -> Vec<Address<'_>> {
     addresses.into_iter().filter(|address| !address.is_ip() && seen.insert(*address)).take(MAX_ADDRESSES).collect()
 }
 
-impl View<'_> {
-    /// Returns the addresses in the spec of a pod, and in the values that it gets from ConfigMaps.
-    pub(super) fn configured_addresses<'t>(&'t self, pod: &'t Pod) -> Vec<Address<'t>> {
-        let namespace = &pod.metadata.namespace;
-        let mut addresses = addresses_in_spec(pod);
-        let mounted = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
-        let mut whole_maps: BTreeSet<_> = mounted.map(|key| key.name).collect();
-        for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-            let sources = container.env_from.iter().filter_map(|from| from.config_map_ref.as_ref());
-            whole_maps.extend(sources.map(|source| source.name.clone()));
-            for variable in &container.env {
-                if let Some(source) = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref())
-                    && let Some(map) = self.get::<ConfigMap>(namespace, &source.name)
-                    && let Some(value) = map.data.get(&source.key)
-                {
-                    addresses.extend(in_setting(&variable.name, value));
-                }
+/// Returns the addresses in the spec of a pod, and in the values that it gets from ConfigMaps.
+pub(super) fn configured_addresses<'t>(view: &'t View<'_>, pod: &'t Pod) -> Vec<Address<'t>> {
+    let namespace = &pod.metadata.namespace;
+    let mut addresses = addresses_in_spec(pod);
+    let mounted = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
+    let mut whole_maps: BTreeSet<_> = mounted.map(|key| key.name).collect();
+    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+        let sources = container.env_from.iter().filter_map(|from| from.config_map_ref.as_ref());
+        whole_maps.extend(sources.map(|source| source.name.clone()));
+        for variable in &container.env {
+            if let Some(source) = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref())
+                && let Some(map) = view.get::<ConfigMap>(namespace, &source.name)
+                && let Some(value) = map.data.get(&source.key)
+            {
+                addresses.extend(in_setting(&variable.name, value));
             }
         }
-        whole_maps.remove(ROOT_CERTIFICATE);
-        for map in whole_maps.iter().filter_map(|name| self.get::<ConfigMap>(namespace, name)) {
-            for (key, value) in map.data.iter().filter(|(_, value)| value.len() <= MAX_FILE) {
-                addresses.extend(in_text(value));
-                if !value.contains('\n') {
-                    addresses.extend(in_setting(key, value));
-                }
-            }
-        }
-        distinct(addresses)
     }
+    whole_maps.remove(ROOT_CERTIFICATE);
+    for map in whole_maps.iter().filter_map(|name| view.get::<ConfigMap>(namespace, name)) {
+        for (key, value) in map.data.iter().filter(|(_, value)| value.len() <= MAX_FILE) {
+            addresses.extend(in_text(value));
+            if !value.contains('\n') {
+                addresses.extend(in_setting(key, value));
+            }
+        }
+    }
+    distinct(addresses)
 }
 
 #[cfg(test)]

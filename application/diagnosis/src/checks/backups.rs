@@ -18,74 +18,72 @@ pub(super) fn kept_aside(node: &Node) -> Option<Finding> {
     Some(Finding::warning(&node.key(), KEPT_ASIDE, &kept.message).remedy(remedy).since(kept.last_transition_time))
 }
 
-impl View<'_> {
-    /// Returns the findings from the record of the servers, if a namespace has it. The empty one stands for all.
-    pub(super) fn backups(&self, namespace: &str) -> Vec<Finding> {
-        let key = health::key();
-        if !namespace.is_empty() && namespace != key.namespace {
-            return Vec::new();
-        }
-        self.get::<ConfigMap>(&key.namespace, &key.name).map(|map| self.backup_record(map)).unwrap_or_default()
+/// Returns the findings from the record of the servers, if a namespace has it. The empty one stands for all.
+pub(super) fn check_backups(view: &View<'_>, namespace: &str) -> Vec<Finding> {
+    let key = health::key();
+    if !namespace.is_empty() && namespace != key.namespace {
+        return Vec::new();
     }
+    view.get::<ConfigMap>(&key.namespace, &key.name).map(|map| check_backup_record(view, map)).unwrap_or_default()
+}
 
-    pub(super) fn backup_record(&self, map: &ConfigMap) -> Vec<Finding> {
-        let key = map.key();
-        if key != health::key() {
-            return Vec::new();
-        }
-        let Health { repository, servers } = Health::of(map);
-        let mut findings = self.repository(&key, &repository);
-        for (name, trouble) in servers.iter().filter(|(_, trouble)| trouble.until > self.scene.now) {
-            let finding = match trouble.reason.as_str() {
-                KEPT_ASIDE => Finding::warning(&key, KEPT_ASIDE, &trouble.message).remedy(ASIDE_REMEDY),
-                reason => Finding::error(&key, reason, &trouble.message)
-                    .remedy("Resolve that, or set another backup-dir. The server tries again by itself."),
-            };
-            findings.push(finding.part(name));
-        }
-        findings
+pub(super) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Finding> {
+    let key = map.key();
+    if key != health::key() {
+        return Vec::new();
     }
-
-    fn repository(&self, key: &Key, health: &RepositoryHealth) -> Vec<Finding> {
-        let last = match health.last_whole {
-            Some(time) => format!("the last whole backup is {} old", self.age(Some(time))),
-            None => "there is no whole backup".to_owned(),
+    let Health { repository, servers } = Health::of(map);
+    let mut findings = check_repository(view, &key, &repository);
+    for (name, trouble) in servers.iter().filter(|(_, trouble)| trouble.until > view.scene.now) {
+        let finding = match trouble.reason.as_str() {
+            KEPT_ASIDE => Finding::warning(&key, KEPT_ASIDE, &trouble.message).remedy(ASIDE_REMEDY),
+            reason => Finding::error(&key, reason, &trouble.message)
+                .remedy("Resolve that, or set another backup-dir. The server tries again by itself."),
         };
-        let save = "Resolve that, and then run `steer backup repository save`.";
-        let mut findings = Vec::new();
-        if let Some(damage) = &health.damage {
-            let remedy = "Backups may not restore. Delete the packs that `restic check --read-data` finds altered, and \
-                run `restic rebuild-index` and `steer backup repository save`. Or set up a new repository.";
-            findings.push(Finding::error(key, DAMAGED, &damage.message).remedy(remedy));
-        }
-        if let Some(failure) = &health.failure {
-            findings.push(Finding::error(key, FAILED, failure).evidence(&last).remedy(save));
-        }
-        if !health.gaps.is_empty() {
-            let cause = format!("the last backup is incomplete: {}", health.gaps.join("; "));
-            findings.push(Finding::error(key, PARTIAL, cause).evidence(&last).remedy(save));
-        }
-        // Any of the others is the cause of this one.
-        if findings.is_empty() && health.overdue_at.is_some() && self.is_older(health.overdue_at, LONG_GRACE) {
-            let remedy = "Check that every server has the setting backup-repository, and see the log of the leader. If \
-                the cluster no longer has a repository, delete this ConfigMap.";
-            let cause = format!("{last}, and two more were due");
-            findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
-        }
-        if !health.unsaved_binds.is_empty() {
-            let cause = format!("scheduled backups leave out {}", health.unsaved_binds.join("; "));
-            let remedy = "Set `backup-bind-mounts = true` on the servers, or `false` if other tools save them.";
-            findings.push(Finding::warning(key, BINDS_UNSAVED, cause).remedy(remedy));
-        }
-        findings
+        findings.push(finding.part(name));
     }
+    findings
+}
 
-    /// Warns of a claim whose pods have gone on with their former files, since its restore has failed.
-    pub(super) fn failed_restore(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
-        let mut events = self.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
-        let last = events.find(|event| [RESTORED, RESTORE_SKIPPED, RESTORE_FAILED].contains(&event.reason.as_str()))?;
-        let finding = Finding::warning(&claim.key(), RESTORE_FAILED, &last.message);
-        let remedy = "Resolve that and restore it again, or restore another backup. If it was only a copy, delete it.";
-        (last.reason == RESTORE_FAILED).then(|| finding.remedy(remedy).since(Some(last_seen(last))))
+fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Vec<Finding> {
+    let last = match health.last_whole {
+        Some(time) => format!("the last whole backup is {} old", view.age(Some(time))),
+        None => "there is no whole backup".to_owned(),
+    };
+    let save = "Resolve that, and then run `steer backup repository save`.";
+    let mut findings = Vec::new();
+    if let Some(damage) = &health.damage {
+        let remedy = "Backups may not restore. Delete the packs that `restic check --read-data` finds altered, and \
+            run `restic rebuild-index` and `steer backup repository save`. Or set up a new repository.";
+        findings.push(Finding::error(key, DAMAGED, &damage.message).remedy(remedy));
     }
+    if let Some(failure) = &health.failure {
+        findings.push(Finding::error(key, FAILED, failure).evidence(&last).remedy(save));
+    }
+    if !health.gaps.is_empty() {
+        let cause = format!("the last backup is incomplete: {}", health.gaps.join("; "));
+        findings.push(Finding::error(key, PARTIAL, cause).evidence(&last).remedy(save));
+    }
+    // Any of the others is the cause of this one.
+    if findings.is_empty() && health.overdue_at.is_some() && view.is_older(health.overdue_at, LONG_GRACE) {
+        let remedy = "Check that every server has the setting backup-repository, and see the log of the leader. If \
+            the cluster no longer has a repository, delete this ConfigMap.";
+        let cause = format!("{last}, and two more were due");
+        findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
+    }
+    if !health.unsaved_binds.is_empty() {
+        let cause = format!("scheduled backups leave out {}", health.unsaved_binds.join("; "));
+        let remedy = "Set `backup-bind-mounts = true` on the servers, or `false` if other tools save them.";
+        findings.push(Finding::warning(key, BINDS_UNSAVED, cause).remedy(remedy));
+    }
+    findings
+}
+
+/// Warns of a claim whose pods have gone on with their former files, since its restore has failed.
+pub(super) fn failed_restore(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    let mut events = view.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
+    let last = events.find(|event| [RESTORED, RESTORE_SKIPPED, RESTORE_FAILED].contains(&event.reason.as_str()))?;
+    let finding = Finding::warning(&claim.key(), RESTORE_FAILED, &last.message);
+    let remedy = "Resolve that and restore it again, or restore another backup. If it was only a copy, delete it.";
+    (last.reason == RESTORE_FAILED).then(|| finding.remedy(remedy).since(Some(last_seen(last))))
 }

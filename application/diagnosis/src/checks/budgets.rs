@@ -1,50 +1,49 @@
 //! PodDisruptionBudgets that protect no pod, or allow no eviction.
 
+use super::{check_each, selectors};
 use crate::finding::Finding;
 use crate::view::{GRACE, View};
 use steersman_domain::{Map, Node, Pod, PodDisruptionBudget, Resource as _};
 
-impl View<'_> {
-    pub(super) fn budget(&self, budget: &PodDisruptionBudget) -> Vec<Finding> {
-        let key = budget.key();
-        let labels = match &budget.spec.selector {
-            Some(selector) => &selector.match_labels,
-            None => &Map::new(),
-        };
-        if let Some(unmatched) = self.unmatched(&key.namespace, labels) {
-            // The workload may be the next object of the same manifest.
-            if !self.is_older(budget.metadata.creation_timestamp, GRACE) {
-                return Vec::new();
-            }
-            let finding = Finding::warning(&key, "SelectorMismatch", unmatched.cause("it"));
-            return vec![finding.remedy("Correct the selector.").suspect(&key, &["selector"])];
-        }
-        let status = &budget.status;
-        if status.disruptions_allowed.0 > 0 || status.expected_pods.0 == 0 {
+pub(super) fn check_budget(view: &View<'_>, budget: &PodDisruptionBudget) -> Vec<Finding> {
+    let key = budget.key();
+    let labels = match &budget.spec.selector {
+        Some(selector) => &selector.match_labels,
+        None => &Map::new(),
+    };
+    if let Some(unmatched) = selectors::unmatched(view, &key.namespace, labels) {
+        // The workload may be the next object of the same manifest.
+        if !view.is_older(budget.metadata.creation_timestamp, GRACE) {
             return Vec::new();
         }
-        let mut pods =
-            if labels.is_empty() { self.all::<Pod>(&key.namespace) } else { self.selected(&key.namespace, labels) };
-        pods.retain(|pod| budget.covers(pod));
-        if status.desired_healthy.0 < status.expected_pods.0 {
-            // The budget would allow an eviction if all pods were healthy, so the cause lies with the pods.
-            return self.check_each(pods);
-        }
-        vec![self.allows_no_eviction(budget, &pods)]
+        let finding = Finding::warning(&key, "SelectorMismatch", unmatched.cause("it"));
+        return vec![finding.remedy("Correct the selector.").suspect(&key, &["selector"])];
     }
+    let status = &budget.status;
+    if status.disruptions_allowed.0 > 0 || status.expected_pods.0 == 0 {
+        return Vec::new();
+    }
+    let mut pods =
+        if labels.is_empty() { view.all::<Pod>(&key.namespace) } else { view.selected(&key.namespace, labels) };
+    pods.retain(|pod| budget.covers(pod));
+    if status.desired_healthy.0 < status.expected_pods.0 {
+        // The budget would allow an eviction if all pods were healthy, so the cause lies with the pods.
+        return check_each(view, pods);
+    }
+    vec![allows_no_eviction(view, budget, &pods)]
+}
 
-    /// Reports a budget that requires all of its pods. That becomes an error once it holds up the drain of a node.
-    fn allows_no_eviction(&self, budget: &PodDisruptionBudget, pods: &[&Pod]) -> Finding {
-        let key = budget.key();
-        let mut nodes = pods.iter().filter_map(|pod| self.get::<Node>("", &pod.spec.node_name));
-        let drained = nodes.find(|node| node.spec.unschedulable);
-        let effect = match drained {
-            Some(node) => format!("the drain of node {} cannot end", node.metadata.name),
-            None => "no node with one can be drained".to_owned(),
-        };
-        Finding::error(&key, "EvictionBlocked", format!("it allows none of its pods to be unavailable, so {effect}"))
-            .warning_if(drained.is_none())
-            .remedy("Run more replicas, or allow one to be unavailable.")
-            .suspect(&key, &["spec"])
-    }
+/// Reports a budget that requires all of its pods. That becomes an error once it holds up the drain of a node.
+fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Pod]) -> Finding {
+    let key = budget.key();
+    let mut nodes = pods.iter().filter_map(|pod| view.get::<Node>("", &pod.spec.node_name));
+    let drained = nodes.find(|node| node.spec.unschedulable);
+    let effect = match drained {
+        Some(node) => format!("the drain of node {} cannot end", node.metadata.name),
+        None => "no node with one can be drained".to_owned(),
+    };
+    Finding::error(&key, "EvictionBlocked", format!("it allows none of its pods to be unavailable, so {effect}"))
+        .warning_if(drained.is_none())
+        .remedy("Run more replicas, or allow one to be unavailable.")
+        .suspect(&key, &["spec"])
 }

@@ -1,7 +1,8 @@
 //! The Services that a pod calls, and what keeps it from them.
 
-use super::addresses::{Address, addresses_in_spec};
+use super::addresses::{self, Address, addresses_in_spec};
 use super::configuration::ROOT_CERTIFICATE;
+use super::{blame, check_each, network_policies, services, target_ports};
 use crate::finding::{Fields, Finding, named};
 use crate::near;
 use crate::view::View;
@@ -21,144 +22,143 @@ pub(super) struct Call<'a> {
     pub(super) port: Option<u16>,
 }
 
-impl<'a> View<'a> {
-    /// Checks whether NetworkPolicies block the calls of a pod that looks healthy. This is done for every pod, so it
-    /// reads no ConfigMaps.
-    pub(super) fn blocked_connections(&self, pod: &Pod) -> Vec<Finding> {
-        if self.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty() {
-            return Vec::new();
-        }
-        let calls = self.calls(pod, &addresses_in_spec(pod));
-        calls.into_iter().filter_map(|call| self.blocked(pod, call.service, call.port)).collect()
+/// Checks whether NetworkPolicies block the calls of a pod that looks healthy. This is done for every pod, so it
+/// reads no ConfigMaps.
+pub(super) fn blocked_connections(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    if view.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty() {
+        return Vec::new();
     }
+    let calls = calls_of(view, pod, &addresses_in_spec(pod));
+    calls.into_iter().filter_map(|call| network_policies::blocked(view, pod, call.service, call.port)).collect()
+}
 
-    pub(super) fn blocked_calls_to(&self, pod: &Pod, service: &Service) -> Vec<Finding> {
-        let mut calls = self.calls(pod, &self.configured_addresses(pod));
-        calls.retain(|call| call.service.key() == service.key());
-        calls.into_iter().filter_map(|call| self.blocked(pod, service, call.port)).collect()
+pub(super) fn blocked_calls_to(view: &View<'_>, pod: &Pod, service: &Service) -> Vec<Finding> {
+    let mut calls = calls_of(view, pod, &addresses::configured_addresses(view, pod));
+    calls.retain(|call| call.service.key() == service.key());
+    calls.into_iter().filter_map(|call| network_policies::blocked(view, pod, service, call.port)).collect()
+}
+
+/// Checks all that the configuration of a ready pod names. The pod may not use an address, so a fault of the address
+/// is only a warning.
+pub(super) fn called_services(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let addresses = addresses::configured_addresses(view, pod);
+    let calls = calls_of(view, pod, &addresses);
+    let mut findings: Vec<Finding> = addresses.iter().filter_map(|it| misspelt_service(view, pod, it.host)).collect();
+    if !calls.is_empty()
+        && !view.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty()
+        && let Some(dns) = name_server(view)
+    {
+        findings.extend(network_policies::blocked(view, pod, dns.service, dns.port));
     }
-
-    /// Checks all that the configuration of a ready pod names. The pod may not use an address, so a fault of the address
-    /// is only a warning.
-    pub(super) fn called_services(&self, pod: &Pod) -> Vec<Finding> {
-        let addresses = self.configured_addresses(pod);
-        let calls = self.calls(pod, &addresses);
-        let mut findings: Vec<Finding> =
-            addresses.iter().filter_map(|it| self.misspelt_service(pod, it.host)).collect();
-        if !calls.is_empty()
-            && !self.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty()
-            && let Some(dns) = self.name_server()
-        {
-            findings.extend(self.blocked(pod, dns.service, dns.port));
+    for call in calls {
+        let mut of_call = obstacles(view, pod, call);
+        if of_call.is_empty() {
+            // The Service answers, though some of its pods may fail.
+            let pods = view.selected(&call.service.metadata.namespace, &call.service.spec.selector);
+            of_call.extend(check_each(view, pods).into_iter().map(Finding::into_warning));
         }
-        for call in calls {
-            let mut of_call = self.obstacles(pod, call);
-            if of_call.is_empty() {
-                // The Service answers, though some of its pods may fail.
-                let pods = self.selected(&call.service.metadata.namespace, &call.service.spec.selector);
-                of_call.extend(self.check_each(pods).into_iter().map(Finding::into_warning));
-            }
-            let link = format!("{} depends on {}", named(&self.workload(pod)), named(&call.service.key()));
-            findings.extend(of_call.into_iter().map(|finding| finding.evidence(&link)));
-        }
-        findings
+        let link = format!("{} depends on {}", named(&view.workload(pod)), named(&call.service.key()));
+        findings.extend(of_call.into_iter().map(|finding| finding.evidence(&link)));
     }
+    findings
+}
 
-    /// Reports a name that clearly means a Service which does not exist.
-    fn misspelt_service(&self, pod: &Pod, host: &str) -> Option<Finding> {
-        let key = self.service_key(&pod.metadata.namespace, host)?;
-        let services = self.all::<Service>(&key.namespace);
-        if !host.contains(".svc") && !services.iter().any(|service| near::is_typo(&key.name, &service.metadata.name)) {
-            return None;
-        }
-        // No Service has an underscore in its name, but a Compose project gives it such aliases.
-        if host.contains('_') {
-            return None;
-        }
-        let need = format!("the configuration of {} names {host}", named(&self.workload(pod)));
-        Some(self.blame_addresses(self.missing(&key, &need)?, pod).into_warning())
+/// Reports a name that clearly means a Service which does not exist.
+fn misspelt_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
+    let key = service_key(view, &pod.metadata.namespace, host)?;
+    let services = view.all::<Service>(&key.namespace);
+    if !host.contains(".svc") && !services.iter().any(|service| near::is_typo(&key.name, &service.metadata.name)) {
+        return None;
     }
-
-    /// Suspects the places from which a pod gets addresses.
-    pub(super) fn blame_addresses(&self, finding: Finding, pod: &Pod) -> Finding {
-        let mut finding = self.blame_template(finding, pod, ADDRESS_FIELDS);
-        for key in pod.references() {
-            if key.kind == Kind::ConfigMap && key.name != ROOT_CERTIFICATE {
-                finding = finding.suspect(&key, &["data"]);
-            }
-        }
-        finding
+    // No Service has an underscore in its name, but a Compose project gives it such aliases.
+    if host.contains('_') {
+        return None;
     }
+    let need = format!("the configuration of {} names {host}", named(&view.workload(pod)));
+    Some(blame_addresses(view, view.missing(&key, &need)?, pod).into_warning())
+}
 
-    pub(super) fn name_server(&self) -> Option<Call<'a>> {
-        let (namespace, name) = DNS_SERVICE;
-        Some(Call { service: self.get(namespace, name)?, port: Some(DNS_PORT) })
-    }
-
-    /// Returns the Service that a host name means to the pods of a namespace, or `None` for a host outside the cluster.
-    pub(super) fn service_key(&self, own_namespace: &str, host: &str) -> Option<Key> {
-        let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
-        match labels[..] {
-            ["localhost"] => None,
-
-            [name] => Some(Key::new(Kind::Service, own_namespace, name)),
-            // The second form is the name of one pod of a headless Service.
-            [name, namespace, "svc", ..] | [_, name, namespace, "svc", ..] => {
-                Some(Key::new(Kind::Service, namespace, name))
-            }
-            // Only the existence of the namespace tells db.shop from example.com.
-            [name, namespace] if self.get::<Namespace>("", namespace).is_some() => {
-                Some(Key::new(Kind::Service, namespace, name))
-            }
-            _ => None,
+/// Suspects the places from which a pod gets addresses.
+pub(super) fn blame_addresses(view: &View<'_>, finding: Finding, pod: &Pod) -> Finding {
+    let mut finding = blame::template(view, finding, pod, ADDRESS_FIELDS);
+    for key in pod.references() {
+        if key.kind == Kind::ConfigMap && key.name != ROOT_CERTIFICATE {
+            finding = finding.suspect(&key, &["data"]);
         }
     }
+    finding
+}
 
-    /// Returns the existing Services that some addresses mean to a pod.
-    pub(super) fn calls(&self, pod: &Pod, addresses: &[Address<'_>]) -> Vec<Call<'a>> {
-        let namespace = &pod.metadata.namespace;
-        let mut calls = Vec::new();
-        for address in addresses {
-            let service = if address.is_ip() {
-                self.all::<Service>(namespace).into_iter().find(|service| service.spec.cluster_ip == address.host)
-            } else {
-                self.service_key(namespace, address.host).and_then(|key| self.get(&key.namespace, &key.name))
-            };
-            calls.extend(service.map(|service| Call { service, port: address.port }));
+pub(super) fn name_server<'a>(view: &View<'a>) -> Option<Call<'a>> {
+    let (namespace, name) = DNS_SERVICE;
+    Some(Call { service: view.get(namespace, name)?, port: Some(DNS_PORT) })
+}
+
+/// Returns the Service that a host name means to the pods of a namespace, or `None` for a host outside the cluster.
+pub(super) fn service_key(view: &View<'_>, own_namespace: &str, host: &str) -> Option<Key> {
+    let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
+    match labels[..] {
+        ["localhost"] => None,
+
+        [name] => Some(Key::new(Kind::Service, own_namespace, name)),
+        // The second form is the name of one pod of a headless Service.
+        [name, namespace, "svc", ..] | [_, name, namespace, "svc", ..] => {
+            Some(Key::new(Kind::Service, namespace, name))
         }
-        calls
+        // Only the existence of the namespace tells db.shop from example.com.
+        [name, namespace] if view.get::<Namespace>("", namespace).is_some() => {
+            Some(Key::new(Kind::Service, namespace, name))
+        }
+        _ => None,
     }
+}
 
-    /// Returns what keeps a pod from a Service.
-    pub(super) fn obstacles(&self, pod: &Pod, call: Call<'_>) -> Vec<Finding> {
-        let Call { service, port: called } = call;
-        if let Some(finding) = self.calls_absent_port(pod, call).or_else(|| self.blocked(pod, service, called)) {
-            return vec![finding.into_warning()];
-        }
-        if !self.has_ready_pod(service) {
-            return self.backend(service);
-        }
-        let pods = self.selected(&service.metadata.namespace, &service.spec.selector);
-        let port = match (called, &service.spec.ports[..]) {
-            (Some(called), ports) => ports.iter().find(|port| port.port == i32::from(called)),
-            (None, [only]) => Some(only),
-            (None, _) => None,
+/// Returns the existing Services that some addresses mean to a pod.
+pub(super) fn calls_of<'a>(view: &View<'a>, pod: &Pod, addresses: &[Address<'_>]) -> Vec<Call<'a>> {
+    let namespace = &pod.metadata.namespace;
+    let mut calls = Vec::new();
+    for address in addresses {
+        let service = if address.is_ip() {
+            view.all::<Service>(namespace).into_iter().find(|service| service.spec.cluster_ip == address.host)
+        } else {
+            service_key(view, namespace, address.host).and_then(|key| view.get(&key.namespace, &key.name))
         };
-        Vec::from_iter(port.and_then(|port| self.wrong_target_port(service, port, &pods)))
+        calls.extend(service.map(|service| Call { service, port: address.port }));
     }
+    calls
+}
 
-    fn calls_absent_port(&self, pod: &Pod, call: Call<'_>) -> Option<Finding> {
-        let called = call.port?;
-        let ports = &call.service.spec.ports;
-        // The name of a headless Service leads directly to its pods, on any port.
-        let is_direct = call.service.is_headless() || call.service.external_name().is_some();
-        if is_direct || ports.is_empty() || ports.iter().any(|port| port.port == i32::from(called)) {
-            return None;
-        }
-        let service = named(&call.service.key());
-        let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
-        let cause = format!("it calls port {called} of {service}, which has only {}", numbers.join(", "));
-        let finding = self.of_pod(pod, "PortNotFound", cause, ADDRESS_FIELDS);
-        Some(finding.remedy("Use the port of the Service, not that of its pods."))
+/// Returns what keeps a pod from a Service.
+pub(super) fn obstacles(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Vec<Finding> {
+    let Call { service, port: called } = call;
+    if let Some(finding) =
+        calls_absent_port(view, pod, call).or_else(|| network_policies::blocked(view, pod, service, called))
+    {
+        return vec![finding.into_warning()];
     }
+    if !services::has_ready_pod(view, service) {
+        return services::check_backend(view, service);
+    }
+    let pods = view.selected(&service.metadata.namespace, &service.spec.selector);
+    let port = match (called, &service.spec.ports[..]) {
+        (Some(called), ports) => ports.iter().find(|port| port.port == i32::from(called)),
+        (None, [only]) => Some(only),
+        (None, _) => None,
+    };
+    Vec::from_iter(port.and_then(|port| target_ports::wrong_target_port(view, service, port, &pods)))
+}
+
+fn calls_absent_port(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Option<Finding> {
+    let called = call.port?;
+    let ports = &call.service.spec.ports;
+    // The name of a headless Service leads directly to its pods, on any port.
+    let is_direct = call.service.is_headless() || call.service.external_name().is_some();
+    if is_direct || ports.is_empty() || ports.iter().any(|port| port.port == i32::from(called)) {
+        return None;
+    }
+    let service = named(&call.service.key());
+    let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
+    let cause = format!("it calls port {called} of {service}, which has only {}", numbers.join(", "));
+    let finding = blame::of_pod(view, pod, "PortNotFound", cause, ADDRESS_FIELDS);
+    Some(finding.remedy("Use the port of the Service, not that of its pods."))
 }

@@ -1,6 +1,7 @@
 //! Pods that request more of a resource than any node has.
 
 use super::nodes::missing_device;
+use super::requirements;
 use crate::finding::Finding;
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -36,65 +37,65 @@ fn quantity(resource: &str, amount: i64) -> Quantity {
     }
 }
 
-impl View<'_> {
-    /// Returns a finding if none of the nodes has room for a pod. It names the node that comes closest.
-    pub(super) fn shortage(&self, pod: &Pod, nodes: &[&Node], room: Room) -> Option<Finding> {
-        if room == Room::Free && !self.knows(Kind::Pod, "") {
-            return None;
-        }
-        let Lack { node, shortage } = self.smallest_lack(pod, nodes, room)?;
-        let node = &node.metadata.name;
-        let resource = &shortage.resource;
-        if let Some(missing) = nodes.iter().find_map(|node| missing_device(node, resource)) {
-            return Some(missing);
-        }
-        let requested = quantity(resource, shortage.requested);
-        let free = quantity(resource, shortage.free);
-        let why;
-        let remedy;
-        if resource == "pods" {
-            why = "every suitable node runs as many pods as it may".to_owned();
-            remedy = "Add a node.";
-        } else if room == Room::Free {
-            why = format!("it requests {requested} {resource}, and the most that is free is {free}, on node {node}");
-            remedy = "Lower the requests, run fewer pods, or add a node.";
-        } else if shortage.free == 0 {
-            why = format!("it requests {requested} {resource}, which no suitable node offers");
-            remedy = "Add a node with that resource, or correct its name. `--devices` offers a device of a host.";
-        } else {
-            why = format!("it requests {requested} {resource}, and the largest suitable node, {node}, has {free}");
-            remedy = "Lower the request, or add a larger node.";
-        }
-        Some(self.fits_nowhere(pod, "InsufficientResources", &why, &["resources", "replicas"]).remedy(remedy))
+/// Returns a finding if none of the nodes has room for a pod. It names the node that comes closest.
+pub(super) fn shortage(view: &View<'_>, pod: &Pod, nodes: &[&Node], room: Room) -> Option<Finding> {
+    if room == Room::Free && !view.knows(Kind::Pod, "") {
+        return None;
     }
+    let Lack { node, shortage } = smallest_lack(view, pod, nodes, room)?;
+    let node = &node.metadata.name;
+    let resource = &shortage.resource;
+    if let Some(missing) = nodes.iter().find_map(|node| missing_device(node, resource)) {
+        return Some(missing);
+    }
+    let requested = quantity(resource, shortage.requested);
+    let free = quantity(resource, shortage.free);
+    let why;
+    let remedy;
+    if resource == "pods" {
+        why = "every suitable node runs as many pods as it may".to_owned();
+        remedy = "Add a node.";
+    } else if room == Room::Free {
+        why = format!("it requests {requested} {resource}, and the most that is free is {free}, on node {node}");
+        remedy = "Lower the requests, run fewer pods, or add a node.";
+    } else if shortage.free == 0 {
+        why = format!("it requests {requested} {resource}, which no suitable node offers");
+        remedy = "Add a node with that resource, or correct its name. `--devices` offers a device of a host.";
+    } else {
+        why = format!("it requests {requested} {resource}, and the largest suitable node, {node}, has {free}");
+        remedy = "Lower the request, or add a larger node.";
+    }
+    Some(
+        requirements::fits_nowhere(view, pod, "InsufficientResources", &why, &["resources", "replicas"]).remedy(remedy),
+    )
+}
 
-    /// Returns the lack of the node that comes closest to the requests of a pod, or `None` if a node lacks nothing.
-    fn smallest_lack<'n>(&self, pod: &Pod, nodes: &[&'n Node], room: Room) -> Option<Lack<'n>> {
-        let requests = pod.requests();
-        let mut smallest: Option<Lack<'n>> = None;
-        for &node in nodes {
-            let used = match room {
-                Room::Allocatable => Resources::default(),
-                Room::Free => self.allocated_on(&node.metadata.name),
-            };
-            let shortages = used.shortages(&Resources::of_list(&node.status.allocatable), &requests);
-            let shortage = shortages.into_iter().min_by_key(covered_share)?;
-            if smallest.as_ref().is_none_or(|lack| covered_share(&shortage) > covered_share(&lack.shortage)) {
-                smallest = Some(Lack { node, shortage });
-            }
+/// Returns the lack of the node that comes closest to the requests of a pod, or `None` if a node lacks nothing.
+fn smallest_lack<'n>(view: &View<'_>, pod: &Pod, nodes: &[&'n Node], room: Room) -> Option<Lack<'n>> {
+    let requests = pod.requests();
+    let mut smallest: Option<Lack<'n>> = None;
+    for &node in nodes {
+        let used = match room {
+            Room::Allocatable => Resources::default(),
+            Room::Free => allocated_on(view, &node.metadata.name),
+        };
+        let shortages = used.shortages(&Resources::of_list(&node.status.allocatable), &requests);
+        let shortage = shortages.into_iter().min_by_key(covered_share)?;
+        if smallest.as_ref().is_none_or(|lack| covered_share(&shortage) > covered_share(&lack.shortage)) {
+            smallest = Some(Lack { node, shortage });
         }
-        smallest
     }
+    smallest
+}
 
-    /// Returns the sum of the requests of the pods on a node.
-    fn allocated_on(&self, node: &str) -> Resources {
-        let by_node = self.allocated.get_or_init(|| {
-            let mut by_node: BTreeMap<&str, Resources> = BTreeMap::new();
-            for pod in self.scene.snapshot.all::<Pod>().filter(|pod| counts(pod)) {
-                by_node.entry(&pod.spec.node_name).or_default().add(&pod.requests());
-            }
-            by_node
-        });
-        by_node.get(node).cloned().unwrap_or_default()
-    }
+/// Returns the sum of the requests of the pods on a node.
+fn allocated_on(view: &View<'_>, node: &str) -> Resources {
+    let by_node = view.allocated.get_or_init(|| {
+        let mut by_node: BTreeMap<&str, Resources> = BTreeMap::new();
+        for pod in view.scene.snapshot.all::<Pod>().filter(|pod| counts(pod)) {
+            by_node.entry(&pod.spec.node_name).or_default().add(&pod.requests());
+        }
+        by_node
+    });
+    by_node.get(node).cloned().unwrap_or_default()
 }

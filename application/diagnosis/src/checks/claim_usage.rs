@@ -1,45 +1,44 @@
 //! Claims that fill their disk, or whose size is far from their request. Their nodes report this in Events.
 
+use super::{backups, standbys};
 use crate::finding::Finding;
 use crate::view::{View, last_seen};
 use steersman_application::claims::usage::{Concern, RECOVERED, WARNING_LIFETIME};
 use steersman_domain::{Kind, PersistentVolumeClaim, Pod, Resource as _};
 
-impl View<'_> {
-    /// Returns a finding about a claim that keeps no pod from running.
-    pub(super) fn claim_warning(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
-        self.failed_restore(claim)
-            .or_else(|| self.claim_usage(claim))
-            .or_else(|| self.standby_behind(claim))
-            .or_else(|| self.misplaced_standby(claim))
-    }
+/// Returns a finding about a claim that keeps no pod from running.
+pub(super) fn claim_warning(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    backups::failed_restore(view, claim)
+        .or_else(|| check_usage(view, claim))
+        .or_else(|| standbys::standby_behind(view, claim))
+        .or_else(|| standbys::misplaced_standby(view, claim))
+}
 
-    fn claim_usage(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
-        let mut events = self.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
-        let newest = events.find(|event| event.reason == RECOVERED || Concern::of_reason(&event.reason).is_some())?;
-        let concern = Concern::of_reason(&newest.reason)?;
-        let reported = Some(last_seen(newest));
-        if self.is_older(reported, WARNING_LIFETIME) {
-            return None;
-        }
-        let finding = Finding::warning(&claim.key(), concern.reason(), &newest.message).remedy(concern.remedy());
-        Some(finding.evidence(format!("measured by its node {} ago", self.age(reported))).since(reported))
+fn check_usage(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    let mut events = view.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
+    let newest = events.find(|event| event.reason == RECOVERED || Concern::of_reason(&event.reason).is_some())?;
+    let concern = Concern::of_reason(&newest.reason)?;
+    let reported = Some(last_seen(newest));
+    if view.is_older(reported, WARNING_LIFETIME) {
+        return None;
     }
+    let finding = Finding::warning(&claim.key(), concern.reason(), &newest.message).remedy(concern.remedy());
+    Some(finding.evidence(format!("measured by its node {} ago", view.age(reported))).since(reported))
+}
 
-    /// Returns the warnings about the claims of all pods that have been checked. They are no findings of these pods,
-    /// because the check of a workload takes any finding of a pod for the cause of its own failure.
-    pub(crate) fn usage_of_mounted_claims(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for key in self.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
-            let Some(pod) = self.get::<Pod>(&key.namespace, &key.name) else { continue };
-            for (_, name) in pod.claims() {
-                let Some(claim) = self.get::<PersistentVolumeClaim>(&key.namespace, &name) else { continue };
-                if let Some(mut finding) = self.claim_warning(claim) {
-                    finding.affected.insert(key.into());
-                    findings.push(finding);
-                }
+/// Returns the warnings about the claims of all pods that have been checked. They are no findings of these pods,
+/// because the check of a workload takes any finding of a pod for the cause of its own failure.
+pub(crate) fn usage_of_mounted_claims(view: &View<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for key in view.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
+        let Some(pod) = view.get::<Pod>(&key.namespace, &key.name) else { continue };
+        for (_, name) in pod.claims() {
+            let Some(claim) = view.get::<PersistentVolumeClaim>(&key.namespace, &name) else { continue };
+            if let Some(mut finding) = claim_warning(view, claim) {
+                finding.affected.insert(key.into());
+                findings.push(finding);
             }
         }
-        findings
     }
+    findings
 }

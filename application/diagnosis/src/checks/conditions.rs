@@ -2,6 +2,7 @@
 
 use super::messages::mentions;
 use super::vocabulary::{is_bad_state, is_failure, is_fine, is_negated, is_paused};
+use super::{check_key, extensions};
 use crate::finding::Finding;
 use crate::kinds::conventions::{Condition, Part, Pausable, Status};
 use crate::kinds::{content_of, status_of};
@@ -76,147 +77,145 @@ fn claims_health(whole: &Part) -> bool {
         || whole.status.conditions.iter().any(|condition| condition.status == "True" && is_fine(&condition.kind))
 }
 
-impl View<'_> {
-    pub(super) fn by_conventions(&self, object: &Object) -> Vec<Finding> {
-        let whole = Part::of(&status_of(object));
-        let reported = self.reported_failure(object, &whole);
-        if let Some(sign) = sign_of_pause(object, &whole) {
-            return Vec::from_iter(self.paused(object, &sign, reported));
+pub(super) fn by_conventions(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let whole = Part::of(&status_of(object));
+    let reported = reported_failure(view, object, &whole);
+    if let Some(sign) = sign_of_pause(object, &whole) {
+        return Vec::from_iter(paused(view, object, &sign, reported));
+    }
+    if reported.is_some() || view.is_subject(&object.key()) {
+        let mut causes = underlying_causes(view, object);
+        if let Some(reported) = &reported {
+            let evidence = format!("{}: {}", reported.object, reported.cause);
+            causes = causes.into_iter().map(|cause| cause.evidence(&evidence)).collect();
         }
-        if reported.is_some() || self.is_subject(&object.key()) {
-            let mut causes = self.underlying_causes(object);
-            if let Some(reported) = &reported {
-                let evidence = format!("{}: {}", reported.object, reported.cause);
-                causes = causes.into_iter().map(|cause| cause.evidence(&evidence)).collect();
-            }
-            if !causes.is_empty() {
-                return causes;
-            }
-        }
-        match reported {
-            Some(finding) => vec![finding],
-            None => Vec::from_iter(self.unattended(object, &whole.status)),
+        if !causes.is_empty() {
+            return causes;
         }
     }
+    match reported {
+        Some(finding) => vec![finding],
+        None => Vec::from_iter(unattended(view, object, &whole.status)),
+    }
+}
 
-    /// Reports a pause, but only to a user who has asked for this object, since it is intended.
-    fn paused(&self, object: &Object, sign: &str, reported: Option<Finding>) -> Option<Finding> {
-        let key = object.key();
-        if !self.is_subject(&key) {
-            return None;
-        }
-        let finding = Finding::warning(&key, "Stopped", format!("it is paused: {sign}"))
-            .remedy("Resume it, unless that is intended.")
-            .suspect(&key, &["spec"]);
-        match reported {
-            Some(failure) if failure.cause != sign => Some(finding.evidence(failure.cause)),
-            _ => Some(finding),
-        }
+/// Reports a pause, but only to a user who has asked for this object, since it is intended.
+fn paused(view: &View<'_>, object: &Object, sign: &str, reported: Option<Finding>) -> Option<Finding> {
+    let key = object.key();
+    if !view.is_subject(&key) {
+        return None;
     }
+    let finding = Finding::warning(&key, "Stopped", format!("it is paused: {sign}"))
+        .remedy("Resume it, unless that is intended.")
+        .suspect(&key, &["spec"]);
+    match reported {
+        Some(failure) if failure.cause != sign => Some(finding.evidence(failure.cause)),
+        _ => Some(finding),
+    }
+}
 
-    /// Returns the failure that a status reports for the whole, or else for one of its parts.
-    fn reported_failure(&self, object: &Object, whole: &Part) -> Option<Finding> {
-        let own = self.failed_condition(object, &whole.status.conditions).or_else(|| self.failed_state(object, whole));
-        if own.is_some() {
-            return own;
-        }
-        let of_part = whole.parts.iter().find_map(|part| self.reported_failure(object, part))?;
-        // A Gateway is ready although one of its listeners serves nothing.
-        if !claims_health(whole) || object.key().kind_names().kind == "Gateway" {
-            Some(of_part)
-        } else if self.is_subject(&object.key()) {
-            Some(of_part.into_warning())
-        } else {
-            None
-        }
+/// Returns the failure that a status reports for the whole, or else for one of its parts.
+fn reported_failure(view: &View<'_>, object: &Object, whole: &Part) -> Option<Finding> {
+    let own = failed_condition(view, object, &whole.status.conditions).or_else(|| failed_state(view, object, whole));
+    if own.is_some() {
+        return own;
     }
+    let of_part = whole.parts.iter().find_map(|part| reported_failure(view, object, part))?;
+    // A Gateway is ready although one of its listeners serves nothing.
+    if !claims_health(whole) || object.key().kind_names().kind == "Gateway" {
+        Some(of_part)
+    } else if view.is_subject(&object.key()) {
+        Some(of_part.into_warning())
+    } else {
+        None
+    }
+}
 
-    /// Reports a field other than a condition that speaks of a failure.
-    fn failed_state(&self, object: &Object, part: &Part) -> Option<Finding> {
-        // Such fields have no time. Every object is not ready at first, so the age of the object has to do.
-        let is_settled = self.is_older(object.meta().creation_timestamp, LONG_GRACE) || self.is_subject(&object.key());
-        let failed =
-            part.states.iter().find(|state| is_bad_state(&state.value) && (is_settled || !is_negated(&state.value)));
-        let mut cause = if let Some(state) = failed {
-            format!("its {} is {}", state.field, state.value)
-        } else if part.status.healthy == Some(false) && is_settled {
-            format!("its field {}healthy is false", part.path)
-        } else if part.status.error().is_some() && !claims_health(part) {
-            "its status reports an error".to_owned()
-        } else {
-            return None;
-        };
-        if let Some(detail) = part.status.detail() {
-            cause = format!("{cause}: {detail}");
-        }
-        let key = object.key();
-        let is_mild = failed.is_some_and(|state| mentions(&state.value, &["warn"]));
-        let finding = Finding::error(&key, "Failed", cause).warning_if(is_mild);
-        Some(finding.remedy("See the log of its controller.").suspect(&key, &["spec"]))
+/// Reports a field other than a condition that speaks of a failure.
+fn failed_state(view: &View<'_>, object: &Object, part: &Part) -> Option<Finding> {
+    // Such fields have no time. Every object is not ready at first, so the age of the object has to do.
+    let is_settled = view.is_older(object.meta().creation_timestamp, LONG_GRACE) || view.is_subject(&object.key());
+    let failed =
+        part.states.iter().find(|state| is_bad_state(&state.value) && (is_settled || !is_negated(&state.value)));
+    let mut cause = if let Some(state) = failed {
+        format!("its {} is {}", state.field, state.value)
+    } else if part.status.healthy == Some(false) && is_settled {
+        format!("its field {}healthy is false", part.path)
+    } else if part.status.error().is_some() && !claims_health(part) {
+        "its status reports an error".to_owned()
+    } else {
+        return None;
+    };
+    if let Some(detail) = part.status.detail() {
+        cause = format!("{cause}: {detail}");
     }
+    let key = object.key();
+    let is_mild = failed.is_some_and(|state| mentions(&state.value, &["warn"]));
+    let finding = Finding::error(&key, "Failed", cause).warning_if(is_mild);
+    Some(finding.remedy("See the log of its controller.").suspect(&key, &["spec"]))
+}
 
-    /// Checks the objects that do the work of an object.
-    fn underlying_causes(&self, object: &Object) -> Vec<Finding> {
-        if object.key().kind_names().kind == "APIService" {
-            let of_service = self.api_service(object);
-            if !of_service.is_empty() {
-                return of_service;
-            }
+/// Checks the objects that do the work of an object.
+fn underlying_causes(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    if object.key().kind_names().kind == "APIService" {
+        let of_service = extensions::check_api_service(view, object);
+        if !of_service.is_empty() {
+            return of_service;
         }
-        self.dependents(object)
     }
+    dependents(view, object)
+}
 
-    /// Checks the workloads and the claims that an object owns.
-    pub(super) fn dependents(&self, owner: &Object) -> Vec<Finding> {
-        let meta = owner.meta();
-        for kind in OWNED_KINDS {
-            self.load(kind, &meta.namespace);
-        }
-        self.scene.snapshot.dependents(&meta.uid).flat_map(|key| self.check_key(key)).collect()
+/// Checks the workloads and the claims that an object owns.
+pub(super) fn dependents(view: &View<'_>, owner: &Object) -> Vec<Finding> {
+    let meta = owner.meta();
+    for kind in OWNED_KINDS {
+        view.load(kind, &meta.namespace);
     }
+    view.scene.snapshot.dependents(&meta.uid).flat_map(|key| check_key(view, key)).collect()
+}
 
-    /// Reports the most telling of the conditions that show a failure. The others become its evidence.
-    pub(super) fn failed_condition(&self, object: &Object, conditions: &[Condition]) -> Option<Finding> {
-        let key = object.key();
-        let failures: Vec<&Condition> =
-            conditions.iter().filter(|condition| is_failure(condition) && self.has_lasted(object, condition)).collect();
-        // A condition with a message says most. A summary such as Ready says less than the condition behind it.
-        let telling = *failures.iter().max_by_key(|failure| (!failure.message.is_empty(), failure.kind != "Ready"))?;
-        let reason = telling.reason.as_ref().unwrap_or(&telling.kind);
-        let mut finding = Finding::error(&key, reason, format!("its condition {}", describe(telling)))
-            .remedy("Resolve what the message names, or see the log of its controller.")
-            .since(since(object, telling))
-            .suspect(&key, &["spec"]);
-        for failure in failures {
-            if failure != telling {
-                finding = finding.evidence(describe(failure));
-            }
+/// Reports the most telling of the conditions that show a failure. The others become its evidence.
+pub(super) fn failed_condition(view: &View<'_>, object: &Object, conditions: &[Condition]) -> Option<Finding> {
+    let key = object.key();
+    let failures: Vec<&Condition> =
+        conditions.iter().filter(|condition| is_failure(condition) && has_lasted(view, object, condition)).collect();
+    // A condition with a message says most. A summary such as Ready says less than the condition behind it.
+    let telling = *failures.iter().max_by_key(|failure| (!failure.message.is_empty(), failure.kind != "Ready"))?;
+    let reason = telling.reason.as_ref().unwrap_or(&telling.kind);
+    let mut finding = Finding::error(&key, reason, format!("its condition {}", describe(telling)))
+        .remedy("Resolve what the message names, or see the log of its controller.")
+        .since(since(object, telling))
+        .suspect(&key, &["spec"]);
+    for failure in failures {
+        if failure != telling {
+            finding = finding.evidence(describe(failure));
         }
-        Some(finding)
     }
+    Some(finding)
+}
 
-    /// Returns whether a failed condition has lasted longer than a healthy object would have it for that reason.
-    fn has_lasted(&self, object: &Object, condition: &Condition) -> bool {
-        let has_no_time = since(object, condition).is_none();
-        if has_no_time || mentions(condition.reason(), LASTING_REASONS) || mentions(&condition.kind, LASTING_REASONS) {
-            true
-        } else if mentions(condition.reason(), PASSING_REASONS) {
-            self.is_older(since(object, condition), LONG_GRACE)
-        } else {
-            self.is_subject(&object.key()) || self.is_older(since(object, condition), GRACE)
-        }
+/// Returns whether a failed condition has lasted longer than a healthy object would have it for that reason.
+fn has_lasted(view: &View<'_>, object: &Object, condition: &Condition) -> bool {
+    let has_no_time = since(object, condition).is_none();
+    if has_no_time || mentions(condition.reason(), LASTING_REASONS) || mentions(&condition.kind, LASTING_REASONS) {
+        true
+    } else if mentions(condition.reason(), PASSING_REASONS) {
+        view.is_older(since(object, condition), LONG_GRACE)
+    } else {
+        view.is_subject(&object.key()) || view.is_older(since(object, condition), GRACE)
     }
+}
 
-    /// Explains an object that still has the condition that the Gateway API gives to new objects by default.
-    fn unattended(&self, object: &Object, status: &Status) -> Option<Finding> {
-        let is_waiting =
-            status.conditions.iter().any(|condition| condition.reason() == "Pending" && condition.status == "Unknown");
-        let is_of_gateway_api = object.key().kind_names().group == GATEWAY_GROUP;
-        if !is_waiting || !is_of_gateway_api || !self.is_older(object.meta().creation_timestamp, GRACE * 2) {
-            return None;
-        }
-        let key = object.key();
-        let finding = Finding::error(&key, "NoController", "no controller has acted on it");
-        Some(finding.remedy("Check its class, and that its controller runs.").suspect(&key, &["Class"]))
+/// Explains an object that still has the condition that the Gateway API gives to new objects by default.
+fn unattended(view: &View<'_>, object: &Object, status: &Status) -> Option<Finding> {
+    let is_waiting =
+        status.conditions.iter().any(|condition| condition.reason() == "Pending" && condition.status == "Unknown");
+    let is_of_gateway_api = object.key().kind_names().group == GATEWAY_GROUP;
+    if !is_waiting || !is_of_gateway_api || !view.is_older(object.meta().creation_timestamp, GRACE * 2) {
+        return None;
     }
+    let key = object.key();
+    let finding = Finding::error(&key, "NoController", "no controller has acted on it");
+    Some(finding.remedy("Check its class, and that its controller runs.").suspect(&key, &["Class"]))
 }

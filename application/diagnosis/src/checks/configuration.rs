@@ -1,7 +1,8 @@
 //! The ConfigMaps and Secrets without which a pod cannot start.
 
-use super::containers::Observed;
-use super::pods::container_statuses;
+use super::blame;
+use super::observed::{self, Observed, container_statuses};
+use crate::change;
 use crate::finding::{Finding, argument, named};
 use crate::near;
 use crate::view::{GRACE, View};
@@ -95,82 +96,81 @@ fn mounted<'a>(
     Reference { kind, name, optional, keys, purpose: format!("the volume {}", volume.name) }
 }
 
-impl View<'_> {
-    pub(super) fn configuration(&self, pod: &Pod) -> Vec<Finding> {
-        if !self.may_lack_configuration(pod) {
-            return Vec::new();
+pub(super) fn check_configuration(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    if !may_lack_configuration(view, pod) {
+        return Vec::new();
+    }
+    let mut findings = Vec::new();
+    for reference in required_references(pod) {
+        if let Some(finding) = unmet(view, pod, &reference) {
+            let finding = blame::template(view, finding, pod, &["env", "volumes"]);
+            findings.push(finding.since(pod.metadata.creation_timestamp));
         }
-        let mut findings = Vec::new();
-        for reference in required_references(pod) {
-            if let Some(finding) = self.unmet(pod, &reference) {
-                let finding = self.blame_template(finding, pod, &["env", "volumes"]);
-                findings.push(finding.since(pod.metadata.creation_timestamp));
+    }
+    findings
+}
+
+/// Reports the objects and keys that were removed after a pod has started with them.
+pub(super) fn lost_configuration(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let mut references = required_references(pod);
+    references.retain(|reference| reference.name != ROOT_CERTIFICATE);
+    let unmet = references.iter().filter_map(|reference| unmet(view, pod, reference));
+    unmet.map(|finding| finding.into_warning().evidence("its pods run, but would not start again")).collect()
+}
+
+/// Reports a container whose variables come from an object that has changed since its start.
+pub(super) fn outdated_variables(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
+    let started = container.status.state.running.as_ref()?.started_at?;
+    for reference in references_of_container(container.spec) {
+        let key = Key::new(reference.kind, &container.pod.metadata.namespace, reference.name);
+        if change::last_change_of_data(view, &key, reference.keys.first().copied()) <= Some(started) {
+            continue;
+        }
+        let workload = view.workload(container.pod);
+        let remedy = match workload.kind {
+            Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
+                format!("`kubectl rollout restart {}`.", argument(&workload))
             }
-        }
-        findings
-    }
-
-    /// Reports the objects and keys that were removed after a pod has started with them.
-    pub(super) fn lost_configuration(&self, pod: &Pod) -> Vec<Finding> {
-        let mut references = required_references(pod);
-        references.retain(|reference| reference.name != ROOT_CERTIFICATE);
-        let unmet = references.iter().filter_map(|reference| self.unmet(pod, reference));
-        unmet.map(|finding| finding.into_warning().evidence("its pods run, but would not start again")).collect()
-    }
-
-    /// Reports a container whose variables come from an object that has changed since its start.
-    pub(super) fn outdated_variables(&self, container: Observed<'_>) -> Option<Finding> {
-        let started = container.status.state.running.as_ref()?.started_at?;
-        for reference in references_of_container(container.spec) {
-            let key = Key::new(reference.kind, &container.pod.metadata.namespace, reference.name);
-            if self.last_change_of_data(&key, reference.keys.first().copied()) <= Some(started) {
-                continue;
-            }
-            let workload = self.workload(container.pod);
-            let remedy = match workload.kind {
-                Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
-                    format!("`kubectl rollout restart {}`.", argument(&workload))
-                }
-                _ => "Create the pod again.".to_owned(),
-            };
-            let cause = format!("started before {} was changed, and variables keep their values", named(&key));
-            let finding = self.of_container(container, "OutdatedVariables", &cause, &[]).suspect(&key, &["data"]);
-            return Some(finding.remedy(remedy).into_warning());
-        }
-        None
-    }
-
-    /// Returns whether the state of a pod is a reason to read the ConfigMaps and Secrets of its namespace.
-    fn may_lack_configuration(&self, pod: &Pod) -> bool {
-        // A container with a missing variable waits with the reason CreateContainerConfigError.
-        let mut waiting = container_statuses(pod).filter_map(|status| status.state.waiting.as_ref());
-        if waiting.any(|waiting| waiting.reason.contains("Config")) {
-            return true;
-        }
-        // A pod with a missing volume just stays pending, and only an event says why.
-        if pod.status.phase != PodPhase::Pending {
-            return false;
-        }
-        self.is_older(pod.metadata.creation_timestamp, GRACE)
-            || self.warnings("Pod", &pod.metadata).iter().any(|event| event.reason == "FailedMount")
-    }
-
-    /// Reports the object of a reference if it does not exist, or lacks one of the keys.
-    fn unmet(&self, pod: &Pod, reference: &Reference<'_>) -> Option<Finding> {
-        let key = Key::new(reference.kind, &pod.metadata.namespace, reference.name);
-        let need = format!("{} needs it for {}", named(&self.workload(pod)), reference.purpose);
-        let present: Vec<&str> = match self.object(&key) {
-            Some(Object::ConfigMap(map)) => map.data.keys().chain(map.binary_data.keys()).map(Str::as_str).collect(),
-            Some(Object::Secret(secret)) => secret.data.keys().map(Str::as_str).collect(),
-            _ => return self.missing(&key, &need),
+            _ => "Create the pod again.".to_owned(),
         };
-        let wanted = reference.keys.iter().find(|wanted| !present.contains(&wanted.as_str()))?;
-        let remedy = match near::name(wanted, present.iter().copied()) {
-            Some(similar) => format!("Did you mean {similar}? Correct the key, or add {wanted}."),
-            None if present.is_empty() => "Add the key.".to_owned(),
-            None => format!("Add the key, or use one of these: {}.", present.join(", ")),
-        };
-        let finding = Finding::error(&key, "KeyNotFound", format!("it has no key {wanted}, but {need}"));
-        Some(finding.remedy(remedy).part(wanted).suspect(&key, &["data"]))
+        let cause = format!("started before {} was changed, and variables keep their values", named(&key));
+        let finding =
+            observed::of_container(view, container, "OutdatedVariables", &cause, &[]).suspect(&key, &["data"]);
+        return Some(finding.remedy(remedy).into_warning());
     }
+    None
+}
+
+/// Returns whether the state of a pod is a reason to read the ConfigMaps and Secrets of its namespace.
+fn may_lack_configuration(view: &View<'_>, pod: &Pod) -> bool {
+    // A container with a missing variable waits with the reason CreateContainerConfigError.
+    let mut waiting = container_statuses(pod).filter_map(|status| status.state.waiting.as_ref());
+    if waiting.any(|waiting| waiting.reason.contains("Config")) {
+        return true;
+    }
+    // A pod with a missing volume just stays pending, and only an event says why.
+    if pod.status.phase != PodPhase::Pending {
+        return false;
+    }
+    view.is_older(pod.metadata.creation_timestamp, GRACE)
+        || view.warnings("Pod", &pod.metadata).iter().any(|event| event.reason == "FailedMount")
+}
+
+/// Reports the object of a reference if it does not exist, or lacks one of the keys.
+fn unmet(view: &View<'_>, pod: &Pod, reference: &Reference<'_>) -> Option<Finding> {
+    let key = Key::new(reference.kind, &pod.metadata.namespace, reference.name);
+    let need = format!("{} needs it for {}", named(&view.workload(pod)), reference.purpose);
+    let present: Vec<&str> = match view.object(&key) {
+        Some(Object::ConfigMap(map)) => map.data.keys().chain(map.binary_data.keys()).map(Str::as_str).collect(),
+        Some(Object::Secret(secret)) => secret.data.keys().map(Str::as_str).collect(),
+        _ => return view.missing(&key, &need),
+    };
+    let wanted = reference.keys.iter().find(|wanted| !present.contains(&wanted.as_str()))?;
+    let remedy = match near::name(wanted, present.iter().copied()) {
+        Some(similar) => format!("Did you mean {similar}? Correct the key, or add {wanted}."),
+        None if present.is_empty() => "Add the key.".to_owned(),
+        None => format!("Add the key, or use one of these: {}.", present.join(", ")),
+    };
+    let finding = Finding::error(&key, "KeyNotFound", format!("it has no key {wanted}, but {need}"));
+    Some(finding.remedy(remedy).part(wanted).suspect(&key, &["data"]))
 }

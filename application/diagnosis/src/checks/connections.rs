@@ -1,10 +1,11 @@
 //! Lines of a log about a name that does not resolve, or about a connection that fails.
 
-use super::addresses::{Address, evident_addresses, possible_addresses};
-use super::calls::{ADDRESS_FIELDS, Call};
+use super::addresses::{self, Address, evident_addresses, possible_addresses};
+use super::calls::{self, ADDRESS_FIELDS, Call};
 use super::log_lines::is_error;
 use super::messages::mentions;
 use super::target_ports::declares;
+use super::{blame, services};
 use crate::finding::{Finding, named};
 use crate::view::{View, has_labels};
 use steersman_domain::{Pod, Resource as _, Service};
@@ -112,101 +113,98 @@ fn unknown_host<'t>(configured: &[Address<'t>], line: &'t str) -> Option<&'t str
     evident_addresses(line).into_iter().find(|address| !address.is_ip()).map(|address| address.host)
 }
 
-impl View<'_> {
-    /// Explains a line of a pod's log about a failed connection. Each cause is an error, since the pod is known to fail
-    /// because of it.
-    pub(super) fn failed_connection(&self, pod: &Pod, line: &str) -> Vec<Finding> {
-        if !is_failed_connection(line) {
-            return Vec::new();
-        }
-        let logged = evident_addresses(line);
-        let mut calls = self.calls(pod, &self.configured_addresses(pod));
-        calls.retain(|call| appears_in(*call, line));
-        // The address may come from a Secret, or from the program itself.
-        calls.extend(self.calls(pod, &logged));
-        let obstacles = calls.into_iter().flat_map(|call| self.obstacles(pod, call));
-        let mut findings: Vec<Finding> = obstacles.map(Finding::into_error).collect();
-        if findings.is_empty() && mentions(line, &["refused"]) {
-            findings.extend(logged.into_iter().find_map(|address| self.calls_itself(pod, address)));
-        }
-        findings
+/// Explains a line of a pod's log about a failed connection. Each cause is an error, since the pod is known to fail
+/// because of it.
+pub(super) fn failed_connection(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {
+    if !is_failed_connection(line) {
+        return Vec::new();
     }
-
-    /// Explains a pod that looks on localhost for a program which runs behind a Service.
-    fn calls_itself(&self, pod: &Pod, address: Address<'_>) -> Option<Finding> {
-        let port = address.port?;
-        // With several containers, the program may be one of them that has not started yet.
-        let is_alone = pod.spec.containers.len() == 1 && !pod.spec.host_network();
-        if !is_loopback(address) || !is_alone || declares(pod, port) {
-            return None;
-        }
-        let mut services = self.all::<Service>(&pod.metadata.namespace);
-        services.retain(|service| service.spec.ports.iter().any(|offered| offered.port == i32::from(port)));
-        let [service] = services[..] else { return None };
-        if has_labels(&pod.metadata.labels, &service.spec.selector) {
-            return None;
-        }
-        let cause = format!(
-            "it is refused at {}:{port}, which is its own pod; {} has that port",
-            address.host,
-            named(&service.key())
-        );
-        let finding = self.of_pod(pod, "CallsLocalhost", cause, ADDRESS_FIELDS);
-        Some(finding.remedy(format!("Did you mean {}:{port}?", service.metadata.name)))
+    let logged = evident_addresses(line);
+    let mut calls = calls::calls_of(view, pod, &addresses::configured_addresses(view, pod));
+    calls.retain(|call| appears_in(*call, line));
+    // The address may come from a Secret, or from the program itself.
+    calls.extend(calls::calls_of(view, pod, &logged));
+    let obstacles = calls.into_iter().flat_map(|call| calls::obstacles(view, pod, call));
+    let mut findings: Vec<Finding> = obstacles.map(Finding::into_error).collect();
+    if findings.is_empty() && mentions(line, &["refused"]) {
+        findings.extend(logged.into_iter().find_map(|address| calls_itself(view, pod, address)));
     }
+    findings
+}
 
-    /// Explains a line of a pod's log about a name that does not resolve. The name means a Service that does not exist
-    /// or has no address, or the pod cannot reach the name server.
-    pub(super) fn failed_lookup(&self, pod: &Pod, line: &str) -> Vec<Finding> {
-        if !is_failed_lookup(line) {
-            return Vec::new();
-        }
-        let mut calls = Vec::new();
-        if let Some(host) = unknown_host(&self.configured_addresses(pod), line) {
-            if let Some(finding) = self.missing_service(pod, host) {
-                return vec![finding];
-            }
-            calls = self.calls(pod, &[Address { host, port: None }]);
-        }
-        if !calls.is_empty()
-            && let Some(finding) = self.foreign_resolver(pod)
-        {
+/// Explains a pod that looks on localhost for a program which runs behind a Service.
+fn calls_itself(view: &View<'_>, pod: &Pod, address: Address<'_>) -> Option<Finding> {
+    let port = address.port?;
+    // With several containers, the program may be one of them that has not started yet.
+    let is_alone = pod.spec.containers.len() == 1 && !pod.spec.host_network();
+    if !is_loopback(address) || !is_alone || declares(pod, port) {
+        return None;
+    }
+    let mut services = view.all::<Service>(&pod.metadata.namespace);
+    services.retain(|service| service.spec.ports.iter().any(|offered| offered.port == i32::from(port)));
+    let [service] = services[..] else { return None };
+    if has_labels(&pod.metadata.labels, &service.spec.selector) {
+        return None;
+    }
+    let cause = format!(
+        "it is refused at {}:{port}, which is its own pod; {} has that port",
+        address.host,
+        named(&service.key())
+    );
+    let finding = blame::of_pod(view, pod, "CallsLocalhost", cause, ADDRESS_FIELDS);
+    Some(finding.remedy(format!("Did you mean {}:{port}?", service.metadata.name)))
+}
+
+/// Explains a line of a pod's log about a name that does not resolve. The name means a Service that does not exist
+/// or has no address, or the pod cannot reach the name server.
+pub(super) fn failed_lookup(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {
+    if !is_failed_lookup(line) {
+        return Vec::new();
+    }
+    let mut calls = Vec::new();
+    if let Some(host) = unknown_host(&addresses::configured_addresses(view, pod), line) {
+        if let Some(finding) = missing_service(view, pod, host) {
             return vec![finding];
         }
-        // The name of a headless Service exists only while it has a ready pod.
-        calls.retain(|call| call.service.is_headless() && !self.has_ready_pod(call.service));
-        calls.extend(self.name_server());
-        calls.into_iter().flat_map(|call| self.obstacles(pod, call)).map(Finding::into_error).collect()
+        calls = calls::calls_of(view, pod, &[Address { host, port: None }]);
     }
+    if !calls.is_empty()
+        && let Some(finding) = foreign_resolver(view, pod)
+    {
+        return vec![finding];
+    }
+    // The name of a headless Service exists only while it has a ready pod.
+    calls.retain(|call| call.service.is_headless() && !services::has_ready_pod(view, call.service));
+    calls.extend(calls::name_server(view));
+    calls.into_iter().flat_map(|call| calls::obstacles(view, pod, call)).map(Finding::into_error).collect()
+}
 
-    /// Explains a pod that cannot resolve the name of a Service because it asks another name server.
-    fn foreign_resolver(&self, pod: &Pod) -> Option<Finding> {
-        let on_host = pod.spec.host_network();
-        let setting = match pod.spec.dns_policy.as_str() {
-            policy @ ("Default" | "None") => format!("its dnsPolicy is {policy}"),
-            "" | "ClusterFirst" if on_host => "it has hostNetwork, and so asks the name server of its node".to_owned(),
-            _ => return None,
-        };
-        let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
-        let cause = format!("it cannot resolve the names of Services: {setting}");
-        let finding = self.of_pod(pod, "DNSPolicy", cause, &["dns", "hostNetwork"]);
-        Some(finding.remedy(format!("Set dnsPolicy: {policy}.")))
-    }
+/// Explains a pod that cannot resolve the name of a Service because it asks another name server.
+fn foreign_resolver(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let on_host = pod.spec.host_network();
+    let setting = match pod.spec.dns_policy.as_str() {
+        policy @ ("Default" | "None") => format!("its dnsPolicy is {policy}"),
+        "" | "ClusterFirst" if on_host => "it has hostNetwork, and so asks the name server of its node".to_owned(),
+        _ => return None,
+    };
+    let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
+    let cause = format!("it cannot resolve the names of Services: {setting}");
+    let finding = blame::of_pod(view, pod, "DNSPolicy", cause, &["dns", "hostNetwork"]);
+    Some(finding.remedy(format!("Set dnsPolicy: {policy}.")))
+}
 
-    fn missing_service(&self, pod: &Pod, host: &str) -> Option<Finding> {
-        let need = format!("{} looks up {host}", named(&self.workload(pod)));
-        let key = self.service_key(&pod.metadata.namespace, host)?;
-        let finding = self.blame_addresses(self.missing(&key, &need)?, pod);
-        let Some(elsewhere) = self.all::<Service>("").into_iter().find(|service| service.metadata.name == key.name)
-        else {
-            return Some(finding);
-        };
-        let other = format!("{}.{}", key.name, elsewhere.metadata.namespace);
-        let remedy = if host.contains('.') {
-            format!("Create it in the namespace {}. Or did you mean {other}?", key.namespace)
-        } else {
-            format!("It is in another namespace: use {other}.")
-        };
-        Some(finding.remedy(remedy))
-    }
+fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
+    let need = format!("{} looks up {host}", named(&view.workload(pod)));
+    let key = calls::service_key(view, &pod.metadata.namespace, host)?;
+    let finding = calls::blame_addresses(view, view.missing(&key, &need)?, pod);
+    let Some(elsewhere) = view.all::<Service>("").into_iter().find(|service| service.metadata.name == key.name) else {
+        return Some(finding);
+    };
+    let other = format!("{}.{}", key.name, elsewhere.metadata.namespace);
+    let remedy = if host.contains('.') {
+        format!("Create it in the namespace {}. Or did you mean {other}?", key.namespace)
+    } else {
+        format!("It is in another namespace: use {other}.")
+    };
+    Some(finding.remedy(remedy))
 }

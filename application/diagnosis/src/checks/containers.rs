@@ -1,48 +1,13 @@
 //! The containers of a pod: the order in which their troubles are looked for, and containers that cannot start.
 
-use super::images::AwaitedImage;
+use super::images::{self, AwaitedImage};
 use super::messages::word_after;
 use super::nodes::{ROUTER_REMEDY, missing_device};
-use super::pods::container_statuses;
+use super::observed::{self, Observed};
+use super::{exits, probes};
 use crate::finding::{Fields, Finding};
 use crate::view::View;
-use steersman_domain::{Container, ContainerStateWaiting, ContainerStatus, Event, Node, Pod};
-
-/// A container with its status.
-#[derive(Clone, Copy)]
-pub(super) struct Observed<'a> {
-    pub(super) pod: &'a Pod,
-    pub(super) spec: &'a Container,
-    pub(super) status: &'a ContainerStatus,
-    /// True for an init container that must complete. A sidecar keeps running, and counts as an ordinary container.
-    pub(super) is_init: bool,
-}
-
-impl<'a> Observed<'a> {
-    /// Returns the containers of a pod that have a status, in the order of their start.
-    pub(super) fn all(pod: &'a Pod) -> Vec<Self> {
-        let mut containers = Vec::new();
-        for spec in &pod.spec.init_containers {
-            let is_sidecar = spec.restart_policy.as_deref() == Some("Always");
-            containers.extend(Observed::new(pod, spec, !is_sidecar));
-        }
-        for spec in &pod.spec.containers {
-            containers.extend(Observed::new(pod, spec, false));
-        }
-        containers
-    }
-
-    fn new(pod: &'a Pod, spec: &'a Container, is_init: bool) -> Option<Self> {
-        let status = container_statuses(pod).find(|status| status.name == spec.name)?;
-        Some(Observed { pod, spec, status, is_init })
-    }
-
-    /// Returns the words by which findings name the container, such as `init container migrate`.
-    pub(super) fn title(&self) -> String {
-        let kind = if self.is_init { "init container" } else { "container" };
-        format!("{kind} {}", self.spec.name)
-    }
-}
+use steersman_domain::{ContainerStateWaiting, Node, Pod};
 
 /// The explanation of a container that its node does not start.
 struct Obstacle {
@@ -90,59 +55,42 @@ impl Obstacle {
     }
 }
 
-impl<'a> View<'a> {
-    pub(super) fn containers(&self, pod: &Pod) -> Vec<Finding> {
-        Observed::all(pod).into_iter().flat_map(|container| self.container(container)).collect()
-    }
+pub(super) fn check_containers(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    Observed::all(pod).into_iter().flat_map(|container| check_container(view, container)).collect()
+}
 
-    fn container(&self, container: Observed<'_>) -> Vec<Finding> {
-        if let Some(finding) = self.cannot_start(container) {
-            return vec![finding];
-        }
-        let of_exit = self.exit(container);
-        if !of_exit.is_empty() {
-            return of_exit;
-        }
-        self.unready(container)
+fn check_container(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
+    if let Some(finding) = cannot_start(view, container) {
+        return vec![finding];
     }
+    let of_exit = exits::check_exit(view, container);
+    if !of_exit.is_empty() {
+        return of_exit;
+    }
+    probes::unready(view, container)
+}
 
-    /// Returns an error about one container of a pod's workload. `cause` completes the sentence "container NAME …".
-    pub(super) fn of_container(&self, container: Observed<'_>, reason: &str, cause: &str, fields: Fields) -> Finding {
-        self.of_pod(container.pod, reason, format!("{} {cause}", container.title()), fields).part(&container.spec.name)
+fn cannot_start(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
+    let waiting = container.status.state.waiting.as_ref()?;
+    match waiting.reason.as_str() {
+        // These are the steps of a normal start.
+        "" | "ContainerCreating" | "PodInitializing" => return None,
+        // The container did start, and the check of its last exit finds the cause.
+        "CrashLoopBackOff" => return None,
+        "ErrImagePull" | "ImagePullBackOff" => return Some(images::failed_pull(view, container, &waiting.message)),
+        _ => {}
     }
-
-    /// Returns the warnings about a container whose messages start with a text, newest first.
-    pub(super) fn warnings_about(&self, container: Observed<'_>, start: &str) -> Vec<&'a Event> {
-        // An event names its container by a path such as spec.containers{web}.
-        let path_end = format!("{{{}}}", container.spec.name);
-        let mut events = self.warnings("Pod", &container.pod.metadata);
-        events
-            .retain(|event| event.involved_object.field_path.ends_with(&path_end) && event.message.starts_with(start));
-        events
+    // The message has the form "the node has no 1 of RESOURCE free".
+    if waiting.message.contains("its condition Devices")
+        && let Some(resource) = word_after(&waiting.message, " of ")
+        && let Some(node) = view.get::<Node>("", &container.pod.spec.node_name)
+        && let Some(missing) = missing_device(node, resource)
+    {
+        return Some(missing);
     }
-
-    fn cannot_start(&self, container: Observed<'_>) -> Option<Finding> {
-        let waiting = container.status.state.waiting.as_ref()?;
-        match waiting.reason.as_str() {
-            // These are the steps of a normal start.
-            "" | "ContainerCreating" | "PodInitializing" => return None,
-            // The container did start, and the check of its last exit finds the cause.
-            "CrashLoopBackOff" => return None,
-            "ErrImagePull" | "ImagePullBackOff" => return Some(self.failed_pull(container, &waiting.message)),
-            _ => {}
-        }
-        // The message has the form "the node has no 1 of RESOURCE free".
-        if waiting.message.contains("its condition Devices")
-            && let Some(resource) = word_after(&waiting.message, " of ")
-            && let Some(node) = self.get::<Node>("", &container.pod.spec.node_name)
-            && let Some(missing) = missing_device(node, resource)
-        {
-            return Some(missing);
-        }
-        let obstacle = Obstacle::of(container, waiting);
-        let finding =
-            self.of_container(container, &waiting.reason, &obstacle.cause, obstacle.fields).remedy(obstacle.remedy);
-        let is_quoted = obstacle.cause.contains(waiting.message.as_str());
-        if is_quoted { Some(finding) } else { Some(finding.evidence(&waiting.message)) }
-    }
+    let obstacle = Obstacle::of(container, waiting);
+    let finding = observed::of_container(view, container, &waiting.reason, &obstacle.cause, obstacle.fields)
+        .remedy(obstacle.remedy);
+    let is_quoted = obstacle.cause.contains(waiting.message.as_str());
+    if is_quoted { Some(finding) } else { Some(finding.evidence(&waiting.message)) }
 }

@@ -1,5 +1,6 @@
 //! Pods that the API refuses to create, because of a quota, a missing object or a rule of admission.
 
+use super::extensions;
 use super::messages::{after, mentions, quoted_after, word_after};
 use crate::finding::{Fields, Finding, named};
 use crate::view::{View, last_seen};
@@ -104,37 +105,35 @@ fn quoted_refusal(workload: &Key, message: &str) -> Finding {
         .suspect(&Key::cluster(Kind::Namespace, &workload.namespace), &["pod-security"])
 }
 
-impl View<'_> {
-    /// Explains the last refused creation of a controller that reports refusals only in events. A refusal is over once
-    /// the controller has created a pod after it.
-    pub(super) fn refused_lately(&self, key: &Key, meta: &ObjectMeta) -> Vec<Finding> {
-        let pods = self.controlled::<Pod>(meta);
-        let last_creation = pods.iter().filter_map(|pod| pod.metadata.creation_timestamp).max();
-        for event in self.warnings(key.kind_names().kind, meta) {
-            if event.reason == "FailedCreate" && Some(last_seen(event)) >= last_creation {
-                let findings = self.refused(&self.workload_of(key.clone(), meta), &event.message);
-                return findings.into_iter().map(|finding| finding.since(event.first_timestamp)).collect();
-            }
+/// Explains the last refused creation of a controller that reports refusals only in events. A refusal is over once
+/// the controller has created a pod after it.
+pub(super) fn refused_lately(view: &View<'_>, key: &Key, meta: &ObjectMeta) -> Vec<Finding> {
+    let pods = view.controlled::<Pod>(meta);
+    let last_creation = pods.iter().filter_map(|pod| pod.metadata.creation_timestamp).max();
+    for event in view.warnings(key.kind_names().kind, meta) {
+        if event.reason == "FailedCreate" && Some(last_seen(event)) >= last_creation {
+            let findings = refused(view, &view.workload_of(key.clone(), meta), &event.message);
+            return findings.into_iter().map(|finding| finding.since(event.first_timestamp)).collect();
         }
-        Vec::new()
     }
+    Vec::new()
+}
 
-    /// Follows the API's refusal of a pod to the object that has caused it.
-    pub(super) fn refused(&self, workload: &Key, message: &str) -> Vec<Finding> {
-        // The start of the message names the pod, whose name differs with each attempt.
-        let message = after(message, "is forbidden: ").trim_start_matches("Error creating: ");
-        if let Some(finding) = exceeded_quota(workload, message) {
-            return vec![finding];
-        }
-        if let Some(dependency) = named_dependency(&workload.namespace, message)
-            && let Some(missing) = self.missing(&dependency, &format!("the pods of {} need it", named(workload)))
-        {
-            return vec![missing.suspect(workload, &["Name", "Account"])];
-        }
-        let of_webhook = self.failed_webhook(message);
-        if !of_webhook.is_empty() {
-            return of_webhook;
-        }
-        vec![quoted_refusal(workload, message)]
+/// Follows the API's refusal of a pod to the object that has caused it.
+pub(super) fn refused(view: &View<'_>, workload: &Key, message: &str) -> Vec<Finding> {
+    // The start of the message names the pod, whose name differs with each attempt.
+    let message = after(message, "is forbidden: ").trim_start_matches("Error creating: ");
+    if let Some(finding) = exceeded_quota(workload, message) {
+        return vec![finding];
     }
+    if let Some(dependency) = named_dependency(&workload.namespace, message)
+        && let Some(missing) = view.missing(&dependency, &format!("the pods of {} need it", named(workload)))
+    {
+        return vec![missing.suspect(workload, &["Name", "Account"])];
+    }
+    let of_webhook = extensions::failed_webhook(view, message);
+    if !of_webhook.is_empty() {
+        return of_webhook;
+    }
+    vec![quoted_refusal(workload, message)]
 }

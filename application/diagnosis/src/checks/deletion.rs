@@ -1,5 +1,6 @@
 //! Objects whose deletion does not end.
 
+use super::{check_all, conditions, nodes, standbys};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use std::collections::BTreeMap;
@@ -17,123 +18,119 @@ fn remains(namespace: &Namespace) -> String {
     if messages.is_empty() { "its objects are still being deleted".to_owned() } else { messages.join("; ") }
 }
 
-impl<'a> View<'a> {
-    pub(super) fn deletion(&self, object: &Object) -> Vec<Finding> {
-        // The deletion timestamp lies at the end of the object's own grace period, so this time comes on top of that.
-        let patience = if self.is_subject(&object.key()) { GRACE / 10 } else { GRACE * 2 };
-        if !self.is_older(object.meta().deletion_timestamp, patience) {
-            return Vec::new();
-        }
-        let obstacles = self.obstacles_to_deletion(object);
-        if !obstacles.is_empty() {
-            return obstacles;
-        }
-        match self.still_in_use(object) {
-            Some(finding) => vec![finding],
-            None => vec![self.not_finalized(object)],
-        }
+pub(super) fn check_deletion(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    // The deletion timestamp lies at the end of the object's own grace period, so this time comes on top of that.
+    let patience = if view.is_subject(&object.key()) { GRACE / 10 } else { GRACE * 2 };
+    if !view.is_older(object.meta().deletion_timestamp, patience) {
+        return Vec::new();
     }
+    let obstacles = obstacles_to_deletion(view, object);
+    if !obstacles.is_empty() {
+        return obstacles;
+    }
+    match still_in_use(view, object) {
+        Some(finding) => vec![finding],
+        None => vec![not_finalized(view, object)],
+    }
+}
 
-    /// Checks the other objects that a deletion waits for.
-    fn obstacles_to_deletion(&self, object: &Object) -> Vec<Finding> {
-        let meta = object.meta();
-        match object {
-            Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => {
-                let lost = self.lost_node(pod);
-                if !lost.is_empty() {
-                    return lost;
-                }
-                let departures = if pod.is_terminal() { self.departures(pod) } else { Vec::new() };
-                if departures.is_empty() { Vec::from_iter(self.node_ends_no_pods(pod)) } else { departures }
+/// Checks the other objects that a deletion waits for.
+fn obstacles_to_deletion(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let meta = object.meta();
+    match object {
+        Object::Pod(pod) if !pod.spec.node_name.is_empty() && meta.finalizers.is_empty() => {
+            let lost = nodes::lost_node(view, pod);
+            if !lost.is_empty() {
+                return lost;
             }
-            Object::Namespace(_) => {
-                let mut findings = self.check_all(&meta.name);
-                findings.retain(|finding| finding.cause.starts_with(PENDING) || finding.object.kind == "Node");
-                findings
-            }
-            _ if meta.has_finalizer("foregroundDeletion") => self.dependents(object),
-            _ => Vec::new(),
+            let departures = if pod.is_terminal() { standbys::departures(view, pod) } else { Vec::new() };
+            if departures.is_empty() { Vec::from_iter(node_ends_no_pods(view, pod)) } else { departures }
+        }
+        Object::Namespace(_) => {
+            let mut findings = check_all(view, &meta.name);
+            findings.retain(|finding| finding.cause.starts_with(PENDING) || finding.object.kind == "Node");
+            findings
+        }
+        _ if meta.has_finalizer("foregroundDeletion") => conditions::dependents(view, object),
+        _ => Vec::new(),
+    }
+}
+
+/// Blames a ready node if the deletion of several of its pods is overdue.
+fn node_ends_no_pods(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    view.load(Kind::Pod, &pod.metadata.namespace);
+    let node = pod.spec.node_name.as_str();
+    let count = view.overdue.get_or_init(|| count_overdue_pods(view)).get(node).filter(|count| **count > 1)?;
+    let cause = format!("it has not ended {count} deleted pods, although their grace periods are over");
+    let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
+        .remedy("See the log of its agent, or of the kubelet and the container runtime, and check its load.");
+    let failure = view.warnings("Pod", &pod.metadata).into_iter().find(|event| event.reason == "FailedKillPod");
+    Some(finding.evidence(failure.map_or("", |event| &event.message)).since(pod.metadata.deletion_timestamp))
+}
+
+fn count_overdue_pods<'a>(view: &View<'a>) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    for pod in view.scene.snapshot.all::<Pod>() {
+        if pod.metadata.finalizers.is_empty() && view.is_older(pod.metadata.deletion_timestamp, GRACE) {
+            *counts.entry(pod.spec.node_name.as_str()).or_default() += 1;
         }
     }
+    counts
+}
 
-    /// Blames a ready node if the deletion of several of its pods is overdue.
-    fn node_ends_no_pods(&self, pod: &Pod) -> Option<Finding> {
-        self.load(Kind::Pod, &pod.metadata.namespace);
-        let node = pod.spec.node_name.as_str();
-        let count = self.overdue.get_or_init(|| self.count_overdue_pods()).get(node).filter(|count| **count > 1)?;
-        let cause = format!("it has not ended {count} deleted pods, although their grace periods are over");
-        let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
-            .remedy("See the log of its agent, or of the kubelet and the container runtime, and check its load.");
-        let failure = self.warnings("Pod", &pod.metadata).into_iter().find(|event| event.reason == "FailedKillPod");
-        Some(finding.evidence(failure.map_or("", |event| &event.message)).since(pod.metadata.deletion_timestamp))
-    }
-
-    fn count_overdue_pods(&self) -> BTreeMap<&'a str, usize> {
-        let mut counts = BTreeMap::new();
-        for pod in self.scene.snapshot.all::<Pod>() {
-            if pod.metadata.finalizers.is_empty() && self.is_older(pod.metadata.deletion_timestamp, GRACE) {
-                *counts.entry(pod.spec.node_name.as_str()).or_default() += 1;
+/// Explains a claim or a volume that is protected for as long as something uses it.
+fn still_in_use(view: &View<'_>, object: &Object) -> Option<Finding> {
+    let meta = object.meta();
+    match object {
+        Object::PersistentVolumeClaim(_) if meta.has_finalizer(CLAIM_PROTECTION) => {
+            view.load(Kind::PersistentVolumeClaim, &meta.namespace);
+            view.load(Kind::PersistentVolume, "");
+            if let Some(copy) = being_copied_to(&view.scene.snapshot, &object.key()) {
+                let why = format!("it is being copied to the claim {copy}");
+                return Some(stuck(view, object, "InUse", &why).remedy("Wait for that claim, or delete it."));
             }
+            view.load(Kind::Pod, &meta.namespace);
+            let pod = view.scene.snapshot.pods_with(&meta.namespace, &meta.name).next()?;
+            let why = format!("{} uses it", named(&pod.key()));
+            Some(stuck(view, object, "InUse", &why).remedy("Delete that pod, or stop its workload."))
         }
-        counts
-    }
-
-    /// Explains a claim or a volume that is protected for as long as something uses it.
-    fn still_in_use(&self, object: &Object) -> Option<Finding> {
-        let meta = object.meta();
-        match object {
-            Object::PersistentVolumeClaim(_) if meta.has_finalizer(CLAIM_PROTECTION) => {
-                self.load(Kind::PersistentVolumeClaim, &meta.namespace);
-                self.load(Kind::PersistentVolume, "");
-                if let Some(copy) = being_copied_to(&self.scene.snapshot, &object.key()) {
-                    let why = format!("it is being copied to the claim {copy}");
-                    return Some(self.stuck(object, "InUse", &why).remedy("Wait for that claim, or delete it."));
-                }
-                self.load(Kind::Pod, &meta.namespace);
-                let pod = self.scene.snapshot.pods_with(&meta.namespace, &meta.name).next()?;
-                let why = format!("{} uses it", named(&pod.key()));
-                Some(self.stuck(object, "InUse", &why).remedy("Delete that pod, or stop its workload."))
-            }
-            Object::PersistentVolume(volume)
-                if meta.has_finalizer(VOLUME_PROTECTION) && volume.status.phase == "Bound" =>
-            {
-                let claim = volume.spec.claim_ref.as_ref()?;
-                let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
-                Some(self.stuck(object, "InUse", &why).remedy("Delete that claim."))
-            }
-            Object::PersistentVolume(volume) if meta.has_finalizer(COPIES) => {
-                let copies = Copies::of(volume)?;
-                let why = format!("node {} has not removed its copy", copies.leftovers.first()?.node);
-                Some(self.stuck(object, "CopyRemains", &why).remedy("Start that node, or delete it if it is gone."))
-            }
-            _ => None,
+        Object::PersistentVolume(volume) if meta.has_finalizer(VOLUME_PROTECTION) && volume.status.phase == "Bound" => {
+            let claim = volume.spec.claim_ref.as_ref()?;
+            let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
+            Some(stuck(view, object, "InUse", &why).remedy("Delete that claim."))
         }
-    }
-
-    /// Names the one who should end a deletion: the owner of a finalizer, the namespace's controller, or a node.
-    fn not_finalized(&self, object: &Object) -> Finding {
-        let finalizers = &object.meta().finalizers;
-        if !finalizers.is_empty() {
-            let why = format!("it waits for the finalizer {}", finalizers.join(", "));
-            let remedy = format!(
-                "Start the controller that owns it. If that is gone for good, skip its clean-up: \
-                 `kubectl patch {} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}'`.",
-                argument(&object.key())
-            );
-            self.stuck(object, "Finalizer", &why).remedy(remedy)
-        } else if let Object::Namespace(namespace) = object {
-            self.stuck(object, "ContentRemains", &remains(namespace))
-                .remedy("Remove what remains, or restore the API that is unavailable.")
-        } else {
-            self.stuck(object, "NotTerminated", "its node has not reported its end")
-                .remedy("See the log of the node's agent, or kubelet.")
+        Object::PersistentVolume(volume) if meta.has_finalizer(COPIES) => {
+            let copies = Copies::of(volume)?;
+            let why = format!("node {} has not removed its copy", copies.leftovers.first()?.node);
+            Some(stuck(view, object, "CopyRemains", &why).remedy("Start that node, or delete it if it is gone."))
         }
+        _ => None,
     }
+}
 
-    fn stuck(&self, object: &Object, reason: &str, why: &str) -> Finding {
-        let key = object.key();
-        let since = object.meta().deletion_timestamp;
-        let cause = format!("{PENDING} for {}: {why}", self.age(since));
-        Finding::error(&key, reason, cause).since(since).suspect(&key, &["deletionTimestamp"])
+/// Names the one who should end a deletion: the owner of a finalizer, the namespace's controller, or a node.
+fn not_finalized(view: &View<'_>, object: &Object) -> Finding {
+    let finalizers = &object.meta().finalizers;
+    if !finalizers.is_empty() {
+        let why = format!("it waits for the finalizer {}", finalizers.join(", "));
+        let remedy = format!(
+            "Start the controller that owns it. If that is gone for good, skip its clean-up: \
+             `kubectl patch {} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}'`.",
+            argument(&object.key())
+        );
+        stuck(view, object, "Finalizer", &why).remedy(remedy)
+    } else if let Object::Namespace(namespace) = object {
+        stuck(view, object, "ContentRemains", &remains(namespace))
+            .remedy("Remove what remains, or restore the API that is unavailable.")
+    } else {
+        stuck(view, object, "NotTerminated", "its node has not reported its end")
+            .remedy("See the log of the node's agent, or kubelet.")
     }
+}
+
+fn stuck(view: &View<'_>, object: &Object, reason: &str, why: &str) -> Finding {
+    let key = object.key();
+    let since = object.meta().deletion_timestamp;
+    let cause = format!("{PENDING} for {}: {why}", view.age(since));
+    Finding::error(&key, reason, cause).since(since).suspect(&key, &["deletionTimestamp"])
 }

@@ -1,5 +1,6 @@
 //! Pods whose containers wait for other workloads.
 
+use super::blame;
 use crate::finding::Finding;
 use crate::view::{GRACE, View};
 use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDENCY_FAILED, WAITING_FOR_DEPENDENCY};
@@ -12,31 +13,29 @@ pub(super) fn waits_for_dependency(pod: &Pod) -> bool {
     waiting.any(|state| state.reason == WAITING_FOR_DEPENDENCY || state.reason == DEPENDENCY_FAILED)
 }
 
-impl View<'_> {
-    /// Explains a pod that waits for a dependency. The dependency has its own findings, so a mere wait is a warning.
-    pub(super) fn unmet_dependency(&self, pod: &Pod) -> Option<Finding> {
-        let Some(unmet) = condition(&pod.status.conditions, DEPENDENCIES_MET) else {
-            return self.unchecked_dependencies(pod);
-        };
-        let has_failed = unmet.reason == DEPENDENCY_FAILED;
-        let is_due = has_failed || self.is_older(unmet.last_transition_time, GRACE) || self.is_subject(&pod.key());
-        if unmet.is_true() || !is_due {
-            return None;
-        }
-        // The message has the form "job/migrate has failed".
-        let workload = unmet.message.split(' ').next().unwrap_or_default();
-        let cause = format!("a pod does not start before its dependency, and {}", unmet.message);
-        let remedy = format!("See `steer why {workload} -n {}`.", pod.metadata.namespace);
-        let finding = self.of_pod(pod, &unmet.reason, cause, &["depends-on"]).remedy(remedy);
-        Some(finding.since(unmet.last_transition_time).warning_if(!has_failed))
+/// Explains a pod that waits for a dependency. The dependency has its own findings, so a mere wait is a warning.
+pub(super) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let Some(unmet) = condition(&pod.status.conditions, DEPENDENCIES_MET) else {
+        return unchecked_dependencies(view, pod);
+    };
+    let has_failed = unmet.reason == DEPENDENCY_FAILED;
+    let is_due = has_failed || view.is_older(unmet.last_transition_time, GRACE) || view.is_subject(&pod.key());
+    if unmet.is_true() || !is_due {
+        return None;
     }
+    // The message has the form "job/migrate has failed".
+    let workload = unmet.message.split(' ').next().unwrap_or_default();
+    let cause = format!("a pod does not start before its dependency, and {}", unmet.message);
+    let remedy = format!("See `steer why {workload} -n {}`.", pod.metadata.namespace);
+    let finding = blame::of_pod(view, pod, &unmet.reason, cause, &["depends-on"]).remedy(remedy);
+    Some(finding.since(unmet.last_transition_time).warning_if(!has_failed))
+}
 
-    fn unchecked_dependencies(&self, pod: &Pod) -> Option<Finding> {
-        if !self.is_older(pod.metadata.creation_timestamp, GRACE) {
-            return None;
-        }
-        let cause = "no server has checked the dependencies of a pod".to_owned();
-        let finding = self.of_pod(pod, WAITING_FOR_DEPENDENCY, cause, &["depends-on"]);
-        Some(finding.remedy("Update the servers: releases up to 0.1.2 do not know dependencies."))
+fn unchecked_dependencies(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    if !view.is_older(pod.metadata.creation_timestamp, GRACE) {
+        return None;
     }
+    let cause = "no server has checked the dependencies of a pod".to_owned();
+    let finding = blame::of_pod(view, pod, WAITING_FOR_DEPENDENCY, cause, &["depends-on"]);
+    Some(finding.remedy("Update the servers: releases up to 0.1.2 do not know dependencies."))
 }

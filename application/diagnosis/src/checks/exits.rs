@@ -1,11 +1,12 @@
 //! Containers that end although they should not.
 
 use super::configuration::ROOT_CERTIFICATE;
-use super::containers::Observed;
 use super::log_lines::{is_error, last_lines, telling_line};
-use super::logs::{PROGRAM_FIELDS, with_log};
+use super::logs::{self, PROGRAM_FIELDS, with_log};
 use super::messages::mentions;
-use super::probe_kills::Verdict;
+use super::observed::{self, Observed};
+use super::probe_kills::{self, Verdict};
+use super::{files, workloads};
 use crate::finding::{Finding, shortened};
 use crate::view::{Run, View, last_seen};
 use std::time::Duration;
@@ -170,156 +171,159 @@ fn configuration_of(container: Observed<'_>) -> Vec<Key> {
     keys
 }
 
-impl View<'_> {
-    pub(super) fn exit(&self, container: Observed<'_>) -> Vec<Finding> {
-        let Some(exit) = self.last_exit(container) else { return Vec::new() };
-        let code = exit.end.exit_code.0;
-        let log = self.log(container.pod, &container.spec.name, exit.run, &code.to_string());
-        let restarts = container.status.restart_count.0;
-        let summary = format!("{} ended with code {code}; restarts: {restarts}", container.title());
-        let causes = self.causes_of_exit(container, exit.end, &log);
-        causes.into_iter().map(|cause| with_log(cause.evidence(&summary), &log)).collect()
-    }
+pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
+    let Some(exit) = last_exit(view, container) else { return Vec::new() };
+    let code = exit.end.exit_code.0;
+    let log = view.log(container.pod, &container.spec.name, exit.run, &code.to_string());
+    let restarts = container.status.restart_count.0;
+    let summary = format!("{} ended with code {code}; restarts: {restarts}", container.title());
+    let causes = causes_of_exit(view, container, exit.end, &log);
+    causes.into_iter().map(|cause| with_log(cause.evidence(&summary), &log)).collect()
+}
 
-    /// Returns the last end of a container, if it is a failure that still matters.
-    fn last_exit<'c>(&self, container: Observed<'c>) -> Option<Exit<'c>> {
-        let status = container.status;
-        let restarts = status.restart_count.0;
-        // For a container that is meant to keep running, even an end with the code 0 is a failure.
-        let pod_restarts =
-            container.pod.spec.restart_policy == RestartPolicy::Always && RestartLimit::of(container.pod).is_none();
-        let must_stay = !container.is_init && container.spec.restarts_on(0).unwrap_or(pod_restarts);
-        if let Some(end) = &status.state.terminated {
-            let is_failure = end.reason != STOPPED && (end.exit_code.0 != 0 || (must_stay && restarts > 0));
-            return if is_failure { Some(Exit { end, run: Run::Current }) } else { None };
-        }
-        let end = status.last_state.terminated.as_ref()?;
-        if end.exit_code.0 == 0 && !must_stay {
-            return None;
-        }
-        let still_matters = match &status.state.running {
-            Some(running) => {
-                is_repeated_fault(end, restarts)
-                    && !self.is_older(running.started_at, recovery_time(end))
-                    && !self.ended_with_sandbox(container.pod, end)
-            }
-            None => status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff"),
-        };
-        if still_matters { Some(Exit { end, run: Run::Previous }) } else { None }
+/// Returns the last end of a container, if it is a failure that still matters.
+fn last_exit<'c>(view: &View<'_>, container: Observed<'c>) -> Option<Exit<'c>> {
+    let status = container.status;
+    let restarts = status.restart_count.0;
+    // For a container that is meant to keep running, even an end with the code 0 is a failure.
+    let pod_restarts =
+        container.pod.spec.restart_policy == RestartPolicy::Always && RestartLimit::of(container.pod).is_none();
+    let must_stay = !container.is_init && container.spec.restarts_on(0).unwrap_or(pod_restarts);
+    if let Some(end) = &status.state.terminated {
+        let is_failure = end.reason != STOPPED && (end.exit_code.0 != 0 || (must_stay && restarts > 0));
+        return if is_failure { Some(Exit { end, run: Run::Current }) } else { None };
     }
+    let end = status.last_state.terminated.as_ref()?;
+    if end.exit_code.0 == 0 && !must_stay {
+        return None;
+    }
+    let still_matters = match &status.state.running {
+        Some(running) => {
+            is_repeated_fault(end, restarts)
+                && !view.is_older(running.started_at, recovery_time(end))
+                && !ended_with_sandbox(view, container.pod, end)
+        }
+        None => status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff"),
+    };
+    if still_matters { Some(Exit { end, run: Run::Previous }) } else { None }
+}
 
-    /// Returns whether the kubelet has replaced the whole sandbox after an end, as it does when its node has restarted.
-    fn ended_with_sandbox(&self, pod: &Pod, end: &ContainerStateTerminated) -> bool {
-        if !looks_stopped(end.exit_code.0) || end.reason == "OOMKilled" {
-            return false;
-        }
-        let mut events = self.events_about("Pod", &pod.metadata).into_iter();
-        events.any(|event| event.reason == "SandboxChanged" && Some(last_seen(event)) >= end.finished_at)
+/// Returns whether the kubelet has replaced the whole sandbox after an end, as it does when its node has restarted.
+fn ended_with_sandbox(view: &View<'_>, pod: &Pod, end: &ContainerStateTerminated) -> bool {
+    if !looks_stopped(end.exit_code.0) || end.reason == "OOMKilled" {
+        return false;
     }
+    let mut events = view.events_about("Pod", &pod.metadata).into_iter();
+    events.any(|event| event.reason == "SandboxChanged" && Some(last_seen(event)) >= end.finished_at)
+}
 
-    /// Explains a container that its node stops right after the start, because its hook fails.
-    fn failed_hook(&self, container: Observed<'_>, end: &ContainerStateTerminated) -> Option<Finding> {
-        let hook = container.spec.lifecycle.as_ref()?.post_start.as_ref()?;
-        // A hook also fails when the program crashes under it.
-        if !looks_stopped(end.exit_code.0) {
-            return None;
-        }
-        let event =
-            self.warnings_about(container, "").into_iter().find(|event| event.reason == "FailedPostStartHook")?;
-        let is_about_this_run = Some(last_seen(event)) >= end.started_at;
-        if !is_about_this_run && event.count < 2 {
-            return None;
-        }
-        let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", exec.command.join(" "))).unwrap_or_default();
-        let cause = format!("is restarted because its postStart hook{command} fails");
-        let finding = self.of_container(container, &event.reason, &cause, &["lifecycle", "image"]);
-        Some(finding.remedy("Correct the hook. It runs beside the start of the program.").evidence(&event.message))
+/// Explains a container that its node stops right after the start, because its hook fails.
+fn failed_hook(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated) -> Option<Finding> {
+    let hook = container.spec.lifecycle.as_ref()?.post_start.as_ref()?;
+    // A hook also fails when the program crashes under it.
+    if !looks_stopped(end.exit_code.0) {
+        return None;
     }
+    let event = observed::warnings_about(view, container, "")
+        .into_iter()
+        .find(|event| event.reason == "FailedPostStartHook")?;
+    let is_about_this_run = Some(last_seen(event)) >= end.started_at;
+    if !is_about_this_run && event.count < 2 {
+        return None;
+    }
+    let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", exec.command.join(" "))).unwrap_or_default();
+    let cause = format!("is restarted because its postStart hook{command} fails");
+    let finding = observed::of_container(view, container, &event.reason, &cause, &["lifecycle", "image"]);
+    Some(finding.remedy("Correct the hook. It runs beside the start of the program.").evidence(&event.message))
+}
 
-    fn causes_of_exit(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Vec<Finding> {
-        if end.reason == "OOMKilled" {
-            return vec![self.out_of_memory(container)];
-        }
-        let by_probe = self.killed_by_probe(container, end, log);
-        if let Some(Verdict::Certain(finding)) = by_probe {
-            // The probe of a program that waits for something else is right to fail.
-            let mut findings = self.cause_in_log(container.pod, log);
-            findings.push(finding);
-            return findings;
-        }
-        if let Some(finding) = self.failed_hook(container, end).or_else(|| self.single_user(container.pod, log)) {
-            return vec![finding];
-        }
-        let in_log = self.cause_in_log(container.pod, log);
-        if !in_log.is_empty() {
-            return in_log;
-        }
-        match by_probe {
-            Some(Verdict::Possible(finding)) => vec![finding],
-            _ => vec![self.crash(container, end, log)],
-        }
+fn causes_of_exit(
+    view: &View<'_>,
+    container: Observed<'_>,
+    end: &ContainerStateTerminated,
+    log: &[&str],
+) -> Vec<Finding> {
+    if end.reason == "OOMKilled" {
+        return vec![out_of_memory(view, container)];
     }
+    let by_probe = probe_kills::killed_by_probe(view, container, end, log);
+    if let Some(Verdict::Certain(finding)) = by_probe {
+        // The probe of a program that waits for something else is right to fail.
+        let mut findings = logs::cause_in_log(view, container.pod, log);
+        findings.push(finding);
+        return findings;
+    }
+    if let Some(finding) = failed_hook(view, container, end).or_else(|| single_user(view, container.pod, log)) {
+        return vec![finding];
+    }
+    let in_log = logs::cause_in_log(view, container.pod, log);
+    if !in_log.is_empty() {
+        return in_log;
+    }
+    match by_probe {
+        Some(Verdict::Possible(finding)) => vec![finding],
+        _ => vec![crash(view, container, end, log)],
+    }
+}
 
-    /// Reports a container that runs well now, but has exceeded its memory within the last day.
-    pub(super) fn earlier_lack_of_memory(&self, container: Observed<'_>) -> Option<Finding> {
-        let end = container.status.last_state.terminated.as_ref()?;
-        if end.reason != "OOMKilled" || self.is_older(end.finished_at, LONG_RUN) {
-            return None;
-        }
-        let finding = self.out_of_memory(container).into_warning().since(end.finished_at);
-        Some(finding.evidence(format!("that was {} ago, and it has run since", self.age(end.finished_at))))
+/// Reports a container that runs well now, but has exceeded its memory within the last day.
+pub(super) fn earlier_lack_of_memory(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
+    let end = container.status.last_state.terminated.as_ref()?;
+    if end.reason != "OOMKilled" || view.is_older(end.finished_at, LONG_RUN) {
+        return None;
     }
+    let finding = out_of_memory(view, container).into_warning().since(end.finished_at);
+    Some(finding.evidence(format!("that was {} ago, and it has run since", view.age(end.finished_at))))
+}
 
-    fn out_of_memory(&self, container: Observed<'_>) -> Finding {
-        let cause;
-        let remedy;
-        if let Some(limit) = container.spec.resources.limits.get("memory") {
-            cause = format!("was killed for exceeding its memory limit of {limit}");
-            remedy = "Raise resources.limits.memory, or make the program use less.";
-        } else {
-            cause = format!("was killed because node {} ran out of memory", container.pod.spec.node_name);
-            remedy = "Set resources.requests.memory to what it uses, so that the scheduler leaves room for it.";
-        }
-        let has_recovered = container.status.ready.0 && container.status.restart_count.0 == 1;
-        self.of_container(container, "OOMKilled", &cause, &["resources", "image", "command", "args", "env"])
-            .remedy(remedy)
-            .warning_if(has_recovered)
+fn out_of_memory(view: &View<'_>, container: Observed<'_>) -> Finding {
+    let cause;
+    let remedy;
+    if let Some(limit) = container.spec.resources.limits.get("memory") {
+        cause = format!("was killed for exceeding its memory limit of {limit}");
+        remedy = "Raise resources.limits.memory, or make the program use less.";
+    } else {
+        cause = format!("was killed because node {} ran out of memory", container.pod.spec.node_name);
+        remedy = "Set resources.requests.memory to what it uses, so that the scheduler leaves room for it.";
     }
+    let has_recovered = container.status.ready.0 && container.status.restart_count.0 == 1;
+    observed::of_container(view, container, "OOMKilled", &cause, &["resources", "image", "command", "args", "env"])
+        .remedy(remedy)
+        .warning_if(has_recovered)
+}
 
-    /// Explains a failed change of the user on a node that can give its containers only one user.
-    fn single_user(&self, pod: &Pod, log: &[&str]) -> Option<Finding> {
-        if !log.iter().any(|line| mentions(line, FAILED_USER_CHANGE)) {
-            return None;
-        }
-        let node = self.get::<Node>("", &pod.spec.node_name)?;
-        let users = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
-        // The message has the form "cause: remedy".
-        let message = users.message.as_str();
-        let (cause, remedy) = message.split_once(": ").unwrap_or((message, "see its condition ContainerUsers"));
-        Some(Finding::error(&node.key(), "ContainerUsers", cause).remedy(format!("On its host, {remedy}.")))
+/// Explains a failed change of the user on a node that can give its containers only one user.
+fn single_user(view: &View<'_>, pod: &Pod, log: &[&str]) -> Option<Finding> {
+    if !log.iter().any(|line| mentions(line, FAILED_USER_CHANGE)) {
+        return None;
     }
+    let node = view.get::<Node>("", &pod.spec.node_name)?;
+    let users = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
+    // The message has the form "cause: remedy".
+    let message = users.message.as_str();
+    let (cause, remedy) = message.split_once(": ").unwrap_or((message, "see its condition ContainerUsers"));
+    Some(Finding::error(&node.key(), "ContainerUsers", cause).remedy(format!("On its host, {remedy}.")))
+}
 
-    /// Reports an exit for which no deeper cause was found, with the message or the line of the log that says most.
-    fn crash(&self, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
-        let code = end.exit_code.0;
-        let detail = last_words(end, log);
-        let mut crash = known_crash(end, &detail).unwrap_or_else(|| Crash {
-            reason: if code == 0 { "Completed" } else { "Crashed" },
-            what: format!("exits with code {code}"),
-            remedy: remedy_for_crash(log).to_owned(),
-        });
-        let mut cause = if detail.is_empty() { crash.what } else { format!("{}: {detail}", crash.what) };
-        if let Some(file) = self.file_trouble(container, &detail) {
-            cause = format!("{cause}; {}", file.why);
-            crash.remedy = file.remedy;
-        }
-        let mut finding = self
-            .of_container(container, crash.reason, &cause, PROGRAM_FIELDS)
-            .remedy(self.with_undo(container.pod, &crash.remedy))
-            .since(end.finished_at);
-        for key in configuration_of(container) {
-            finding = finding.suspect(&key, &["data"]);
-        }
-        finding
+/// Reports an exit for which no deeper cause was found, with the message or the line of the log that says most.
+fn crash(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
+    let code = end.exit_code.0;
+    let detail = last_words(end, log);
+    let mut crash = known_crash(end, &detail).unwrap_or_else(|| Crash {
+        reason: if code == 0 { "Completed" } else { "Crashed" },
+        what: format!("exits with code {code}"),
+        remedy: remedy_for_crash(log).to_owned(),
+    });
+    let mut cause = if detail.is_empty() { crash.what } else { format!("{}: {detail}", crash.what) };
+    if let Some(file) = files::file_trouble(view, container, &detail) {
+        cause = format!("{cause}; {}", file.why);
+        crash.remedy = file.remedy;
     }
+    let mut finding = observed::of_container(view, container, crash.reason, &cause, PROGRAM_FIELDS)
+        .remedy(workloads::with_undo(view, container.pod, &crash.remedy))
+        .since(end.finished_at);
+    for key in configuration_of(container) {
+        finding = finding.suspect(&key, &["data"]);
+    }
+    finding
 }

@@ -1,7 +1,7 @@
 //! Joins an error about a file in a log with the volumes and the security context of the container.
 
-use super::containers::Observed;
 use super::messages::mentions;
+use super::observed::Observed;
 use crate::near;
 use crate::view::View;
 use std::path::Path;
@@ -101,75 +101,71 @@ fn other_owner(container: Observed<'_>, path: &str) -> Option<FileTrouble> {
     Some(trouble)
 }
 
-impl View<'_> {
-    /// Explains a line of a log about a file that cannot be read or written.
-    pub(super) fn file_trouble(&self, container: Observed<'_>, line: &str) -> Option<FileTrouble> {
-        let path = path_in(line)?;
-        if mentions(line, &["no space left", "enospc"]) {
-            full_volume(container, path)
-        } else if mentions(line, &["read-only file system", "erofs"]) {
-            read_only(container, path)
-        } else if mentions(line, &["permission denied", "eacces"]) {
-            other_owner(container, path)
-        } else if mentions(line, &["no such file", "enoent", "not found", "does not exist", "filenotfound"]) {
-            match Mounted::at(container, path) {
-                Some(mounted) => self.absent_key(container, mounted, path),
-                None => self.mounted_elsewhere(container, path),
-            }
-        } else {
-            None
+/// Explains a line of a log about a file that cannot be read or written.
+pub(super) fn file_trouble(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<FileTrouble> {
+    let path = path_in(line)?;
+    if mentions(line, &["no space left", "enospc"]) {
+        full_volume(container, path)
+    } else if mentions(line, &["read-only file system", "erofs"]) {
+        read_only(container, path)
+    } else if mentions(line, &["permission denied", "eacces"]) {
+        other_owner(container, path)
+    } else if mentions(line, &["no such file", "enoent", "not found", "does not exist", "filenotfound"]) {
+        match Mounted::at(container, path) {
+            Some(mounted) => absent_key(view, container, mounted, path),
+            None => mounted_elsewhere(view, container, path),
         }
-    }
-
-    fn absent_key(&self, container: Observed<'_>, mounted: Mounted<'_>, path: &str) -> Option<FileTrouble> {
-        let wanted = path.strip_prefix(mounted.path())?.strip_prefix('/')?;
-        let files = self.files_of(container, mounted.volume)?;
-        if files.is_empty() || files.contains(&wanted) {
-            return None;
-        }
-        let remedy = match near::name(wanted, files.iter().copied()) {
-            Some(similar) => format!("Did you mean {similar}? Correct the key, or the path."),
-            None => "Add the key. If the volume hides a file of the image, mount its keys by subPath.".to_owned(),
-        };
-        let why = format!("the volume {} at {} has only {}", mounted.volume.name, mounted.path(), files.join(", "));
-        Some(FileTrouble { why, remedy })
-    }
-
-    fn mounted_elsewhere(&self, container: Observed<'_>, path: &str) -> Option<FileTrouble> {
-        let (directory, file) = path.rsplit_once('/')?;
-        for mounted in Mounted::all(container) {
-            let has_file = self.files_of(container, mounted.volume).is_some_and(|files| files.contains(&file));
-            let meant = if near::is_typo(path, mounted.path()) || (has_file && mounted.mount.sub_path == file) {
-                path
-            } else if has_file || near::is_typo(directory, mounted.path()) {
-                directory
-            } else {
-                continue;
-            };
-            return Some(FileTrouble {
-                why: format!("the volume {} is mounted at {}", mounted.volume.name, mounted.path()),
-                remedy: format!(
-                    "Did you mean the mountPath {meant}? Correct that, or the path that the program reads."
-                ),
-            });
-        }
+    } else {
         None
     }
+}
 
-    /// Returns the names of the files in the volume of a ConfigMap or a Secret.
-    fn files_of<'v>(&'v self, container: Observed<'_>, volume: &'v Volume) -> Option<Vec<&'v str>> {
-        let namespace = &container.pod.metadata.namespace;
-        let keys: Vec<&str>;
-        let items;
-        if let Some(source) = &volume.config_map {
-            let map = self.get::<ConfigMap>(namespace, &source.name)?;
-            keys = map.data.keys().chain(map.binary_data.keys()).map(|key| key.as_str()).collect();
-            items = &source.items;
-        } else {
-            let source = volume.secret.as_ref()?;
-            keys = self.get::<Secret>(namespace, &source.secret_name)?.data.keys().map(|key| key.as_str()).collect();
-            items = &source.items;
-        }
-        if items.is_empty() { Some(keys) } else { Some(items.iter().map(|item| item.path.as_str()).collect()) }
+fn absent_key(view: &View<'_>, container: Observed<'_>, mounted: Mounted<'_>, path: &str) -> Option<FileTrouble> {
+    let wanted = path.strip_prefix(mounted.path())?.strip_prefix('/')?;
+    let files = files_of(view, container, mounted.volume)?;
+    if files.is_empty() || files.contains(&wanted) {
+        return None;
     }
+    let remedy = match near::name(wanted, files.iter().copied()) {
+        Some(similar) => format!("Did you mean {similar}? Correct the key, or the path."),
+        None => "Add the key. If the volume hides a file of the image, mount its keys by subPath.".to_owned(),
+    };
+    let why = format!("the volume {} at {} has only {}", mounted.volume.name, mounted.path(), files.join(", "));
+    Some(FileTrouble { why, remedy })
+}
+
+fn mounted_elsewhere(view: &View<'_>, container: Observed<'_>, path: &str) -> Option<FileTrouble> {
+    let (directory, file) = path.rsplit_once('/')?;
+    for mounted in Mounted::all(container) {
+        let has_file = files_of(view, container, mounted.volume).is_some_and(|files| files.contains(&file));
+        let meant = if near::is_typo(path, mounted.path()) || (has_file && mounted.mount.sub_path == file) {
+            path
+        } else if has_file || near::is_typo(directory, mounted.path()) {
+            directory
+        } else {
+            continue;
+        };
+        return Some(FileTrouble {
+            why: format!("the volume {} is mounted at {}", mounted.volume.name, mounted.path()),
+            remedy: format!("Did you mean the mountPath {meant}? Correct that, or the path that the program reads."),
+        });
+    }
+    None
+}
+
+/// Returns the names of the files in the volume of a ConfigMap or a Secret.
+fn files_of<'v>(view: &'v View<'_>, container: Observed<'_>, volume: &'v Volume) -> Option<Vec<&'v str>> {
+    let namespace = &container.pod.metadata.namespace;
+    let keys: Vec<&str>;
+    let items;
+    if let Some(source) = &volume.config_map {
+        let map = view.get::<ConfigMap>(namespace, &source.name)?;
+        keys = map.data.keys().chain(map.binary_data.keys()).map(|key| key.as_str()).collect();
+        items = &source.items;
+    } else {
+        let source = volume.secret.as_ref()?;
+        keys = view.get::<Secret>(namespace, &source.secret_name)?.data.keys().map(|key| key.as_str()).collect();
+        items = &source.items;
+    }
+    if items.is_empty() { Some(keys) } else { Some(items.iter().map(|item| item.path.as_str()).collect()) }
 }

@@ -1,7 +1,8 @@
 //! Images that a node cannot pull.
 
-use super::containers::Observed;
 use super::messages::{KnownFailure, mentions, recognize};
+use super::observed::{self, Observed};
+use super::{blame, workloads};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use std::fmt;
@@ -115,73 +116,73 @@ fn quotes(message: &str, image: &str) -> bool {
         || image.parse::<ImageReference>().is_ok_and(|full| message.contains(&format!("\"{full}\"")))
 }
 
-impl View<'_> {
-    /// Explains a container that waits for its image. `message` is from the status of the container.
-    pub(super) fn failed_pull(&self, container: Observed<'_>, message: &str) -> Finding {
-        let image = AwaitedImage::of(container, message);
-        let error = self.pull_error(container, message);
-        if mentions(error, &["the node has this image"]) {
-            let field = image.policy_field;
-            let cause = format!("cannot pull the image {image}, which its node has, but {field} is Always");
-            let remedy = format!("Set {field}: IfNotPresent to run the node's image, or make the registry serve it.");
-            return self.of_container(container, "ImagePullPolicy", &cause, &["image"]).remedy(remedy).evidence(error);
-        }
-        // The name of the image is left out, since it may itself contain a phrase such as "platform".
-        let Some(failure) = recognize(&error.replace(image.name.as_str(), ""), PULL_FAILURES) else {
-            let cause = format!("cannot pull the image {image}: {error}");
-            let finding = self.of_container(container, "ImagePull", &cause, &["image"]);
-            return finding.remedy("Check the image and its registry.");
-        };
-        if failure.reason == ACCESS_DENIED
-            && let Some(missing) = self.missing_pull_secret(container, &image.name)
-        {
-            return missing.evidence(error);
-        }
-        let cause = format!("cannot pull the image {image}: {}", failure.cause);
-        let mut remedy = failure.remedy.to_owned();
-        // The pull of an image that was only ever loaded fails in one of these ways.
-        if [ACCESS_DENIED, UNREACHABLE, NOT_FOUND].contains(&failure.reason)
-            && let Some(advice) = self.advice_on_lost_images()
-        {
-            remedy = format!("{remedy} {advice}");
-        }
-        if [ACCESS_DENIED, NOT_FOUND, "ImagePlatform"].contains(&failure.reason) {
-            remedy = self.with_undo(container.pod, &remedy);
-        }
-        self.of_container(container, failure.reason, &cause, &["image"]).remedy(remedy).evidence(error)
+/// Explains a container that waits for its image. `message` is from the status of the container.
+pub(super) fn failed_pull(view: &View<'_>, container: Observed<'_>, message: &str) -> Finding {
+    let image = AwaitedImage::of(container, message);
+    let error = pull_error(view, container, message);
+    if mentions(error, &["the node has this image"]) {
+        let field = image.policy_field;
+        let cause = format!("cannot pull the image {image}, which its node has, but {field} is Always");
+        let remedy = format!("Set {field}: IfNotPresent to run the node's image, or make the registry serve it.");
+        return observed::of_container(view, container, "ImagePullPolicy", &cause, &["image"])
+            .remedy(remedy)
+            .evidence(error);
     }
+    // The name of the image is left out, since it may itself contain a phrase such as "platform".
+    let Some(failure) = recognize(&error.replace(image.name.as_str(), ""), PULL_FAILURES) else {
+        let cause = format!("cannot pull the image {image}: {error}");
+        let finding = observed::of_container(view, container, "ImagePull", &cause, &["image"]);
+        return finding.remedy("Check the image and its registry.");
+    };
+    if failure.reason == ACCESS_DENIED
+        && let Some(missing) = missing_pull_secret(view, container, &image.name)
+    {
+        return missing.evidence(error);
+    }
+    let cause = format!("cannot pull the image {image}: {}", failure.cause);
+    let mut remedy = failure.remedy.to_owned();
+    // The pull of an image that was only ever loaded fails in one of these ways.
+    if [ACCESS_DENIED, UNREACHABLE, NOT_FOUND].contains(&failure.reason)
+        && let Some(advice) = advice_on_lost_images(view)
+    {
+        remedy = format!("{remedy} {advice}");
+    }
+    if [ACCESS_DENIED, NOT_FOUND, "ImagePlatform"].contains(&failure.reason) {
+        remedy = workloads::with_undo(view, container.pod, &remedy);
+    }
+    observed::of_container(view, container, failure.reason, &cause, &["image"]).remedy(remedy).evidence(error)
+}
 
-    /// Returns advice if a node cannot supply its images. Nobody but that node knows which ones it has.
-    fn advice_on_lost_images(&self) -> Option<String> {
-        let mut nodes = self.all::<Node>("");
-        nodes.retain(|node| !node.is_ready() && node.offers_runtime("container"));
-        let place = match nodes.as_slice() {
-            [] => return None,
-            [node] => format!("node {}, which is not ready", node.metadata.name),
-            several => format!("one of the {} nodes that are not ready", several.len()),
-        };
-        Some(format!("If the image was loaded on {place}, start that node, or load the image on another one."))
-    }
+/// Returns advice if a node cannot supply its images. Nobody but that node knows which ones it has.
+fn advice_on_lost_images(view: &View<'_>) -> Option<String> {
+    let mut nodes = view.all::<Node>("");
+    nodes.retain(|node| !node.is_ready() && node.offers_runtime("container"));
+    let place = match nodes.as_slice() {
+        [] => return None,
+        [node] => format!("node {}, which is not ready", node.metadata.name),
+        several => format!("one of the {} nodes that are not ready", several.len()),
+    };
+    Some(format!("If the image was loaded on {place}, start that node, or load the image on another one."))
+}
 
-    /// Returns the error of the last pull, without the words that the node has put before it.
-    fn pull_error<'m>(&'m self, container: Observed<'_>, mut message: &'m str) -> &'m str {
-        // While an older kubelet backs off, the status says only that. The error is then in an event.
-        if message.starts_with("Back-off")
-            && let Some(&event) = self.warnings_about(container, "Failed to pull").first()
-        {
-            message = &event.message;
-        }
-        message.rsplit_once("ErrImagePull: ").map_or(message, |(_, error)| error)
+/// Returns the error of the last pull, without the words that the node has put before it.
+fn pull_error<'m>(view: &'m View<'_>, container: Observed<'_>, mut message: &'m str) -> &'m str {
+    // While an older kubelet backs off, the status says only that. The error is then in an event.
+    if message.starts_with("Back-off")
+        && let Some(&event) = observed::warnings_about(view, container, "Failed to pull").first()
+    {
+        message = &event.message;
     }
+    message.rsplit_once("ErrImagePull: ").map_or(message, |(_, error)| error)
+}
 
-    fn missing_pull_secret(&self, container: Observed<'_>, image: &str) -> Option<Finding> {
-        let pod = container.pod;
-        let need = format!("{} needs it to pull {image}", named(&self.workload(pod)));
-        for name in pod.spec.image_pull_secrets() {
-            if let Some(missing) = self.missing(&Key::new(Kind::Secret, &pod.metadata.namespace, &name), &need) {
-                return Some(self.blame_template(missing, pod, &["image"]));
-            }
+fn missing_pull_secret(view: &View<'_>, container: Observed<'_>, image: &str) -> Option<Finding> {
+    let pod = container.pod;
+    let need = format!("{} needs it to pull {image}", named(&view.workload(pod)));
+    for name in pod.spec.image_pull_secrets() {
+        if let Some(missing) = view.missing(&Key::new(Kind::Secret, &pod.metadata.namespace, &name), &need) {
+            return Some(blame::template(view, missing, pod, &["image"]));
         }
-        None
     }
+    None
 }

@@ -1,5 +1,6 @@
 //! Ingresses: their Services, their certificates, and the controller that should serve them.
 
+use super::{network_policies, routes};
 use crate::finding::{Finding, named};
 use crate::kinds::ingress::{Ingress, IngressStatus, Tls};
 use crate::kinds::{content_of, status_of};
@@ -28,105 +29,103 @@ fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
         .suspect(ingress, &["spec"])
 }
 
-impl View<'_> {
-    pub(super) fn ingress(&self, object: &Object) -> Vec<Finding> {
-        let key = object.key();
-        let ingress: Ingress = content_of(object);
-        let status: IngressStatus = status_of(object);
-        let mut findings = self.reported_by_gateway(&key);
-        // None of its rules is served, so their backends do not matter.
-        if findings.iter().any(|finding| finding.reason == TOO_LARGE) {
-            return findings;
-        }
-        let is_on_gateway = self.scene.problems.contains_key(&key);
-        if !is_on_gateway {
-            findings.extend(self.reported_as_too_large(object));
-        }
-        for backend in ingress.spec.services() {
-            let service = Key::new(Kind::Service, key.object_namespace(), &backend.name);
-            findings.extend(self.destination(&key, &service, backend.port().as_ref()));
-            if is_on_gateway {
-                findings.extend(self.blocked_gateway(&service, backend.port().as_ref()));
-            }
-        }
-        if self.should_have_certificates(object) {
-            for tls in &ingress.spec.tls {
-                findings.extend(self.missing_certificate(&key, tls));
-            }
-        }
-        // A conflict about a host already explains why the Ingress has no address.
-        let has_conflict = findings.iter().any(|finding| finding.reason == "HostConflict");
-        if !status.load_balancer.has_address() && !has_conflict {
-            findings.extend(self.unserved(object, ingress.spec.ingress_class_name.as_deref()));
-        }
-        findings
+pub(super) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let key = object.key();
+    let ingress: Ingress = content_of(object);
+    let status: IngressStatus = status_of(object);
+    let mut findings = reported_by_gateway(view, &key);
+    // None of its rules is served, so their backends do not matter.
+    if findings.iter().any(|finding| finding.reason == TOO_LARGE) {
+        return findings;
     }
+    let is_on_gateway = view.scene.problems.contains_key(&key);
+    if !is_on_gateway {
+        findings.extend(reported_as_too_large(view, object));
+    }
+    for backend in ingress.spec.services() {
+        let service = Key::new(Kind::Service, key.object_namespace(), &backend.name);
+        findings.extend(routes::check_destination(view, &key, &service, backend.port().as_ref()));
+        if is_on_gateway {
+            findings.extend(network_policies::blocked_gateway(view, &service, backend.port().as_ref()));
+        }
+    }
+    if should_have_certificates(view, object) {
+        for tls in &ingress.spec.tls {
+            findings.extend(missing_certificate(view, &key, tls));
+        }
+    }
+    // A conflict about a host already explains why the Ingress has no address.
+    let has_conflict = findings.iter().any(|finding| finding.reason == "HostConflict");
+    if !status.load_balancer.has_address() && !has_conflict {
+        findings.extend(unserved(view, object, ingress.spec.ingress_class_name.as_deref()));
+    }
+    findings
+}
 
-    /// Returns whether the Secrets of an Ingress should exist by now. A controller needs some time to issue them.
-    fn should_have_certificates(&self, ingress: &Object) -> bool {
-        let meta = ingress.meta();
-        let has_issuer = meta.annotations.keys().any(|name| name.contains("cert-manager") || name.contains("acme"));
-        self.is_older(meta.creation_timestamp, GRACE * 4) || (self.is_subject(&ingress.key()) && !has_issuer)
-    }
+/// Returns whether the Secrets of an Ingress should exist by now. A controller needs some time to issue them.
+fn should_have_certificates(view: &View<'_>, ingress: &Object) -> bool {
+    let meta = ingress.meta();
+    let has_issuer = meta.annotations.keys().any(|name| name.contains("cert-manager") || name.contains("acme"));
+    view.is_older(meta.creation_timestamp, GRACE * 4) || (view.is_subject(&ingress.key()) && !has_issuer)
+}
 
-    fn missing_certificate(&self, ingress: &Key, tls: &Tls) -> Option<Finding> {
-        // The gateway makes the certificates for local names itself.
-        if tls.hosts.iter().any(|host| host.ends_with("localhost")) {
-            return None;
-        }
-        let secret = Key::new(Kind::Secret, ingress.object_namespace(), tls.secret_name.as_ref()?);
-        let missing = self.missing(&secret, &format!("{} needs its certificate", named(ingress)))?;
-        Some(missing.suspect(ingress, &["tls"]))
+fn missing_certificate(view: &View<'_>, ingress: &Key, tls: &Tls) -> Option<Finding> {
+    // The gateway makes the certificates for local names itself.
+    if tls.hosts.iter().any(|host| host.ends_with("localhost")) {
+        return None;
     }
+    let secret = Key::new(Kind::Secret, ingress.object_namespace(), tls.secret_name.as_ref()?);
+    let missing = view.missing(&secret, &format!("{} needs its certificate", named(ingress)))?;
+    Some(missing.suspect(ingress, &["tls"]))
+}
 
-    /// Returns the problems that only Steersman's gateway can see.
-    fn reported_by_gateway(&self, ingress: &Key) -> Vec<Finding> {
-        // The problems are in the Secrets of the routing table. Only a cluster with the gateway's Service has those.
-        if self.get::<Service>(ENTRY_NAMESPACE, INGRESS_SERVICE).is_some() {
-            self.load(Kind::Secret, ENTRY_NAMESPACE);
-        }
-        let Some(problems) = self.scene.problems.get(ingress) else { return Vec::new() };
-        let mut findings = Vec::new();
-        for problem in problems {
-            // The other checks of an Ingress find missing objects too, and can suggest a similar name.
-            let is_missing_object = problem.reason == "BackendNotFound" || problem.message.contains("does not exist");
-            if !is_missing_object {
-                findings.push(of_problem(ingress, problem));
-            }
-        }
-        findings
+/// Returns the problems that only Steersman's gateway can see.
+fn reported_by_gateway(view: &View<'_>, ingress: &Key) -> Vec<Finding> {
+    // The problems are in the Secrets of the routing table. Only a cluster with the gateway's Service has those.
+    if view.get::<Service>(ENTRY_NAMESPACE, INGRESS_SERVICE).is_some() {
+        view.load(Kind::Secret, ENTRY_NAMESPACE);
     }
+    let Some(problems) = view.scene.problems.get(ingress) else { return Vec::new() };
+    let mut findings = Vec::new();
+    for problem in problems {
+        // The other checks of an Ingress find missing objects too, and can suggest a similar name.
+        let is_missing_object = problem.reason == "BackendNotFound" || problem.message.contains("does not exist");
+        if !is_missing_object {
+            findings.push(of_problem(ingress, problem));
+        }
+    }
+    findings
+}
 
-    /// Returns the Event about an Ingress that is too large, for a user who may not read the routing table. The Event
-    /// outlasts a correction, so this is only a warning.
-    fn reported_as_too_large(&self, ingress: &Object) -> Option<Finding> {
-        let event = self.warnings("Ingress", ingress.meta()).into_iter().find(|event| event.reason == TOO_LARGE)?;
-        let cause = format!("{} ago, the gateway has reported: {}", self.age(Some(last_seen(event))), event.message);
-        Some(Finding::warning(&ingress.key(), TOO_LARGE, cause).remedy(TOO_LARGE_REMEDY))
-    }
+/// Returns the Event about an Ingress that is too large, for a user who may not read the routing table. The Event
+/// outlasts a correction, so this is only a warning.
+fn reported_as_too_large(view: &View<'_>, ingress: &Object) -> Option<Finding> {
+    let event = view.warnings("Ingress", ingress.meta()).into_iter().find(|event| event.reason == TOO_LARGE)?;
+    let cause = format!("{} ago, the gateway has reported: {}", view.age(Some(last_seen(event))), event.message);
+    Some(Finding::warning(&ingress.key(), TOO_LARGE, cause).remedy(TOO_LARGE_REMEDY))
+}
 
-    /// Explains an Ingress without an address.
-    fn unserved(&self, ingress: &Object, class: Option<&str>) -> Option<Finding> {
-        let key = ingress.key();
-        // Steersman serves its own class even without an IngressClass.
-        if let Some(class) = class
-            && class != "steersman"
-            && let Some(missing) = self.missing(&INGRESS_CLASS.key("", class), &format!("{} names it", named(&key)))
-        {
-            return Some(missing.suspect(&key, &["ingressClassName"]));
-        }
-        let since = ingress.meta().creation_timestamp;
-        if !self.is_older(since, GRACE * 4) {
-            return None;
-        }
-        let classes: Vec<&str> =
-            self.dynamic(&INGRESS_CLASS, "").into_iter().map(|class| class.meta().name.as_str()).collect();
-        let remedy = match class {
-            Some(class) => format!("Check that the controller of the class {class} runs."),
-            None if classes.is_empty() => "Install an ingress controller.".to_owned(),
-            None => format!("Set ingressClassName to one of these: {}.", classes.join(", ")),
-        };
-        let finding = Finding::warning(&key, "NotServed", "no controller has given it an address");
-        Some(finding.remedy(remedy).since(since).suspect(&key, &["ingressClassName"]))
+/// Explains an Ingress without an address.
+fn unserved(view: &View<'_>, ingress: &Object, class: Option<&str>) -> Option<Finding> {
+    let key = ingress.key();
+    // Steersman serves its own class even without an IngressClass.
+    if let Some(class) = class
+        && class != "steersman"
+        && let Some(missing) = view.missing(&INGRESS_CLASS.key("", class), &format!("{} names it", named(&key)))
+    {
+        return Some(missing.suspect(&key, &["ingressClassName"]));
     }
+    let since = ingress.meta().creation_timestamp;
+    if !view.is_older(since, GRACE * 4) {
+        return None;
+    }
+    let classes: Vec<&str> =
+        view.dynamic(&INGRESS_CLASS, "").into_iter().map(|class| class.meta().name.as_str()).collect();
+    let remedy = match class {
+        Some(class) => format!("Check that the controller of the class {class} runs."),
+        None if classes.is_empty() => "Install an ingress controller.".to_owned(),
+        None => format!("Set ingressClassName to one of these: {}.", classes.join(", ")),
+    };
+    let finding = Finding::warning(&key, "NotServed", "no controller has given it an address");
+    Some(finding.remedy(remedy).since(since).suspect(&key, &["ingressClassName"]))
 }

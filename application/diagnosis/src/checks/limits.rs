@@ -5,17 +5,15 @@ use crate::view::View;
 use steersman_application::limits::TooLarge;
 use steersman_domain::Object;
 
-impl View<'_> {
-    /// Reports an object that no controller acts on. Kubernetes has no such limits, so the size alone proves nothing.
-    /// Nor does the Event, which outlasts a correction.
-    pub(super) fn set_aside(&self, object: &Object) -> Option<Finding> {
-        let too_large = TooLarge::of(object)?;
-        let key = object.key();
-        let warnings = self.warnings(key.kind_names().kind, object.meta());
-        if warnings.iter().all(|event| event.reason != TooLarge::REASON) {
-            return None;
-        }
-        let cause = format!("it is too large, so no controller acts on it: {too_large}");
-        Some(Finding::error(&key, TooLarge::REASON, cause).remedy("Make it smaller, or delete it."))
+/// Reports an object that no controller acts on. Kubernetes has no such limits, so the size alone proves nothing.
+/// Nor does the Event, which outlasts a correction.
+pub(super) fn set_aside(view: &View<'_>, object: &Object) -> Option<Finding> {
+    let too_large = TooLarge::of(object)?;
+    let key = object.key();
+    let warnings = view.warnings(key.kind_names().kind, object.meta());
+    if warnings.iter().all(|event| event.reason != TooLarge::REASON) {
+        return None;
     }
+    let cause = format!("it is too large, so no controller acts on it: {too_large}");
+    Some(Finding::error(&key, TooLarge::REASON, cause).remedy("Make it smaller, or delete it."))
 }

@@ -1,9 +1,10 @@
 //! Follows the failures in the log of a container to their causes.
 
-use super::access::is_forbidden;
-use super::connections::{is_failed_connection, is_failed_lookup};
-use super::containers::Observed;
+use super::access::{self, is_forbidden};
+use super::connections::{self, is_failed_connection, is_failed_lookup};
+use super::files;
 use super::log_lines::{is_error, is_warning, last_lines, pattern, since_recovery, telling_line};
+use super::observed::{self, Observed};
 use crate::finding::{Fields, Finding, named};
 use crate::view::View;
 use std::cmp::Reverse;
@@ -64,75 +65,73 @@ pub(super) fn with_log(mut finding: Finding, log: &[&str]) -> Finding {
     finding
 }
 
-impl View<'_> {
-    /// Follows a failed request in a log to its cause. It tries the telling line, and then the last lines, newest
-    /// first.
-    pub(super) fn cause_in_log(&self, pod: &Pod, log: &[&str]) -> Vec<Finding> {
-        let mut lines = Vec::from_iter(telling_line(log));
-        lines.extend(last_lines(log).iter().rev());
-        for line in lines {
-            let findings = self.once_per_controller(pod, line, || self.cause_in_line(pod, line));
-            if !findings.is_empty() {
-                return findings;
-            }
+/// Follows a failed request in a log to its cause. It tries the telling line, and then the last lines, newest
+/// first.
+pub(super) fn cause_in_log(view: &View<'_>, pod: &Pod, log: &[&str]) -> Vec<Finding> {
+    let mut lines = Vec::from_iter(telling_line(log));
+    lines.extend(last_lines(log).iter().rev());
+    for line in lines {
+        let findings = view.once_per_controller(pod, line, || cause_in_line(view, pod, line));
+        if !findings.is_empty() {
+            return findings;
         }
-        Vec::new()
     }
+    Vec::new()
+}
 
-    /// Reads the log of a ready container. Failures whose cause the objects do not show are quoted in a warning.
-    pub(super) fn logged_failures(&self, container: Observed<'_>) -> Vec<Finding> {
-        let pod = container.pod;
-        let Some(log) = self.recent_log(pod, &container.spec.name) else {
-            self.skip(format!("the logs of {}", named(&self.workload(pod))), "they are not available");
-            return Vec::new();
-        };
-        let log = since_recovery(&log);
-        let mut findings = Vec::new();
-        let mut unexplained = Vec::new();
-        for failure in failures(log) {
-            if self.is_granted_by_now(failure.newest) {
-                continue;
-            }
-            let causes = self.cause_in_line(pod, failure.newest);
-            let quote = format!("log of {}: {}", container.title(), failure.newest);
-            // A program may try something once, and do without it.
-            let is_past = failure.count == 1 && failure.distance >= last_lines(log).len();
-            findings.extend(causes.into_iter().map(|cause| cause.evidence(&quote).warning_if(is_past)));
-            if stands_out(&failure, log) {
-                unexplained.push(failure);
-            }
+/// Reads the log of a ready container. Failures whose cause the objects do not show are quoted in a warning.
+pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
+    let pod = container.pod;
+    let Some(log) = view.recent_log(pod, &container.spec.name) else {
+        view.skip(format!("the logs of {}", named(&view.workload(pod))), "they are not available");
+        return Vec::new();
+    };
+    let log = since_recovery(&log);
+    let mut findings = Vec::new();
+    let mut unexplained = Vec::new();
+    for failure in failures(log) {
+        if access::is_granted_by_now(view, failure.newest) {
+            continue;
         }
-        // Beside a known cause, the other errors are mostly its consequences.
-        if findings.is_empty() {
-            findings.extend(self.logs_errors(container, &unexplained));
+        let causes = cause_in_line(view, pod, failure.newest);
+        let quote = format!("log of {}: {}", container.title(), failure.newest);
+        // A program may try something once, and do without it.
+        let is_past = failure.count == 1 && failure.distance >= last_lines(log).len();
+        findings.extend(causes.into_iter().map(|cause| cause.evidence(&quote).warning_if(is_past)));
+        if stands_out(&failure, log) {
+            unexplained.push(failure);
         }
-        findings
     }
+    // Beside a known cause, the other errors are mostly its consequences.
+    if findings.is_empty() {
+        findings.extend(logs_errors(view, container, &unexplained));
+    }
+    findings
+}
 
-    fn logs_errors(&self, container: Observed<'_>, failures: &[Repeated<'_>]) -> Option<Finding> {
-        let (first, others) = failures.split_first()?;
-        let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
-        let mut cause = format!("is ready, but has logged{times}: {}", first.newest);
-        let mut remedy = "Correct what the line reports, unless that is over by now.".to_owned();
-        if let Some(file) = self.file_trouble(container, first.newest) {
-            cause = format!("{cause}; {}", file.why);
-            remedy = file.remedy;
-        }
-        let mut finding = self.of_container(container, "LogErrors", &cause, PROGRAM_FIELDS).remedy(remedy);
-        for other in others {
-            finding = finding.evidence(format!("log: {}", other.newest));
-        }
-        Some(finding.into_warning())
+fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[Repeated<'_>]) -> Option<Finding> {
+    let (first, others) = failures.split_first()?;
+    let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
+    let mut cause = format!("is ready, but has logged{times}: {}", first.newest);
+    let mut remedy = "Correct what the line reports, unless that is over by now.".to_owned();
+    if let Some(file) = files::file_trouble(view, container, first.newest) {
+        cause = format!("{cause}; {}", file.why);
+        remedy = file.remedy;
     }
+    let mut finding = observed::of_container(view, container, "LogErrors", &cause, PROGRAM_FIELDS).remedy(remedy);
+    for other in others {
+        finding = finding.evidence(format!("log: {}", other.newest));
+    }
+    Some(finding.into_warning())
+}
 
-    fn cause_in_line(&self, pod: &Pod, line: &str) -> Vec<Finding> {
-        if let Some(finding) = self.forbidden(pod, line) {
-            return vec![finding];
-        }
-        let of_lookup = self.failed_lookup(pod, line);
-        if !of_lookup.is_empty() {
-            return of_lookup;
-        }
-        self.failed_connection(pod, line)
+fn cause_in_line(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {
+    if let Some(finding) = access::forbidden(view, pod, line) {
+        return vec![finding];
     }
+    let of_lookup = connections::failed_lookup(view, pod, line);
+    if !of_lookup.is_empty() {
+        return of_lookup;
+    }
+    connections::failed_connection(view, pod, line)
 }

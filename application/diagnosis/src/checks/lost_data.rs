@@ -1,6 +1,6 @@
 //! Claims whose files are gone or out of reach, and the backup that has them.
 
-use super::pods::container_statuses;
+use super::observed::container_statuses;
 use crate::finding::{Finding, argument};
 use crate::view::View;
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
@@ -22,75 +22,75 @@ fn restore_command(claim: &PersistentVolumeClaim, backup: &str) -> String {
     format!("steer backup repository restore {backup} -n {} --claim {} --replace", meta.namespace, meta.name)
 }
 
-impl View<'_> {
-    /// Explains a pod that waits for a lost directory.
-    pub(super) fn waits_for_lost_directory(&self, pod: &Pod) -> Option<Finding> {
-        let (name, _) = missing_directory(pod)?;
-        let volume = self.get::<PersistentVolume>("", name)?;
-        let claim =
-            self.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &volume.spec.claim_ref.as_ref()?.name)?;
-        self.lost_directory(claim, volume)
-    }
+/// Explains a pod that waits for a lost directory.
+pub(super) fn waits_for_lost_directory(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let (name, _) = missing_directory(pod)?;
+    let volume = view.get::<PersistentVolume>("", name)?;
+    let claim = view.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &volume.spec.claim_ref.as_ref()?.name)?;
+    lost_directory(view, claim, volume)
+}
 
-    /// Explains a claim whose directory its node has not found for one of its pods.
-    pub(super) fn lost_directory(&self, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
-        let node = volume.made_by()?;
-        let key = claim.key();
-        self.load(Kind::Pod, &key.namespace);
-        let mut missing =
-            self.scene.snapshot.pods_with(&key.namespace, &key.name).filter_map(|pod| missing_directory(pod));
-        let (_, path) = missing.find(|(name, _)| volume.metadata.name == *name)?;
-        let delete = format!("kubectl delete {}", argument(&key));
-        let remedy = match LastBackup::of(volume) {
-            Some(backup) => {
-                let age = self.age(Some(backup.time));
-                match backup.place {
-                    BackupPlace::Archive(file) => {
-                        format!("Its last backup is {age} old: unpack {file} beside that path, and then rename it.")
-                    }
-                    BackupPlace::Repository(name) => {
-                        format!("Restore its last backup, which is {age} old: `{}`.", restore_command(claim, &name))
-                    }
-                    _ => format!("Restore its last backup, which is {age} old."),
-                }
-            }
-            None => format!(
-                "No backup of it is recorded. Put the files back, or begin empty: `{delete}`, and then its pod."
-            ),
-        };
-        let cause = format!("its directory {path} is missing on node {node}");
-        Some(Finding::error(&key, "VolumeLost", cause).remedy(remedy))
-    }
-
-    /// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
-    pub(super) fn unreachable_data(
-        &self,
-        claim: &PersistentVolumeClaim,
-        volume: &PersistentVolume,
-        place: &str,
-        lost: Option<&Node>,
-    ) -> Finding {
-        let key = claim.key();
-        let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
-        let mut remedy =
-            format!("Start that node, or begin empty: `kubectl delete {node}{}`, and then its pod.", argument(&key));
-        if let Some(backup) = LastBackup::of(volume) {
-            let age = self.age(Some(backup.time));
+/// Explains a claim whose directory its node has not found for one of its pods.
+pub(super) fn lost_directory(
+    view: &View<'_>,
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+) -> Option<Finding> {
+    let node = volume.made_by()?;
+    let key = claim.key();
+    view.load(Kind::Pod, &key.namespace);
+    let mut missing = view.scene.snapshot.pods_with(&key.namespace, &key.name).filter_map(|pod| missing_directory(pod));
+    let (_, path) = missing.find(|(name, _)| volume.metadata.name == *name)?;
+    let delete = format!("kubectl delete {}", argument(&key));
+    let remedy = match LastBackup::of(volume) {
+        Some(backup) => {
+            let age = view.age(Some(backup.time));
             match backup.place {
-                BackupPlace::Archive(file) => remedy = format!("{remedy} Its last backup, {age} old, is {file}."),
-                BackupPlace::Repository(name) => {
-                    let first = if lost.is_some() {
-                        format!("`kubectl delete {}`, and then ", node.trim_end())
-                    } else {
-                        String::new()
-                    };
-                    let restore = restore_command(claim, &name);
-                    remedy =
-                        format!("Start that node, or restore its last backup, which is {age} old: {first}`{restore}`.");
+                BackupPlace::Archive(file) => {
+                    format!("Its last backup is {age} old: unpack {file} beside that path, and then rename it.")
                 }
-                _ => {}
+                BackupPlace::Repository(name) => {
+                    format!("Restore its last backup, which is {age} old: `{}`.", restore_command(claim, &name))
+                }
+                _ => format!("Restore its last backup, which is {age} old."),
             }
         }
-        Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}")).remedy(remedy)
+        None => {
+            format!("No backup of it is recorded. Put the files back, or begin empty: `{delete}`, and then its pod.")
+        }
+    };
+    let cause = format!("its directory {path} is missing on node {node}");
+    Some(Finding::error(&key, "VolumeLost", cause).remedy(remedy))
+}
+
+/// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
+pub(super) fn unreachable_data(
+    view: &View<'_>,
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+    place: &str,
+    lost: Option<&Node>,
+) -> Finding {
+    let key = claim.key();
+    let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
+    let mut remedy =
+        format!("Start that node, or begin empty: `kubectl delete {node}{}`, and then its pod.", argument(&key));
+    if let Some(backup) = LastBackup::of(volume) {
+        let age = view.age(Some(backup.time));
+        match backup.place {
+            BackupPlace::Archive(file) => remedy = format!("{remedy} Its last backup, {age} old, is {file}."),
+            BackupPlace::Repository(name) => {
+                let first = if lost.is_some() {
+                    format!("`kubectl delete {}`, and then ", node.trim_end())
+                } else {
+                    String::new()
+                };
+                let restore = restore_command(claim, &name);
+                remedy =
+                    format!("Start that node, or restore its last backup, which is {age} old: {first}`{restore}`.");
+            }
+            _ => {}
+        }
     }
+    Finding::error(&key, "VolumeUnreachable", format!("its data is only on {place}")).remedy(remedy)
 }

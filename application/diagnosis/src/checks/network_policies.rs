@@ -1,6 +1,6 @@
 //! NetworkPolicies that block a connection, are too large, or whose selectors miss their pods.
 
-use super::selectors::Unmatched;
+use super::selectors::{self, Unmatched};
 use super::target_ports::target_port;
 use crate::finding::{Finding, named};
 use crate::kinds::content_of;
@@ -89,127 +89,122 @@ fn selector_mismatch(policy: &Key, holder: &str, unmatched: &Unmatched) -> Findi
         .suspect(policy, &["Selector"])
 }
 
-impl View<'_> {
-    /// Finds a policy that is too large, or else its selectors that miss their pods.
-    pub(super) fn network_policy(&self, object: &Object) -> Vec<Finding> {
-        let key = object.key();
-        if let Some(too_large) = TooLarge::of(object) {
-            return vec![Finding::error(&key, TooLarge::REASON, too_large.consequence()).remedy(too_large.remedy())];
-        }
-        let policy: NetworkPolicy = content_of(object);
-        let mut findings = Vec::new();
-        if let Some(selector) = &policy.spec.pod_selector
-            && let Some(unmatched) = self.unmatched(key.object_namespace(), &selector.match_labels)
+/// Finds a policy that is too large, or else its selectors that miss their pods.
+pub(super) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let key = object.key();
+    if let Some(too_large) = TooLarge::of(object) {
+        return vec![Finding::error(&key, TooLarge::REASON, too_large.consequence()).remedy(too_large.remedy())];
+    }
+    let policy: NetworkPolicy = content_of(object);
+    let mut findings = Vec::new();
+    if let Some(selector) = &policy.spec.pod_selector
+        && let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
+    {
+        findings.push(selector_mismatch(&key, "it", &unmatched));
+    }
+    for selector in policy.spec.local_peers() {
+        // A rule may allow pods that do not exist yet, so only a near miss points to a mistake.
+        if let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
+            && unmatched.near_miss.is_some()
         {
-            findings.push(selector_mismatch(&key, "it", &unmatched));
+            findings.push(selector_mismatch(&key, "a rule", &unmatched));
         }
-        for selector in policy.spec.local_peers() {
-            // A rule may allow pods that do not exist yet, so only a near miss points to a mistake.
-            if let Some(unmatched) = self.unmatched(key.object_namespace(), &selector.match_labels)
-                && unmatched.near_miss.is_some()
-            {
-                findings.push(selector_mismatch(&key, "a rule", &unmatched));
-            }
-        }
-        findings
     }
+    findings
+}
 
-    /// Returns a warning if policies keep a pod from a port of a Service. Without a port, they must block all ports.
-    pub(super) fn blocked(&self, client: &Pod, service: &Service, called_port: Option<u16>) -> Option<Finding> {
-        let meta = &service.metadata;
-        if (meta.namespace.as_str(), meta.name.as_str()) == DNS_SERVICE && service.spec.selector.is_empty() {
-            return self.blocked_dns(client);
-        }
-        let pods = self.selected(&meta.namespace, &service.spec.selector);
-        let server = pods.into_iter().find(|pod| pod.is_ready())?;
-        let mut denials = Vec::new();
-        for port in &service.spec.ports {
-            if called_port.is_none_or(|called| port.port == i32::from(called)) {
-                let connection =
-                    Connection { client, server, protocol: port.protocol, port: target_port(port, server)? };
-                // One port that is not denied is enough for the pod to reach the Service.
-                denials.push(self.denial(connection)?);
-            }
-        }
-        Some(self.denied(service, denials.first()?))
+/// Returns a warning if policies keep a pod from a port of a Service. Without a port, they must block all ports.
+pub(super) fn blocked(view: &View<'_>, client: &Pod, service: &Service, called_port: Option<u16>) -> Option<Finding> {
+    let meta = &service.metadata;
+    if (meta.namespace.as_str(), meta.name.as_str()) == DNS_SERVICE && service.spec.selector.is_empty() {
+        return blocked_dns(view, client);
     }
+    let pods = view.selected(&meta.namespace, &service.spec.selector);
+    let server = pods.into_iter().find(|pod| pod.is_ready())?;
+    let mut denials = Vec::new();
+    for port in &service.spec.ports {
+        if called_port.is_none_or(|called| port.port == i32::from(called)) {
+            let connection = Connection { client, server, protocol: port.protocol, port: target_port(port, server)? };
+            // One port that is not denied is enough for the pod to reach the Service.
+            denials.push(denial(view, connection)?);
+        }
+    }
+    Some(denied(view, service, denials.first()?))
+}
 
-    /// Returns a warning if policies keep a pod from Steersman's DNS, which has no pods.
-    fn blocked_dns(&self, client: &Pod) -> Option<Finding> {
-        let namespace = &client.metadata.namespace;
-        // The rules for the DNS need no addresses of peers.
-        let policies = Policies::from_iter(self.dynamic(&NETWORK_POLICY, namespace));
-        let policy = NETWORK_POLICY.key(namespace, policies.isolating(client, true).next()?);
-        let isolation = policies.isolation(client);
-        let source = End { address: address_of(client)?, isolation: Some(&isolation) };
-        let dns = End { address: *CLUSTER_DNS.ip(), isolation: None };
-        if allows(source, dns, Some((Protocol::Udp, CLUSTER_DNS.port()))) {
-            return None;
-        }
-        let workload = named(&self.workload(client));
-        let cause = format!("no egress rule allows {workload} to reach the cluster's DNS");
-        let finding = Finding::warning(&policy, CONNECTION_DENIED, cause).part(format!("{workload} DNS"));
-        Some(finding.remedy("Add an egress rule for port 53, with UDP and TCP.").suspect(&policy, &["spec"]))
+/// Returns a warning if policies keep a pod from Steersman's DNS, which has no pods.
+fn blocked_dns(view: &View<'_>, client: &Pod) -> Option<Finding> {
+    let namespace = &client.metadata.namespace;
+    // The rules for the DNS need no addresses of peers.
+    let policies = Policies::from_iter(view.dynamic(&NETWORK_POLICY, namespace));
+    let policy = NETWORK_POLICY.key(namespace, policies.isolating(client, true).next()?);
+    let isolation = policies.isolation(client);
+    let source = End { address: address_of(client)?, isolation: Some(&isolation) };
+    let dns = End { address: *CLUSTER_DNS.ip(), isolation: None };
+    if allows(source, dns, Some((Protocol::Udp, CLUSTER_DNS.port()))) {
+        return None;
     }
+    let workload = named(&view.workload(client));
+    let cause = format!("no egress rule allows {workload} to reach the cluster's DNS");
+    let finding = Finding::warning(&policy, CONNECTION_DENIED, cause).part(format!("{workload} DNS"));
+    Some(finding.remedy("Add an egress rule for port 53, with UDP and TCP.").suspect(&policy, &["spec"]))
+}
 
-    /// Returns an error if policies keep Steersman's gateway on some node from a port of a Service.
-    pub(super) fn blocked_gateway(&self, key: &Key, port: Option<&IntOrString>) -> Option<Finding> {
-        let namespace = &key.namespace;
-        if self.dynamic(&NETWORK_POLICY, namespace).is_empty() {
-            return None;
-        }
-        let needed = [Kind::Namespace, Kind::Node, Kind::RuntimeClass].map(|kind| self.knows(kind, ""));
-        let of_backend = [Kind::Pod, Kind::EndpointSlice].map(|kind| self.knows(kind, namespace));
-        if needed.contains(&false) || of_backend.contains(&false) {
-            return None;
-        }
-        let ports = &self.get::<Service>(namespace, &key.name)?.spec.ports;
-        let number = match port? {
-            IntOrString::Int(number) => *number,
-            IntOrString::Text(name) => ports.iter().find(|port| port.name == *name)?.port,
-        };
-        let backend =
-            ServiceRef { namespace: namespace.clone(), name: key.name.clone(), port: number.try_into().ok()? };
-        let policies = self.policies.get_or_init(|| Policies::resolved(&self.scene.snapshot));
-        let denial = denied_to_gateway(&self.scene.snapshot, policies, &backend)?;
-        let (_, name) = denial.policies.first()?.split_once('/')?;
-        let policy = NETWORK_POLICY.key(namespace, name);
-        let remedy =
-            format!("Add an ingress rule with the peer `podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}`.");
-        let finding = Finding::error(&policy, "GatewayDenied", &denial.message);
-        Some(finding.remedy(remedy).part(&key.name).suspect(&policy, &["spec"]))
+/// Returns an error if policies keep Steersman's gateway on some node from a port of a Service.
+pub(super) fn blocked_gateway(view: &View<'_>, key: &Key, port: Option<&IntOrString>) -> Option<Finding> {
+    let namespace = &key.namespace;
+    if view.dynamic(&NETWORK_POLICY, namespace).is_empty() {
+        return None;
     }
+    let needed = [Kind::Namespace, Kind::Node, Kind::RuntimeClass].map(|kind| view.knows(kind, ""));
+    let of_backend = [Kind::Pod, Kind::EndpointSlice].map(|kind| view.knows(kind, namespace));
+    if needed.contains(&false) || of_backend.contains(&false) {
+        return None;
+    }
+    let ports = &view.get::<Service>(namespace, &key.name)?.spec.ports;
+    let number = match port? {
+        IntOrString::Int(number) => *number,
+        IntOrString::Text(name) => ports.iter().find(|port| port.name == *name)?.port,
+    };
+    let backend = ServiceRef { namespace: namespace.clone(), name: key.name.clone(), port: number.try_into().ok()? };
+    let policies = view.policies.get_or_init(|| Policies::resolved(&view.scene.snapshot));
+    let denial = denied_to_gateway(&view.scene.snapshot, policies, &backend)?;
+    let (_, name) = denial.policies.first()?.split_once('/')?;
+    let policy = NETWORK_POLICY.key(namespace, name);
+    let remedy =
+        format!("Add an ingress rule with the peer `podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}`.");
+    let finding = Finding::error(&policy, "GatewayDenied", &denial.message);
+    Some(finding.remedy(remedy).part(&key.name).suspect(&policy, &["spec"]))
+}
 
-    fn denial<'p>(&self, connection: Connection<'p>) -> Option<Denial<'p>> {
-        let of_client = self.dynamic(&NETWORK_POLICY, &connection.client.metadata.namespace);
-        let of_server = self.dynamic(&NETWORK_POLICY, &connection.server.metadata.namespace);
-        if of_client.is_empty() && of_server.is_empty() {
-            return None;
-        }
-        // Without the labels of the namespaces, a rule that selects namespaces would seem to allow nothing.
-        if self.all::<Namespace>("").is_empty() {
-            return None;
-        }
-        let policies = self.policies.get_or_init(|| Policies::resolved(&self.scene.snapshot));
-        denial_in(policies, connection, Direction::Egress)
-            .or_else(|| denial_in(policies, connection, Direction::Ingress))
+fn denial<'p>(view: &View<'_>, connection: Connection<'p>) -> Option<Denial<'p>> {
+    let of_client = view.dynamic(&NETWORK_POLICY, &connection.client.metadata.namespace);
+    let of_server = view.dynamic(&NETWORK_POLICY, &connection.server.metadata.namespace);
+    if of_client.is_empty() && of_server.is_empty() {
+        return None;
     }
+    // Without the labels of the namespaces, a rule that selects namespaces would seem to allow nothing.
+    if view.all::<Namespace>("").is_empty() {
+        return None;
+    }
+    let policies = view.policies.get_or_init(|| Policies::resolved(&view.scene.snapshot));
+    denial_in(policies, connection, Direction::Egress).or_else(|| denial_in(policies, connection, Direction::Ingress))
+}
 
-    fn denied(&self, service: &Service, denial: &Denial<'_>) -> Finding {
-        let Connection { client, server, port, .. } = denial.connection;
-        let workload = named(&self.workload(client));
-        let service = named(&service.key());
-        let direction = denial.direction.name();
-        let cause = format!("no {direction} rule allows {workload} to reach the pods of {service} on port {port}");
-        let peer = match denial.direction {
-            Direction::Egress => server,
-            Direction::Ingress => client,
-        };
-        let labels = lasting_labels(peer);
-        let namespace = &peer.metadata.namespace;
-        Finding::warning(&denial.policy, CONNECTION_DENIED, cause)
-            .remedy(format!("Add an {direction} rule for port {port} and pods with {labels} in {namespace}."))
-            .part(format!("{workload} {service}"))
-            .suspect(&denial.policy, &["spec"])
-    }
+fn denied(view: &View<'_>, service: &Service, denial: &Denial<'_>) -> Finding {
+    let Connection { client, server, port, .. } = denial.connection;
+    let workload = named(&view.workload(client));
+    let service = named(&service.key());
+    let direction = denial.direction.name();
+    let cause = format!("no {direction} rule allows {workload} to reach the pods of {service} on port {port}");
+    let peer = match denial.direction {
+        Direction::Egress => server,
+        Direction::Ingress => client,
+    };
+    let labels = lasting_labels(peer);
+    let namespace = &peer.metadata.namespace;
+    Finding::warning(&denial.policy, CONNECTION_DENIED, cause)
+        .remedy(format!("Add an {direction} rule for port {port} and pods with {labels} in {namespace}."))
+        .part(format!("{workload} {service}"))
+        .suspect(&denial.policy, &["spec"])
 }

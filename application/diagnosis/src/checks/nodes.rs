@@ -1,5 +1,6 @@
 //! Nodes that are lost or short of something.
 
+use super::{blame, check_key, pod_claims, standbys};
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use std::net::IpAddr;
@@ -81,122 +82,119 @@ fn internal_ip(node: &Node) -> Option<IpAddr> {
     internal.address.parse().ok()
 }
 
-impl View<'_> {
-    pub(super) fn node(&self, node: &Node) -> Vec<Finding> {
-        if let Some(finding) = self.cut_off(node) {
-            return vec![finding];
-        }
-        if !node.is_ready() {
-            return Vec::from_iter(self.unready_node(node));
-        }
-        let key = node.key();
-        let mut findings = troubles(node);
-        findings.extend(super::backups::kept_aside(node));
-        // The remaining states may be intended, so they are only reported to a user who asks for this node.
-        if !self.is_subject(&key) {
-            return findings;
-        }
-        if let Some(network) = missing_router(&node.status.conditions) {
-            let cause = "it has no router, so it starts no pod that a NetworkPolicy selects";
-            findings
-                .push(Finding::warning(&key, &network.reason, cause).evidence(&network.message).remedy(ROUTER_REMEDY));
-        }
-        if node.spec.unschedulable {
-            findings.push(cordoned(node).into_warning());
-        }
-        findings
+pub(super) fn check_node(view: &View<'_>, node: &Node) -> Vec<Finding> {
+    if let Some(finding) = cut_off(view, node) {
+        return vec![finding];
     }
+    if !node.is_ready() {
+        return Vec::from_iter(unready_node(view, node));
+    }
+    let key = node.key();
+    let mut findings = troubles(node);
+    findings.extend(super::backups::kept_aside(node));
+    // The remaining states may be intended, so they are only reported to a user who asks for this node.
+    if !view.is_subject(&key) {
+        return findings;
+    }
+    if let Some(network) = missing_router(&node.status.conditions) {
+        let cause = "it has no router, so it starts no pod that a NetworkPolicy selects";
+        findings.push(Finding::warning(&key, &network.reason, cause).evidence(&network.message).remedy(ROUTER_REMEDY));
+    }
+    if node.spec.unschedulable {
+        findings.push(cordoned(node).into_warning());
+    }
+    findings
+}
 
-    fn unready_node(&self, node: &Node) -> Option<Finding> {
-        let ready = condition(&node.status.conditions, "Ready");
-        let status = ready.map_or("", |ready| &ready.status);
-        let has_failed_disk = ready.is_some_and(|ready| ready.reason == DISK_FAILURE);
-        // A new node takes a while to become ready. The status Unknown shows that it has fallen silent instead.
-        if status != "Unknown" && !has_failed_disk && !self.is_older(node.metadata.creation_timestamp, GRACE * 4) {
-            return None;
-        }
-        let since = ready.and_then(|ready| ready.last_transition_time).or(node.metadata.creation_timestamp);
-        let age = self.age(since);
-        let message = ready.map_or("its agent has never reported", |ready| &ready.message);
-        let mut finding = if status == "False" {
-            let remedy = if has_failed_disk { DISK_REMEDY } else { "See the log of its agent, or kubelet." };
-            Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}")).remedy(remedy)
-        } else {
-            Finding::error(&node.key(), NOT_READY, format!("it has been unreachable for {age}: {message}"))
-                .remedy("Check its power, network and agent. If it is gone for good, delete the node.")
-        };
-        if let Some(healthy) = condition(&node.status.conditions, "Healthy")
-            && !healthy.is_true()
-        {
-            finding = finding.evidence(format!("{}: {}", healthy.reason, healthy.message));
-        }
-        Some(finding.since(since))
+fn unready_node(view: &View<'_>, node: &Node) -> Option<Finding> {
+    let ready = condition(&node.status.conditions, "Ready");
+    let status = ready.map_or("", |ready| &ready.status);
+    let has_failed_disk = ready.is_some_and(|ready| ready.reason == DISK_FAILURE);
+    // A new node takes a while to become ready. The status Unknown shows that it has fallen silent instead.
+    if status != "Unknown" && !has_failed_disk && !view.is_older(node.metadata.creation_timestamp, GRACE * 4) {
+        return None;
     }
+    let since = ready.and_then(|ready| ready.last_transition_time).or(node.metadata.creation_timestamp);
+    let age = view.age(since);
+    let message = ready.map_or("its agent has never reported", |ready| &ready.message);
+    let mut finding = if status == "False" {
+        let remedy = if has_failed_disk { DISK_REMEDY } else { "See the log of its agent, or kubelet." };
+        Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}")).remedy(remedy)
+    } else {
+        Finding::error(&node.key(), NOT_READY, format!("it has been unreachable for {age}: {message}"))
+            .remedy("Check its power, network and agent. If it is gone for good, delete the node.")
+    };
+    if let Some(healthy) = condition(&node.status.conditions, "Healthy")
+        && !healthy.is_true()
+    {
+        finding = finding.evidence(format!("{}: {}", healthy.reason, healthy.message));
+    }
+    Some(finding.since(since))
+}
 
-    /// Explains a silent node on another host if the servers have only loopback addresses. Such a node may be healthy,
-    /// but it has no way to report that.
-    pub(super) fn cut_off(&self, node: &Node) -> Option<Finding> {
-        let ready = condition(&node.status.conditions, "Ready").filter(|ready| ready.status == "Unknown")?;
-        let address = internal_ip(node).filter(|address| !address.is_loopback())?;
-        let api = self.get::<EndpointSlice>("default", "kubernetes")?;
-        let servers = api.endpoints.iter().flat_map(|endpoint| &endpoint.addresses);
-        let servers: Vec<IpAddr> = servers.filter_map(|server| server.parse().ok()).collect();
-        // A ready node with the same address shows that this host does reach a server.
-        let nodes = self.all::<Node>("");
-        let reaches_server = nodes.iter().any(|other| other.is_ready() && internal_ip(other) == Some(address));
-        if reaches_server || !servers.iter().all(IpAddr::is_loopback) {
-            return None;
-        }
-        let server = servers.first()?;
-        let port = api.ports.first()?.port?;
-        let age = self.age(ready.last_transition_time);
-        let cause = format!(
-            "it has been unreachable for {age}: the server's address is {server}:{port}, which its host {address} \
-             cannot reach"
-        );
-        let remedy = format!(
-            "Start the server on the address that the node has joined: `steer down`, then `steer up --listen \
-             0.0.0.0:{port} --advertise-address IP`."
-        );
-        Some(Finding::error(&node.key(), NOT_READY, cause).remedy(remedy).since(ready.last_transition_time))
+/// Explains a silent node on another host if the servers have only loopback addresses. Such a node may be healthy,
+/// but it has no way to report that.
+pub(super) fn cut_off(view: &View<'_>, node: &Node) -> Option<Finding> {
+    let ready = condition(&node.status.conditions, "Ready").filter(|ready| ready.status == "Unknown")?;
+    let address = internal_ip(node).filter(|address| !address.is_loopback())?;
+    let api = view.get::<EndpointSlice>("default", "kubernetes")?;
+    let servers = api.endpoints.iter().flat_map(|endpoint| &endpoint.addresses);
+    let servers: Vec<IpAddr> = servers.filter_map(|server| server.parse().ok()).collect();
+    // A ready node with the same address shows that this host does reach a server.
+    let nodes = view.all::<Node>("");
+    let reaches_server = nodes.iter().any(|other| other.is_ready() && internal_ip(other) == Some(address));
+    if reaches_server || !servers.iter().all(IpAddr::is_loopback) {
+        return None;
     }
+    let server = servers.first()?;
+    let port = api.ports.first()?.port?;
+    let age = view.age(ready.last_transition_time);
+    let cause = format!(
+        "it has been unreachable for {age}: the server's address is {server}:{port}, which its host {address} \
+         cannot reach"
+    );
+    let remedy = format!(
+        "Start the server on the address that the node has joined: `steer down`, then `steer up --listen \
+         0.0.0.0:{port} --advertise-address IP`."
+    );
+    Some(Finding::error(&node.key(), NOT_READY, cause).remedy(remedy).since(ready.last_transition_time))
+}
 
-    /// Reports that the node of a pod is not ready, or no longer exists.
-    pub(super) fn lost_node(&self, pod: &Pod) -> Vec<Finding> {
-        if pod.is_ready() && !pod.metadata.is_deleting() {
-            return Vec::new();
-        }
-        let key = Key::cluster(Kind::Node, &pod.spec.node_name);
-        let need = format!("a pod of {} is assigned to it", named(&self.workload(pod)));
-        if let Some(missing) = self.missing(&key, &need) {
-            return vec![self.blame_template(missing, pod, &["nodeName"])];
-        }
-        let mut findings = self.check_key(&key);
-        findings.retain(|finding| finding.reason == NOT_READY);
-        if !findings.is_empty() {
-            let promotions = self.promotions(pod);
-            findings.extend(if promotions.is_empty() { self.not_replaced(pod) } else { promotions });
-        }
-        findings
+/// Reports that the node of a pod is not ready, or no longer exists.
+pub(super) fn lost_node(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    if pod.is_ready() && !pod.metadata.is_deleting() {
+        return Vec::new();
     }
+    let key = Key::cluster(Kind::Node, &pod.spec.node_name);
+    let need = format!("a pod of {} is assigned to it", named(&view.workload(pod)));
+    if let Some(missing) = view.missing(&key, &need) {
+        return vec![blame::template(view, missing, pod, &["nodeName"])];
+    }
+    let mut findings = check_key(view, &key);
+    findings.retain(|finding| finding.reason == NOT_READY);
+    if !findings.is_empty() {
+        let promotions = standbys::promotions(view, pod);
+        findings.extend(if promotions.is_empty() { not_replaced(view, pod) } else { promotions });
+    }
+    findings
+}
 
-    /// Explains a pod that stays on its unreachable node, because the cluster has suspended its fencing.
-    fn not_replaced(&self, pod: &Pod) -> Vec<Finding> {
-        let name = &pod.spec.node_name;
-        let ready = self.get::<Node>("", name).and_then(|node| condition(&node.status.conditions, "Ready"));
-        if suspended_seconds(pod).is_none() || ready.is_none_or(|ready| ready.status != "Unknown") {
-            return Vec::new();
-        }
-        // A replacement would not start without its data.
-        let of_claims = self.claims_of(pod);
-        if !of_claims.is_empty() {
-            return of_claims;
-        }
-        let cause = format!("a pod is not replaced, because it may still run on node {name}");
-        let remedy = format!(
-            "If that machine is off: `kubectl taint node {name} node.kubernetes.io/out-of-service=off:NoExecute`, or \
-             delete the node."
-        );
-        vec![self.of_pod(pod, "NotReplaced", cause, &["tolerations"]).remedy(remedy)]
+/// Explains a pod that stays on its unreachable node, because the cluster has suspended its fencing.
+fn not_replaced(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let name = &pod.spec.node_name;
+    let ready = view.get::<Node>("", name).and_then(|node| condition(&node.status.conditions, "Ready"));
+    if suspended_seconds(pod).is_none() || ready.is_none_or(|ready| ready.status != "Unknown") {
+        return Vec::new();
     }
+    // A replacement would not start without its data.
+    let of_claims = pod_claims::check_claims_of(view, pod);
+    if !of_claims.is_empty() {
+        return of_claims;
+    }
+    let cause = format!("a pod is not replaced, because it may still run on node {name}");
+    let remedy = format!(
+        "If that machine is off: `kubectl taint node {name} node.kubernetes.io/out-of-service=off:NoExecute`, or \
+         delete the node."
+    );
+    vec![blame::of_pod(view, pod, "NotReplaced", cause, &["tolerations"]).remedy(remedy)]
 }

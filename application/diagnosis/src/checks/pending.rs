@@ -8,34 +8,32 @@ use steersman_domain::{Key, Kind, Pod, Resource as _};
 /// The number of workloads that are named. After the start of a cluster, all of them are pending.
 const MAX_NAMED: usize = 10;
 
-impl View<'_> {
-    pub(crate) fn pending_rollouts(&self) -> Vec<String> {
-        let mut waiting: BTreeMap<Key, Vec<&Pod>> = BTreeMap::new();
-        for pod in self.pods_without_error() {
-            let has_warning = self.checked.borrow().get(&pod.key()).is_some_and(|findings| !findings.is_empty());
-            if !pod.is_ready() && !has_warning {
-                waiting.entry(self.workload(pod)).or_default().push(pod);
-            }
+pub(crate) fn pending_rollouts(view: &View<'_>) -> Vec<String> {
+    let mut waiting: BTreeMap<Key, Vec<&Pod>> = BTreeMap::new();
+    for pod in view.pods_without_error() {
+        let has_warning = view.checked.borrow().get(&pod.key()).is_some_and(|findings| !findings.is_empty());
+        if !pod.is_ready() && !has_warning {
+            waiting.entry(view.workload(pod)).or_default().push(pod);
         }
-        let mut lines: Vec<String> =
-            waiting.iter().take(MAX_NAMED).map(|(workload, pods)| self.describe_wait(workload, pods)).collect();
-        if waiting.len() > MAX_NAMED {
-            lines.push(format!("{} more", waiting.len() - MAX_NAMED));
-        }
-        lines
     }
+    let mut lines: Vec<String> =
+        waiting.iter().take(MAX_NAMED).map(|(workload, pods)| describe_wait(view, workload, pods)).collect();
+    if waiting.len() > MAX_NAMED {
+        lines.push(format!("{} more", waiting.len() - MAX_NAMED));
+    }
+    lines
+}
 
-    fn describe_wait(&self, workload: &Key, pods: &[&Pod]) -> String {
-        let name = ObjectRef::from(workload).with_namespace();
-        let count = if pods.len() == 1 { "1 pod is".to_owned() } else { format!("{} pods are", pods.len()) };
-        let state = match workload.kind {
-            Kind::Pod => format!("{name} is not ready yet"),
-            Kind::Job | Kind::CronJob => format!("{name}: {count} not ready yet"),
-            _ => format!("{name} is rolling out: {count} not ready yet"),
-        };
-        match pods.iter().find_map(|pod| self.warnings("Pod", &pod.metadata).first().copied()) {
-            Some(warning) => one_line(&format!("{state}; {}", warning.message)),
-            None => state,
-        }
+fn describe_wait(view: &View<'_>, workload: &Key, pods: &[&Pod]) -> String {
+    let name = ObjectRef::from(workload).with_namespace();
+    let count = if pods.len() == 1 { "1 pod is".to_owned() } else { format!("{} pods are", pods.len()) };
+    let state = match workload.kind {
+        Kind::Pod => format!("{name} is not ready yet"),
+        Kind::Job | Kind::CronJob => format!("{name}: {count} not ready yet"),
+        _ => format!("{name} is rolling out: {count} not ready yet"),
+    };
+    match pods.iter().find_map(|pod| view.warnings("Pod", &pod.metadata).first().copied()) {
+        Some(warning) => one_line(&format!("{state}; {}", warning.message)),
+        None => state,
     }
 }

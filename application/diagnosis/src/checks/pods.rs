@@ -1,16 +1,13 @@
 //! Pods: the order in which their troubles are looked for, and the troubles of a pod as a whole.
 
 use super::creation::SYSCTL_REMEDY;
-use super::dependencies::waits_for_dependency;
+use super::dependencies::{self, waits_for_dependency};
+use super::observed::container_statuses;
+use super::{batch, blame, calls, certificates, configuration, containers, lost_data, nodes, placement, usage};
 use crate::finding::{Finding, argument};
 use crate::view::{GRACE, LONG_GRACE, View, last_seen};
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, ContainerStatus, Event, Job, Pod, PodPhase, Resource as _};
-
-/// Returns the statuses of the init containers and of the other containers of a pod.
-pub(super) fn container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses)
-}
+use steersman_domain::{Condition, Event, Job, Pod, PodPhase, Resource as _};
 
 /// A step in the start of a pod that has failed.
 struct FailedStep {
@@ -54,152 +51,148 @@ impl FailedStep {
     }
 }
 
-impl View<'_> {
-    pub(super) fn pod(&self, pod: &Pod) -> Vec<Finding> {
-        match pod.status.phase {
-            PodPhase::Succeeded => Vec::new(),
-            PodPhase::Failed if self.is_superseded(pod) => Vec::new(),
-            PodPhase::Failed => self.failed_pod(pod),
-            _ if pod.spec.node_name.is_empty() => self.placement(pod),
-            _ => self.pod_on_node(pod),
-        }
+pub(super) fn check_pod(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    match pod.status.phase {
+        PodPhase::Succeeded => Vec::new(),
+        PodPhase::Failed if is_superseded(view, pod) => Vec::new(),
+        PodPhase::Failed => failed_pod(view, pod),
+        _ if pod.spec.node_name.is_empty() => placement::check_placement(view, pod),
+        _ => pod_on_node(view, pod),
     }
+}
 
-    /// Checks what a pod needs once it has a node, in the order in which it needs it.
-    fn pod_on_node(&self, pod: &Pod) -> Vec<Finding> {
-        let lost_node = self.lost_node(pod);
-        if !lost_node.is_empty() {
-            return lost_node;
-        }
-        if let Some(lost) = self.waits_for_lost_directory(pod) {
-            return vec![lost];
-        }
-        if !pod.is_ready()
-            && let Some(finding) = self.mistyped_memory_limit(pod)
-        {
-            return vec![finding];
-        }
-        let configuration = self.configuration(pod);
-        if !configuration.is_empty() {
-            return configuration;
-        }
-        if waits_for_dependency(pod) {
-            return Vec::from_iter(self.unmet_dependency(pod));
-        }
-        let containers = self.containers(pod);
-        if !containers.is_empty() {
-            return containers;
-        }
-        if let Some(finding) = self.certificate(pod).or_else(|| self.slow_start(pod)) {
-            return vec![finding];
-        }
-        if let Some(finding) = self.blocked_host_port(pod) {
-            return vec![finding];
-        }
-        if pod.is_ready() {
-            self.once_per_controller(pod, "ready", || self.blocked_connections(pod))
-        } else {
-            Vec::from_iter(self.readiness_gate(pod))
-        }
+/// Checks what a pod needs once it has a node, in the order in which it needs it.
+fn pod_on_node(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let lost_node = nodes::lost_node(view, pod);
+    if !lost_node.is_empty() {
+        return lost_node;
     }
-
-    /// Explains a `hostPort` on which the host cannot listen. A remapped port works, although under another number.
-    fn blocked_host_port(&self, pod: &Pod) -> Option<Finding> {
-        let bound = condition(&pod.status.conditions, "PortsBound").filter(|bound| bound.reason == "PortBlocked")?;
-        // The message has the form "cause: remedy".
-        let message = bound.message.as_str();
-        let (cause, remedy) = message.rsplit_once(": ").unwrap_or((message, "choose another port"));
-        let finding = self.of_pod(pod, &bound.reason, format!("a host port is not served: {cause}"), &["ports"]);
-        Some(finding.remedy(format!("To resolve it, {remedy}.")).since(bound.last_transition_time))
+    if let Some(lost) = lost_data::waits_for_lost_directory(view, pod) {
+        return vec![lost];
     }
-
-    /// Returns whether a failed pod belongs to a Job whose failures no longer matter.
-    fn is_superseded(&self, pod: &Pod) -> bool {
-        let Some(owner) = pod.metadata.controller().filter(|owner| owner.kind == "Job") else { return false };
-        let Some(job) = self.get::<Job>(&pod.metadata.namespace, &owner.name) else { return false };
-        !self.is_subject(&pod.key()) && self.is_past(job)
+    if !pod.is_ready()
+        && let Some(finding) = usage::mistyped_memory_limit(view, pod)
+    {
+        return vec![finding];
     }
-
-    fn failed_pod(&self, pod: &Pod) -> Vec<Finding> {
-        // A pod has a reason of its own only if something other than its containers has ended it.
-        let findings = if pod.status.reason.is_empty() { self.containers(pod) } else { vec![self.ended_pod(pod)] };
-        // Controllers other than Jobs replace a failed pod, so their workload goes on.
-        let is_replaced = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
-        findings.into_iter().map(|finding| finding.warning_if(is_replaced)).collect()
+    let configuration = configuration::check_configuration(view, pod);
+    if !configuration.is_empty() {
+        return configuration;
     }
-
-    /// Explains a pod that its node has ended or refused.
-    fn ended_pod(&self, pod: &Pod) -> Finding {
-        let reason = pod.status.reason.as_str();
-        let detail = if pod.status.message.is_empty() { reason } else { &pod.status.message };
-        match reason {
-            "Evicted" => self
-                .of_pod(pod, reason, format!("a pod was evicted: {detail}"), &["resources", "Limit"])
-                .remedy("Request as much of that resource as the pod uses, or make it use less."),
-            "SysctlForbidden" => {
-                self.of_pod(pod, reason, format!("a pod has failed: {detail}"), &["sysctls"]).remedy(SYSCTL_REMEDY)
-            }
-            "DeadlineExceeded" => self
-                .of_pod(pod, reason, format!("a pod has failed: {detail}"), &["DeadlineSeconds"])
-                .remedy("Raise activeDeadlineSeconds, or find out why it takes so long."),
-            _ => self
-                .of_pod(pod, reason, format!("a pod has failed: {detail}"), &["spec"])
-                .remedy("Create the pod again once that is resolved."),
-        }
+    if waits_for_dependency(pod) {
+        return Vec::from_iter(dependencies::unmet_dependency(view, pod));
     }
-
-    /// Explains a pod that has a node, but none of whose containers has started.
-    fn slow_start(&self, pod: &Pod) -> Option<Finding> {
-        let has_started = container_statuses(pod).any(|status| status.state.running.is_some());
-        if pod.status.phase != PodPhase::Pending || has_started {
-            return None;
-        }
-        let scheduled = condition(&pod.status.conditions, "PodScheduled").and_then(|it| it.last_transition_time);
-        let since = scheduled.or(pod.metadata.creation_timestamp);
-        if !self.is_older(since, GRACE) {
-            return None;
-        }
-        let node = &pod.spec.node_name;
-        if let Some(warning) = self.recent_warning_of_node(pod) {
-            let step = FailedStep::of(warning);
-            let cause = format!("a pod cannot {} on node {node}: {}", step.action, warning.message);
-            let finding = self.of_pod(pod, &warning.reason, cause, &["volumes", "runtimeClass"]);
-            return Some(finding.remedy(step.remedy).since(since));
-        }
-        if !self.is_older(since, LONG_GRACE) {
-            return None;
-        }
-        let cause = format!("a pod has not started on node {node} for {}, and no error was reported", self.age(since));
-        let remedy =
-            format!("A large image may still be downloading: see `kubectl describe {}`.", argument(&pod.key()));
-        Some(self.of_pod(pod, "SlowStart", cause, &["image"]).remedy(remedy).since(since).into_warning())
+    let containers = containers::check_containers(view, pod);
+    if !containers.is_empty() {
+        return containers;
     }
-
-    /// Returns the newest warning about a pod, unless it is old or dates from the time before the pod had a node.
-    fn recent_warning_of_node(&self, pod: &Pod) -> Option<&Event> {
-        self.warnings("Pod", &pod.metadata)
-            .into_iter()
-            .find(|event| event.reason != "FailedScheduling" && !self.is_older(Some(last_seen(event)), LONG_GRACE))
+    if let Some(finding) = certificates::check_certificate(view, pod).or_else(|| slow_start(view, pod)) {
+        return vec![finding];
     }
+    if let Some(finding) = blocked_host_port(view, pod) {
+        return vec![finding];
+    }
+    if pod.is_ready() {
+        view.once_per_controller(pod, "ready", || calls::blocked_connections(view, pod))
+    } else {
+        Vec::from_iter(readiness_gate(view, pod))
+    }
+}
 
-    /// Explains a pod that is not ready although all of its containers are.
-    fn readiness_gate(&self, pod: &Pod) -> Option<Finding> {
-        let conditions = &pod.status.conditions;
-        let containers_ready = condition(conditions, "ContainersReady")?;
-        let since = containers_ready.last_transition_time;
-        if !containers_ready.is_true() || !self.is_older(since, GRACE * 2) {
-            return None;
+/// Explains a `hostPort` on which the host cannot listen. A remapped port works, although under another number.
+fn blocked_host_port(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let bound = condition(&pod.status.conditions, "PortsBound").filter(|bound| bound.reason == "PortBlocked")?;
+    // The message has the form "cause: remedy".
+    let message = bound.message.as_str();
+    let (cause, remedy) = message.rsplit_once(": ").unwrap_or((message, "choose another port"));
+    let finding = blame::of_pod(view, pod, &bound.reason, format!("a host port is not served: {cause}"), &["ports"]);
+    Some(finding.remedy(format!("To resolve it, {remedy}.")).since(bound.last_transition_time))
+}
+
+/// Returns whether a failed pod belongs to a Job whose failures no longer matter.
+fn is_superseded(view: &View<'_>, pod: &Pod) -> bool {
+    let Some(owner) = pod.metadata.controller().filter(|owner| owner.kind == "Job") else { return false };
+    let Some(job) = view.get::<Job>(&pod.metadata.namespace, &owner.name) else { return false };
+    !view.is_subject(&pod.key()) && batch::is_past(view, job)
+}
+
+fn failed_pod(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    // A pod has a reason of its own only if something other than its containers has ended it.
+    let findings =
+        if pod.status.reason.is_empty() { containers::check_containers(view, pod) } else { vec![ended_pod(view, pod)] };
+    // Controllers other than Jobs replace a failed pod, so their workload goes on.
+    let is_replaced = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
+    findings.into_iter().map(|finding| finding.warning_if(is_replaced)).collect()
+}
+
+/// Explains a pod that its node has ended or refused.
+fn ended_pod(view: &View<'_>, pod: &Pod) -> Finding {
+    let reason = pod.status.reason.as_str();
+    let detail = if pod.status.message.is_empty() { reason } else { &pod.status.message };
+    match reason {
+        "Evicted" => blame::of_pod(view, pod, reason, format!("a pod was evicted: {detail}"), &["resources", "Limit"])
+            .remedy("Request as much of that resource as the pod uses, or make it use less."),
+        "SysctlForbidden" => {
+            blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}"), &["sysctls"]).remedy(SYSCTL_REMEDY)
         }
-        let gates = pod.spec.readiness_gates();
-        let gate = gates.iter().find(|gate| !condition(conditions, gate).is_some_and(Condition::is_true))?;
-        let cause = format!("the containers are ready, but the condition {gate} of a readiness gate is not True");
-        let finding = self
-            .of_pod(pod, "ReadinessGate", cause, &["readinessGates"])
-            .remedy("Check the controller that sets this condition, or remove the gate.")
-            .since(since);
-        match condition(conditions, gate) {
-            Some(reported) => Some(finding.evidence(&reported.message)),
-            None => Some(finding),
+        "DeadlineExceeded" => {
+            blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}"), &["DeadlineSeconds"])
+                .remedy("Raise activeDeadlineSeconds, or find out why it takes so long.")
         }
+        _ => blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}"), &["spec"])
+            .remedy("Create the pod again once that is resolved."),
+    }
+}
+
+/// Explains a pod that has a node, but none of whose containers has started.
+fn slow_start(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let has_started = container_statuses(pod).any(|status| status.state.running.is_some());
+    if pod.status.phase != PodPhase::Pending || has_started {
+        return None;
+    }
+    let scheduled = condition(&pod.status.conditions, "PodScheduled").and_then(|it| it.last_transition_time);
+    let since = scheduled.or(pod.metadata.creation_timestamp);
+    if !view.is_older(since, GRACE) {
+        return None;
+    }
+    let node = &pod.spec.node_name;
+    if let Some(warning) = recent_warning_of_node(view, pod) {
+        let step = FailedStep::of(warning);
+        let cause = format!("a pod cannot {} on node {node}: {}", step.action, warning.message);
+        let finding = blame::of_pod(view, pod, &warning.reason, cause, &["volumes", "runtimeClass"]);
+        return Some(finding.remedy(step.remedy).since(since));
+    }
+    if !view.is_older(since, LONG_GRACE) {
+        return None;
+    }
+    let cause = format!("a pod has not started on node {node} for {}, and no error was reported", view.age(since));
+    let remedy = format!("A large image may still be downloading: see `kubectl describe {}`.", argument(&pod.key()));
+    Some(blame::of_pod(view, pod, "SlowStart", cause, &["image"]).remedy(remedy).since(since).into_warning())
+}
+
+/// Returns the newest warning about a pod, unless it is old or dates from the time before the pod had a node.
+fn recent_warning_of_node<'a>(view: &View<'a>, pod: &Pod) -> Option<&'a Event> {
+    view.warnings("Pod", &pod.metadata)
+        .into_iter()
+        .find(|event| event.reason != "FailedScheduling" && !view.is_older(Some(last_seen(event)), LONG_GRACE))
+}
+
+/// Explains a pod that is not ready although all of its containers are.
+fn readiness_gate(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    let conditions = &pod.status.conditions;
+    let containers_ready = condition(conditions, "ContainersReady")?;
+    let since = containers_ready.last_transition_time;
+    if !containers_ready.is_true() || !view.is_older(since, GRACE * 2) {
+        return None;
+    }
+    let gates = pod.spec.readiness_gates();
+    let gate = gates.iter().find(|gate| !condition(conditions, gate).is_some_and(Condition::is_true))?;
+    let cause = format!("the containers are ready, but the condition {gate} of a readiness gate is not True");
+    let finding = blame::of_pod(view, pod, "ReadinessGate", cause, &["readinessGates"])
+        .remedy("Check the controller that sets this condition, or remove the gate.")
+        .since(since);
+    match condition(conditions, gate) {
+        Some(reported) => Some(finding.evidence(&reported.message)),
+        None => Some(finding),
     }
 }

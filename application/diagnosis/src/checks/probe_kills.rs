@@ -4,11 +4,11 @@
 //! only 25 of them for a pod, and then one in five minutes. So they are often older than the last run, and the length of
 //! that run has to show whether they still apply.
 
-use super::containers::Observed;
 use super::exits::{length_of_run, looks_stopped};
 use super::log_lines::{FATAL_WORDS, is_error, last_lines, telling_line};
 use super::messages::mentions;
-use super::probes::{Action, PROBE_FIELDS};
+use super::observed::{self, Observed};
+use super::probes::{self, Action, PROBE_FIELDS};
 use crate::finding::Finding;
 use crate::view::{View, last_seen};
 use std::time::Duration;
@@ -48,90 +48,88 @@ fn longest_run(container: Observed<'_>, kind: ProbeKind, probe: &Probe) -> Durat
     (start + time_to_fail(probe) + REACTION).saturating_add(Duration::from_secs(grace))
 }
 
-impl View<'_> {
-    pub(super) fn killed_by_probe(
-        &self,
-        container: Observed<'_>,
-        end: &ContainerStateTerminated,
-        log: &[&str],
-    ) -> Option<Verdict> {
-        if !looks_stopped(end.exit_code.0) && telling_line(log).is_some_and(|line| mentions(line, FATAL_WORDS)) {
-            return None;
-        }
-        let kinds = [ProbeKind::Liveness, ProbeKind::Startup];
-        let verdicts = kinds.into_iter().filter_map(|kind| self.verdict(container, kind, end, log));
-        verdicts.min_by_key(|verdict| matches!(verdict, Verdict::Possible(_)))
+pub(super) fn killed_by_probe(
+    view: &View<'_>,
+    container: Observed<'_>,
+    end: &ContainerStateTerminated,
+    log: &[&str],
+) -> Option<Verdict> {
+    if !looks_stopped(end.exit_code.0) && telling_line(log).is_some_and(|line| mentions(line, FATAL_WORDS)) {
+        return None;
+    }
+    let kinds = [ProbeKind::Liveness, ProbeKind::Startup];
+    let verdicts = kinds.into_iter().filter_map(|kind| verdict(view, container, kind, end, log));
+    verdicts.min_by_key(|verdict| matches!(verdict, Verdict::Possible(_)))
+}
+
+fn verdict(
+    view: &View<'_>,
+    container: Observed<'_>,
+    kind: ProbeKind,
+    end: &ContainerStateTerminated,
+    log: &[&str],
+) -> Option<Verdict> {
+    let probe = container.spec.probe(kind)?;
+    let started = end.started_at?;
+    let lasted = length_of_run(end);
+    if lasted + ROUNDING < shortest_run(probe) || end.reason == "StartError" {
+        return None;
+    }
+    let kill = last_kill(view, container, kind);
+    let reported =
+        probes::failed_probe(view, container, kind, None).or_else(|| Some(killed(view, container, kind, probe, kill?)));
+    let is_about_this_run = kill.is_some_and(|kill| last_seen(kill) >= started.truncated())
+        || probes::failed_probe(view, container, kind, Some(started)).is_some();
+    if is_about_this_run {
+        return reported.map(Verdict::Certain);
     }
 
-    fn verdict(
-        &self,
-        container: Observed<'_>,
-        kind: ProbeKind,
-        end: &ContainerStateTerminated,
-        log: &[&str],
-    ) -> Option<Verdict> {
-        let probe = container.spec.probe(kind)?;
-        let started = end.started_at?;
-        let lasted = length_of_run(end);
-        if lasted + ROUNDING < shortest_run(probe) || end.reason == "StartError" {
-            return None;
+    let fits = lasted <= longest_run(container, kind, probe);
+    let is_stopped = looks_stopped(end.exit_code.0);
+    let own_error = last_lines(log).iter().rev().copied().find(|line| is_error(line));
+    let is_possible = match reported {
+        Some(finding) if fits && (is_stopped || own_error.is_none()) => {
+            let evidence = format!("its last run of {}s fits the timing of the probe", lasted.as_secs());
+            return Some(Verdict::Certain(finding.evidence(evidence)));
         }
-        let kill = self.last_kill(container, kind);
-        let reported =
-            self.failed_probe(container, kind, None).or_else(|| Some(self.killed(container, kind, probe, kill?)));
-        let is_about_this_run = kill.is_some_and(|kill| last_seen(kill) >= started.truncated())
-            || self.failed_probe(container, kind, Some(started)).is_some();
-        if is_about_this_run {
-            return reported.map(Verdict::Certain);
-        }
-
-        let fits = lasted <= longest_run(container, kind, probe);
-        let is_stopped = looks_stopped(end.exit_code.0);
-        let own_error = last_lines(log).iter().rev().copied().find(|line| is_error(line));
-        let is_possible = match reported {
-            Some(finding) if fits && (is_stopped || own_error.is_none()) => {
-                let evidence = format!("its last run of {}s fits the timing of the probe", lasted.as_secs());
-                return Some(Verdict::Certain(finding.evidence(evidence)));
-            }
-            Some(_) => fits || is_stopped,
-            None => fits && is_stopped && self.may_lack_events(container),
-        };
-        if !is_possible {
-            return None;
-        }
-        let name = kind.name().to_lowercase();
-        let mut cause = format!(
-            "ends with code {} after {}s: either its {name} probe, {}, fails, or the program ends by itself",
-            end.exit_code.0,
-            lasted.as_secs(),
-            Action::of(probe).description,
-        );
-        if let Some(line) = own_error {
-            cause = format!("{cause}: {line}");
-        }
-        let finding = self.of_container(container, "ProbeOrExit", &cause, PROBE_FIELDS).since(end.finished_at);
-        Some(Verdict::Possible(finding.remedy("No Event covers that run. Those of a new pod will tell which it is.")))
+        Some(_) => fits || is_stopped,
+        None => fits && is_stopped && may_lack_events(view, container),
+    };
+    if !is_possible {
+        return None;
     }
-
-    /// Returns the Event in which a kubelet says that it stops a container for a probe.
-    fn last_kill(&self, container: Observed<'_>, kind: ProbeKind) -> Option<&Event> {
-        let words = format!(" {} failed {} probe", container.spec.name, kind.name().to_lowercase());
-        let mut events = self.events_about("Pod", &container.pod.metadata).into_iter();
-        events.find(|event| event.reason == "Killing" && event.message.contains(&words))
+    let name = kind.name().to_lowercase();
+    let mut cause = format!(
+        "ends with code {} after {}s: either its {name} probe, {}, fails, or the program ends by itself",
+        end.exit_code.0,
+        lasted.as_secs(),
+        Action::of(probe).description,
+    );
+    if let Some(line) = own_error {
+        cause = format!("{cause}: {line}");
     }
+    let finding = observed::of_container(view, container, "ProbeOrExit", &cause, PROBE_FIELDS).since(end.finished_at);
+    Some(Verdict::Possible(finding.remedy("No Event covers that run. Those of a new pod will tell which it is.")))
+}
 
-    /// Reports a probe whose error is no longer known.
-    fn killed(&self, container: Observed<'_>, kind: ProbeKind, probe: &Probe, kill: &Event) -> Finding {
-        let action = Action::of(probe).description;
-        let cause = format!("is restarted because its {} probe, {action}, fails", kind.name().to_lowercase());
-        self.of_container(container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS)
-            .remedy("Check the port and the path of the probe, and that it waits long enough.")
-            .since(kill.first_timestamp)
-    }
+/// Returns the Event in which a kubelet says that it stops a container for a probe.
+fn last_kill<'a>(view: &View<'a>, container: Observed<'_>, kind: ProbeKind) -> Option<&'a Event> {
+    let words = format!(" {} failed {} probe", container.spec.name, kind.name().to_lowercase());
+    let mut events = view.events_about("Pod", &container.pod.metadata).into_iter();
+    events.find(|event| event.reason == "Killing" && event.message.contains(&words))
+}
 
-    /// Returns whether a probe may have failed although no Event says so.
-    fn may_lack_events(&self, container: Observed<'_>) -> bool {
-        let meta = &container.pod.metadata;
-        !self.knows(Kind::Event, &meta.namespace) || self.is_older(meta.creation_timestamp, EVENT_LIFETIME)
-    }
+/// Reports a probe whose error is no longer known.
+fn killed(view: &View<'_>, container: Observed<'_>, kind: ProbeKind, probe: &Probe, kill: &Event) -> Finding {
+    let action = Action::of(probe).description;
+    let cause = format!("is restarted because its {} probe, {action}, fails", kind.name().to_lowercase());
+    observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS)
+        .remedy("Check the port and the path of the probe, and that it waits long enough.")
+        .since(kill.first_timestamp)
+}
+
+/// Returns whether a probe may have failed although no Event says so.
+fn may_lack_events(view: &View<'_>, container: Observed<'_>) -> bool {
+    let meta = &container.pod.metadata;
+    !view.knows(Kind::Event, &meta.namespace) || view.is_older(meta.creation_timestamp, EVENT_LIFETIME)
 }

@@ -1,8 +1,8 @@
 //! Probes that fail, and containers that run but are not ready.
 
-use super::containers::Observed;
-use super::logs::with_log;
+use super::logs::{self, with_log};
 use super::messages::{after, mentions};
+use super::observed::{self, Observed};
 use crate::finding::{Fields, Finding};
 use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
 use std::time::Duration;
@@ -75,111 +75,115 @@ fn time_to_get_ready(container: &Container) -> Duration {
     }
 }
 
-impl View<'_> {
-    /// Explains a probe that has failed as often as its threshold, and at least once since a time.
-    pub(super) fn failed_probe(
-        &self,
-        container: Observed<'_>,
-        kind: ProbeKind,
-        since: Option<Time>,
-    ) -> Option<Finding> {
-        // Only the node knows the check of an image. A probe without an action stands for it.
-        let of_image = Probe::default();
-        let probe = match container.spec.probe(kind) {
-            Some(probe) => &**probe,
-            None if container.pod.metadata.annotations.contains_key(HEALTH_CHECK) => &of_image,
-            None => return None,
-        };
-        let warnings = self.warnings_about(container, &format!("{} probe ", kind.name()));
-        let last = warnings.first()?;
-        if since.is_some_and(|since| last_seen(last) < since.truncated()) {
-            return None;
-        }
-        let failures: u32 = warnings.iter().map(|event| event.count.max(1).unsigned_abs()).sum();
-        if failures < probe.failures() {
-            return None;
-        }
-        // The message has the form "Readiness probe failed: error".
-        let error = after(&last.message, ": ");
-        let effect = if kind == ProbeKind::Readiness { "is not ready" } else { "is restarted" };
-        let action = Action::of(probe).description;
-        let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
-        let finding = self.of_container(container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS);
-        Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp))
+/// Explains a probe that has failed as often as its threshold, and at least once since a time.
+pub(super) fn failed_probe(
+    view: &View<'_>,
+    container: Observed<'_>,
+    kind: ProbeKind,
+    since: Option<Time>,
+) -> Option<Finding> {
+    // Only the node knows the check of an image. A probe without an action stands for it.
+    let of_image = Probe::default();
+    let probe = match container.spec.probe(kind) {
+        Some(probe) => &**probe,
+        None if container.pod.metadata.annotations.contains_key(HEALTH_CHECK) => &of_image,
+        None => return None,
+    };
+    let warnings = observed::warnings_about(view, container, &format!("{} probe ", kind.name()));
+    let last = warnings.first()?;
+    if since.is_some_and(|since| last_seen(last) < since.truncated()) {
+        return None;
     }
-
-    /// Reports a probe of a ready container that keeps failing, but has not reached its threshold.
-    pub(super) fn faltering_probe(&self, container: Observed<'_>, kind: ProbeKind) -> Option<Finding> {
-        let probe = container.spec.probe(kind)?;
-        let last = *self.warnings_about(container, &format!("{} probe ", kind.name())).first()?;
-        let ready = condition(&container.pod.status.conditions, "ContainersReady")?;
-        let seen = Some(last_seen(last));
-        // Failures before the pod became ready belong to its start. A kubelet repeats an Event only every few minutes.
-        let is_current = seen > ready.last_transition_time.map(|time| time.after(probe.period()));
-        if last.count < 3 || !is_current || self.is_older(seen, LONG_GRACE * 2) {
-            return None;
-        }
-        let error = after(&last.message, ": ");
-        let cause = format!(
-            "is ready, but its {} probe, {}, has failed {} times, last {} ago: {error}",
-            kind.name().to_lowercase(),
-            Action::of(probe).description,
-            last.count,
-            self.age(seen),
-        );
-        let reason = format!("{}Probe", kind.name());
-        let finding = self.of_container(container, &reason, cause.trim_end_matches([':', ' ']), PROBE_FIELDS);
-        Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp).into_warning())
+    let failures: u32 = warnings.iter().map(|event| event.count.max(1).unsigned_abs()).sum();
+    if failures < probe.failures() {
+        return None;
     }
+    // The message has the form "Readiness probe failed: error".
+    let error = after(&last.message, ": ");
+    let effect = if kind == ProbeKind::Readiness { "is not ready" } else { "is restarted" };
+    let action = Action::of(probe).description;
+    let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
+    let finding = observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause, PROBE_FIELDS);
+    Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp))
+}
 
-    /// Explains a container that runs but is not ready, or an init container that does not complete.
-    pub(super) fn unready(&self, container: Observed<'_>) -> Vec<Finding> {
-        let status = container.status;
-        let Some(running) = &status.state.running else { return Vec::new() };
-        if status.ready.0 && !container.is_init {
-            return Vec::new();
-        }
-        // Until the startup probe has succeeded, that probe decides how long the start may take.
-        if status.started == Some(false) && container.spec.startup_probe.is_some() {
-            return Vec::new();
-        }
-        let containers_ready = condition(&container.pod.status.conditions, "ContainersReady");
-        let since = running.started_at.max(containers_ready.and_then(|ready| ready.last_transition_time));
-        let symptom = self.failed_readiness(container, running.started_at).or_else(|| self.overdue(container, since));
-        let Some(symptom) = symptom else { return Vec::new() };
-
-        let log = self.log(container.pod, &container.spec.name, Run::Current, "unready");
-        let mut findings = self.cause_in_log(container.pod, &log);
-        // An init container may just have much to do. Unless its log shows a cause, it gets more time.
-        let may_be_working = container.is_init && !self.is_older(since, LONG_GRACE);
-        if findings.is_empty() && !may_be_working {
-            findings.push(symptom);
-        }
-        findings.into_iter().map(|finding| with_log(finding, &log)).collect()
+/// Reports a probe of a ready container that keeps failing, but has not reached its threshold.
+pub(super) fn faltering_probe(view: &View<'_>, container: Observed<'_>, kind: ProbeKind) -> Option<Finding> {
+    let probe = container.spec.probe(kind)?;
+    let last = *observed::warnings_about(view, container, &format!("{} probe ", kind.name())).first()?;
+    let ready = condition(&container.pod.status.conditions, "ContainersReady")?;
+    let seen = Some(last_seen(last));
+    // Failures before the pod became ready belong to its start. A kubelet repeats an Event only every few minutes.
+    let is_current = seen > ready.last_transition_time.map(|time| time.after(probe.period()));
+    if last.count < 3 || !is_current || view.is_older(seen, LONG_GRACE * 2) {
+        return None;
     }
+    let error = after(&last.message, ": ");
+    let cause = format!(
+        "is ready, but its {} probe, {}, has failed {} times, last {} ago: {error}",
+        kind.name().to_lowercase(),
+        Action::of(probe).description,
+        last.count,
+        view.age(seen),
+    );
+    let reason = format!("{}Probe", kind.name());
+    let finding = observed::of_container(view, container, &reason, cause.trim_end_matches([':', ' ']), PROBE_FIELDS);
+    Some(finding.remedy(remedy_for(container.spec, kind, probe, error)).since(last.first_timestamp).into_warning())
+}
 
-    /// Reports a failing readiness probe, unless the program may just be starting.
-    fn failed_readiness(&self, container: Observed<'_>, started: Option<Time>) -> Option<Finding> {
-        let finding = self.failed_probe(container, ProbeKind::Readiness, started)?;
-        let is_late = self.is_older(started, time_to_get_ready(container.spec) + GRACE);
-        if is_late || mentions(&finding.cause, WRONG_REQUEST) { Some(finding) } else { None }
+/// Explains a container that runs but is not ready, or an init container that does not complete.
+pub(super) fn unready(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
+    let status = container.status;
+    let Some(running) = &status.state.running else { return Vec::new() };
+    if status.ready.0 && !container.is_init {
+        return Vec::new();
     }
+    // Until the startup probe has succeeded, that probe decides how long the start may take.
+    if status.started == Some(false) && container.spec.startup_probe.is_some() {
+        return Vec::new();
+    }
+    let containers_ready = condition(&container.pod.status.conditions, "ContainersReady");
+    let since = running.started_at.max(containers_ready.and_then(|ready| ready.last_transition_time));
+    let symptom = failed_readiness(view, container, running.started_at).or_else(|| overdue(view, container, since));
+    let Some(symptom) = symptom else { return Vec::new() };
 
-    /// Reports a container that has taken too long, although no probe says why.
-    fn overdue(&self, container: Observed<'_>, since: Option<Time>) -> Option<Finding> {
-        let grace = if container.is_init { GRACE } else { LONG_GRACE };
-        if !self.is_older(since, grace) {
-            return None;
-        }
-        let age = self.age(since);
-        let finding = if container.is_init {
-            self.of_container(container, "InitRunning", &format!("has not completed in {age}"), &["initContainers"])
-                .remedy("The other containers wait for it: see in its log what it waits for.")
-                .into_warning()
-        } else {
-            self.of_container(container, "NotReady", &format!("has not been ready for {age}"), &["spec"])
-                .remedy("See its log, and check its readiness probe.")
-        };
-        Some(finding)
+    let log = view.log(container.pod, &container.spec.name, Run::Current, "unready");
+    let mut findings = logs::cause_in_log(view, container.pod, &log);
+    // An init container may just have much to do. Unless its log shows a cause, it gets more time.
+    let may_be_working = container.is_init && !view.is_older(since, LONG_GRACE);
+    if findings.is_empty() && !may_be_working {
+        findings.push(symptom);
     }
+    findings.into_iter().map(|finding| with_log(finding, &log)).collect()
+}
+
+/// Reports a failing readiness probe, unless the program may just be starting.
+fn failed_readiness(view: &View<'_>, container: Observed<'_>, started: Option<Time>) -> Option<Finding> {
+    let finding = failed_probe(view, container, ProbeKind::Readiness, started)?;
+    let is_late = view.is_older(started, time_to_get_ready(container.spec) + GRACE);
+    if is_late || mentions(&finding.cause, WRONG_REQUEST) { Some(finding) } else { None }
+}
+
+/// Reports a container that has taken too long, although no probe says why.
+fn overdue(view: &View<'_>, container: Observed<'_>, since: Option<Time>) -> Option<Finding> {
+    let grace = if container.is_init { GRACE } else { LONG_GRACE };
+    if !view.is_older(since, grace) {
+        return None;
+    }
+    let age = view.age(since);
+    let finding = if container.is_init {
+        observed::of_container(
+            view,
+            container,
+            "InitRunning",
+            &format!("has not completed in {age}"),
+            &["initContainers"],
+        )
+        .remedy("The other containers wait for it: see in its log what it waits for.")
+        .into_warning()
+    } else {
+        observed::of_container(view, container, "NotReady", &format!("has not been ready for {age}"), &["spec"])
+            .remedy("See its log, and check its readiness probe.")
+    };
+    Some(finding)
 }

@@ -14,36 +14,34 @@ fn takes_requests(key: &Key) -> bool {
     )
 }
 
-impl View<'_> {
-    pub(super) fn failing_requests(&self, object: &Object) -> Vec<Finding> {
-        let entrances = self.entrances(object);
-        if entrances.is_empty() {
-            return Vec::new();
-        }
-        let Some(traffic) = &self.scene.traffic else {
-            self.want(Want::Traffic(entrances));
-            return Vec::new();
-        };
-        for gap in &traffic.gaps {
-            self.skip("the gateway's errors".to_owned(), gap);
-        }
-        traffic.findings()
+pub(super) fn failing_requests(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let entrances = entrances(view, object);
+    if entrances.is_empty() {
+        return Vec::new();
     }
+    let Some(traffic) = &view.scene.traffic else {
+        view.want(Want::Traffic(entrances));
+        return Vec::new();
+    };
+    for gap in &traffic.gaps {
+        view.skip("the gateway's errors".to_owned(), gap);
+    }
+    traffic.findings()
+}
 
-    /// Returns the objects through which requests reach an object: that object itself, or the Services of its pods.
-    fn entrances(&self, object: &Object) -> Vec<Key> {
-        let key = object.key();
-        let labels = match object {
-            Object::Pod(pod) => &pod.metadata.labels,
-            Object::Deployment(deployment) => &deployment.spec.template.metadata.labels,
-            Object::ReplicaSet(set) => &set.spec.template.metadata.labels,
-            Object::StatefulSet(set) => &set.spec.template.metadata.labels,
-            Object::DaemonSet(set) => &set.spec.template.metadata.labels,
-            _ if takes_requests(&key) => return vec![key],
-            _ => return Vec::new(),
-        };
-        let mut services = self.all::<Service>(&key.namespace);
-        services.retain(|service| !service.spec.selector.is_empty() && has_labels(labels, &service.spec.selector));
-        services.into_iter().map(|service| service.key()).collect()
-    }
+/// Returns the objects through which requests reach an object: that object itself, or the Services of its pods.
+fn entrances(view: &View<'_>, object: &Object) -> Vec<Key> {
+    let key = object.key();
+    let labels = match object {
+        Object::Pod(pod) => &pod.metadata.labels,
+        Object::Deployment(deployment) => &deployment.spec.template.metadata.labels,
+        Object::ReplicaSet(set) => &set.spec.template.metadata.labels,
+        Object::StatefulSet(set) => &set.spec.template.metadata.labels,
+        Object::DaemonSet(set) => &set.spec.template.metadata.labels,
+        _ if takes_requests(&key) => return vec![key],
+        _ => return Vec::new(),
+    };
+    let mut services = view.all::<Service>(&key.namespace);
+    services.retain(|service| !service.spec.selector.is_empty() && has_labels(labels, &service.spec.selector));
+    services.into_iter().map(|service| service.key()).collect()
 }

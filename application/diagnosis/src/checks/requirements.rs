@@ -4,10 +4,11 @@
 //! node, the state of a node, and its free room. The first requirement that leaves no node is the cause. If nodes
 //! remain, the cause is a rule that only the scheduler evaluates, and its message tells which.
 
-use super::capacity::Room;
+use super::capacity::{self, Room};
 use super::messages::{KnownFailure, mentions, recognize};
 use super::node_selection::{is_selected, unselected};
 use super::nodes::{ROUTER_REMEDY, cordoned};
+use super::{blame, check_each};
 use crate::finding::{Fields, Finding, named};
 use crate::view::View;
 use steersman_application::network::policy::missing_router;
@@ -85,115 +86,110 @@ fn why_unrouted(nodes: &[&Node]) -> Option<String> {
     None
 }
 
-impl View<'_> {
-    /// Finds the requirement of a pod that no node meets. `message` is the explanation of the scheduler.
-    pub(super) fn unmet_requirement(&self, pod: &Pod, message: &str) -> Vec<Finding> {
-        if !self.knows(Kind::Node, "") {
-            return vec![self.scheduler_rule(pod, message)];
-        }
-        let all = self.all::<Node>("");
-        if all.is_empty() {
-            return vec![self.fits_nowhere(pod, "NoNodes", "the cluster has none", &["spec"]).remedy("Add a node.")];
-        }
+/// Finds the requirement of a pod that no node meets. `message` is the explanation of the scheduler.
+pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Vec<Finding> {
+    if !view.knows(Kind::Node, "") {
+        return vec![scheduler_rule(view, pod, message)];
+    }
+    let all = view.all::<Node>("");
+    if all.is_empty() {
+        return vec![fits_nowhere(view, pod, "NoNodes", "the cluster has none", &["spec"]).remedy("Add a node.")];
+    }
 
-        let selected: Vec<&Node> = all.iter().copied().filter(|node| is_selected(&pod.spec, node)).collect();
-        let Some(first_selected) = selected.first() else {
-            let why = unselected(&pod.spec, &all);
-            let finding = self.fits_nowhere(pod, "NodeSelector", &why, &["nodeSelector", "nodeAffinity"]);
-            return vec![finding.remedy("Correct the selector, or label a node.")];
-        };
+    let selected: Vec<&Node> = all.iter().copied().filter(|node| is_selected(&pod.spec, node)).collect();
+    let Some(first_selected) = selected.first() else {
+        let why = unselected(&pod.spec, &all);
+        let finding = fits_nowhere(view, pod, "NodeSelector", &why, &["nodeSelector", "nodeAffinity"]);
+        return vec![finding.remedy("Correct the selector, or label a node.")];
+    };
 
-        let tolerated: Vec<&Node> =
-            selected.iter().copied().filter(|node| repelling_taint(pod, node).is_none()).collect();
-        if tolerated.is_empty()
-            && let Some(taint) = repelling_taint(pod, first_selected)
+    let tolerated: Vec<&Node> = selected.iter().copied().filter(|node| repelling_taint(pod, node).is_none()).collect();
+    if tolerated.is_empty()
+        && let Some(taint) = repelling_taint(pod, first_selected)
+    {
+        return vec![tainted(view, pod, first_selected, taint)];
+    }
+
+    if let Some(too_large) = capacity::shortage(view, pod, &tolerated, Room::Allocatable) {
+        return vec![too_large];
+    }
+
+    if let Some(finding) = cordoned_volume(view, pod, &tolerated) {
+        return vec![finding];
+    }
+
+    let open: Vec<&Node> = tolerated.iter().copied().filter(|node| is_open(pod, node)).collect();
+    if open.is_empty() {
+        let of_nodes = closed_nodes(view, &tolerated);
+        if !of_nodes.is_empty() {
+            return of_nodes;
+        }
+    }
+
+    // The free room takes a list of all pods, so it is only computed if the scheduler speaks of a shortage.
+    if mentions(message, &["insufficient", "too many pods"])
+        && let Some(crowded) = capacity::shortage(view, pod, &open, Room::Free)
+    {
+        return vec![crowded];
+    }
+
+    let finding = scheduler_rule(view, pod, message);
+    if mentions(message, &["networkpolicy"])
+        && let Some(why) = why_unrouted(&open)
+    {
+        return vec![finding.evidence(why)];
+    }
+    vec![finding]
+}
+
+pub(super) fn fits_nowhere(view: &View<'_>, pod: &Pod, reason: &str, why: &str, fields: Fields) -> Finding {
+    blame::of_pod(view, pod, reason, format!("a pod fits on no node: {why}"), fields)
+}
+
+fn tainted(view: &View<'_>, pod: &Pod, node: &Node, taint: &Taint) -> Finding {
+    let taint = if taint.value.is_empty() { taint.key.to_string() } else { format!("{}={}", taint.key, taint.value) };
+    let why = format!("node {} has the taint {taint}, which it does not tolerate", node.metadata.name);
+    fits_nowhere(view, pod, "Tainted", &why, &["tolerations"])
+        .suspect(&node.key(), &["taints"])
+        .remedy("Add a toleration, or remove the taint.")
+}
+
+/// Explains a pod whose volume only cordoned nodes can reach, as after `kubectl drain`.
+fn cordoned_volume(view: &View<'_>, pod: &Pod, nodes: &[&Node]) -> Option<Finding> {
+    for (_, name) in pod.claims() {
+        let Some(claim) = view.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name) else { continue };
+        let Some(volume) = view.get::<PersistentVolume>("", &claim.spec.volume_name) else { continue };
+        let mut near = nodes.to_vec();
+        near.retain(|node| volume.is_reachable_from(&node.metadata.name, &node.metadata.labels));
+        if volume.spec.node_affinity.is_some()
+            && let [node, ..] = near[..]
+            && near.iter().all(|node| node.spec.unschedulable)
         {
-            return vec![self.tainted(pod, first_selected, taint)];
+            let cause = format!("it is cordoned, but has the data of {}, which cannot move", named(&claim.key()));
+            let finding = Finding::error(&node.key(), "Cordoned", cause)
+                .remedy(format!("`kubectl uncordon {}`. The pod waits until then.", node.metadata.name));
+            return Some(finding.suspect(&node.key(), &["spec.unschedulable"]));
         }
-
-        if let Some(too_large) = self.shortage(pod, &tolerated, Room::Allocatable) {
-            return vec![too_large];
-        }
-
-        if let Some(finding) = self.cordoned_volume(pod, &tolerated) {
-            return vec![finding];
-        }
-
-        let open: Vec<&Node> = tolerated.iter().copied().filter(|node| is_open(pod, node)).collect();
-        if open.is_empty() {
-            let of_nodes = self.closed_nodes(&tolerated);
-            if !of_nodes.is_empty() {
-                return of_nodes;
-            }
-        }
-
-        // The free room takes a list of all pods, so it is only computed if the scheduler speaks of a shortage.
-        if mentions(message, &["insufficient", "too many pods"])
-            && let Some(crowded) = self.shortage(pod, &open, Room::Free)
-        {
-            return vec![crowded];
-        }
-
-        let finding = self.scheduler_rule(pod, message);
-        if mentions(message, &["networkpolicy"])
-            && let Some(why) = why_unrouted(&open)
-        {
-            return vec![finding.evidence(why)];
-        }
-        vec![finding]
     }
+    None
+}
 
-    pub(super) fn fits_nowhere(&self, pod: &Pod, reason: &str, why: &str, fields: Fields) -> Finding {
-        self.of_pod(pod, reason, format!("a pod fits on no node: {why}"), fields)
+/// Explains why none of the nodes takes pods: they fail, or else one of them is cordoned.
+fn closed_nodes(view: &View<'_>, nodes: &[&Node]) -> Vec<Finding> {
+    let mut findings = check_each(view, nodes.iter().copied());
+    if findings.is_empty()
+        && let Some(node) = nodes.iter().find(|node| node.spec.unschedulable)
+    {
+        findings.push(cordoned(node));
     }
+    findings
+}
 
-    fn tainted(&self, pod: &Pod, node: &Node, taint: &Taint) -> Finding {
-        let taint =
-            if taint.value.is_empty() { taint.key.to_string() } else { format!("{}={}", taint.key, taint.value) };
-        let why = format!("node {} has the taint {taint}, which it does not tolerate", node.metadata.name);
-        self.fits_nowhere(pod, "Tainted", &why, &["tolerations"])
-            .suspect(&node.key(), &["taints"])
-            .remedy("Add a toleration, or remove the taint.")
-    }
-
-    /// Explains a pod whose volume only cordoned nodes can reach, as after `kubectl drain`.
-    fn cordoned_volume(&self, pod: &Pod, nodes: &[&Node]) -> Option<Finding> {
-        for (_, name) in pod.claims() {
-            let Some(claim) = self.get::<PersistentVolumeClaim>(&pod.metadata.namespace, &name) else { continue };
-            let Some(volume) = self.get::<PersistentVolume>("", &claim.spec.volume_name) else { continue };
-            let mut near = nodes.to_vec();
-            near.retain(|node| volume.is_reachable_from(&node.metadata.name, &node.metadata.labels));
-            if volume.spec.node_affinity.is_some()
-                && let [node, ..] = near[..]
-                && near.iter().all(|node| node.spec.unschedulable)
-            {
-                let cause = format!("it is cordoned, but has the data of {}, which cannot move", named(&claim.key()));
-                let finding = Finding::error(&node.key(), "Cordoned", cause)
-                    .remedy(format!("`kubectl uncordon {}`. The pod waits until then.", node.metadata.name));
-                return Some(finding.suspect(&node.key(), &["spec.unschedulable"]));
-            }
-        }
-        None
-    }
-
-    /// Explains why none of the nodes takes pods: they fail, or else one of them is cordoned.
-    fn closed_nodes(&self, nodes: &[&Node]) -> Vec<Finding> {
-        let mut findings = self.check_each(nodes.iter().copied());
-        if findings.is_empty()
-            && let Some(node) = nodes.iter().find(|node| node.spec.unschedulable)
-        {
-            findings.push(cordoned(node));
-        }
-        findings
-    }
-
-    /// Explains the rule that the message of the scheduler names, or quotes the message if the rule is unknown.
-    fn scheduler_rule(&self, pod: &Pod, message: &str) -> Finding {
-        match recognize(message, SCHEDULER_RULES) {
-            Some(rule) => self.fits_nowhere(pod, rule.reason, rule.cause, SCHEDULER_FIELDS).remedy(rule.remedy),
-            None => self
-                .fits_nowhere(pod, "Unschedulable", message, SCHEDULER_FIELDS)
-                .remedy("Relax its requirements, or add a node that meets them."),
-        }
+/// Explains the rule that the message of the scheduler names, or quotes the message if the rule is unknown.
+fn scheduler_rule(view: &View<'_>, pod: &Pod, message: &str) -> Finding {
+    match recognize(message, SCHEDULER_RULES) {
+        Some(rule) => fits_nowhere(view, pod, rule.reason, rule.cause, SCHEDULER_FIELDS).remedy(rule.remedy),
+        None => fits_nowhere(view, pod, "Unschedulable", message, SCHEDULER_FIELDS)
+            .remedy("Relax its requirements, or add a node that meets them."),
     }
 }

@@ -1,6 +1,7 @@
 //! The routes of the Gateway API, and the Services to which routes and Ingresses send requests.
 
 use super::ingresses::{TOO_LARGE, TOO_LARGE_REMEDY};
+use super::{check_key, conditions, network_policies, services};
 use crate::finding::{Fields, Finding, named};
 use crate::kinds::route::{Reference, Route, RouteStatus};
 use crate::kinds::{content_of, status_of};
@@ -56,62 +57,60 @@ fn port_not_found(route: &Key, service: &Service, wanted: &IntOrString) -> Findi
         .suspect(&key, &["ports"])
 }
 
-impl View<'_> {
-    pub(super) fn route(&self, object: &Object) -> Vec<Finding> {
-        let key = object.key();
-        let route: Route = content_of(object);
-        let status: RouteStatus = status_of(object);
-        let mut conditions = status.parents.iter().flat_map(|parent| &parent.conditions);
-        // None of its rules is served, so their backends do not matter.
-        if let Some(too_large) = conditions.find(|condition| condition.reason() == TOO_LARGE) {
-            let finding = Finding::error(&key, TOO_LARGE, &too_large.message).since(too_large.last_transition_time);
-            return vec![finding.remedy(TOO_LARGE_REMEDY).suspect(&key, &["spec"])];
-        }
-        let is_on_gateway = status.parents.iter().any(|parent| parent.controller_name == CONTROLLER);
-        let mut findings = Vec::new();
-        for parent in &route.spec.parent_refs {
-            let Some(gateway) = gateway_key(&key, parent) else { continue };
-            match self.missing(&gateway, &format!("{} attaches to it", named(&key))) {
-                Some(missing) => findings.push(missing.suspect(&key, &["parentRefs"])),
-                None => findings.extend(self.check_key(&gateway)),
-            }
-        }
-        for backend in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
-            // A backend with the weight 0 gets no requests.
-            if backend.weight != Some(0)
-                && let Some(service) = service_key(&key, backend)
-            {
-                findings.extend(self.destination(&key, &service, backend.port.as_ref()));
-                if is_on_gateway {
-                    findings.extend(self.blocked_gateway(&service, backend.port.as_ref()));
-                }
-            }
-        }
-        if !findings.is_empty() {
-            return findings;
-        }
-        // The conditions of a route mostly repeat the causes above in less exact words, so they come last.
-        status.parents.iter().filter_map(|parent| self.failed_condition(object, &parent.conditions)).collect()
+pub(super) fn check_route(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let key = object.key();
+    let route: Route = content_of(object);
+    let status: RouteStatus = status_of(object);
+    let mut conditions = status.parents.iter().flat_map(|parent| &parent.conditions);
+    // None of its rules is served, so their backends do not matter.
+    if let Some(too_large) = conditions.find(|condition| condition.reason() == TOO_LARGE) {
+        let finding = Finding::error(&key, TOO_LARGE, &too_large.message).since(too_large.last_transition_time);
+        return vec![finding.remedy(TOO_LARGE_REMEDY).suspect(&key, &["spec"])];
     }
-
-    /// Checks a port of a Service to which a route or an Ingress sends requests.
-    pub(super) fn destination(&self, route: &Key, key: &Key, port: Option<&IntOrString>) -> Vec<Finding> {
-        if let Some(missing) = self.missing(key, &format!("{} sends requests to it", named(route))) {
-            return vec![missing.suspect(route, BACKEND_FIELDS)];
+    let is_on_gateway = status.parents.iter().any(|parent| parent.controller_name == CONTROLLER);
+    let mut findings = Vec::new();
+    for parent in &route.spec.parent_refs {
+        let Some(gateway) = gateway_key(&key, parent) else { continue };
+        match view.missing(&gateway, &format!("{} attaches to it", named(&key))) {
+            Some(missing) => findings.push(missing.suspect(&key, &["parentRefs"])),
+            None => findings.extend(check_key(view, &gateway)),
         }
-        let Some(service) = self.get::<Service>(&key.namespace, &key.name) else { return Vec::new() };
-        // A Service of the type ExternalName need not list the ports of its host.
-        if let Some(port) = port
-            && service.external_name().is_none()
-            && !has_port(service, port)
+    }
+    for backend in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
+        // A backend with the weight 0 gets no requests.
+        if backend.weight != Some(0)
+            && let Some(service) = service_key(&key, backend)
         {
-            return vec![port_not_found(route, service, port)];
+            findings.extend(check_destination(view, &key, &service, backend.port.as_ref()));
+            if is_on_gateway {
+                findings.extend(network_policies::blocked_gateway(view, &service, backend.port.as_ref()));
+            }
         }
-        let causes = self.backend(service);
-        if self.has_ready_pod(service) {
-            return causes;
-        }
-        // Without a ready pod every request fails, so even a cause that is a warning elsewhere is an error here.
-        causes.into_iter().map(Finding::into_error).collect()
     }
+    if !findings.is_empty() {
+        return findings;
+    }
+    // The conditions of a route mostly repeat the causes above in less exact words, so they come last.
+    status.parents.iter().filter_map(|parent| conditions::failed_condition(view, object, &parent.conditions)).collect()
+}
+
+/// Checks a port of a Service to which a route or an Ingress sends requests.
+pub(super) fn check_destination(view: &View<'_>, route: &Key, key: &Key, port: Option<&IntOrString>) -> Vec<Finding> {
+    if let Some(missing) = view.missing(key, &format!("{} sends requests to it", named(route))) {
+        return vec![missing.suspect(route, BACKEND_FIELDS)];
+    }
+    let Some(service) = view.get::<Service>(&key.namespace, &key.name) else { return Vec::new() };
+    // A Service of the type ExternalName need not list the ports of its host.
+    if let Some(port) = port
+        && service.external_name().is_none()
+        && !has_port(service, port)
+    {
+        return vec![port_not_found(route, service, port)];
+    }
+    let causes = services::check_backend(view, service);
+    if services::has_ready_pod(view, service) {
+        return causes;
+    }
+    // Without a ready pod every request fails, so even a cause that is a warning elsewhere is an error here.
+    causes.into_iter().map(Finding::into_error).collect()
 }

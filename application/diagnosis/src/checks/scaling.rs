@@ -1,5 +1,6 @@
 //! HorizontalPodAutoscalers that cannot scale their target.
 
+use super::check_key;
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
@@ -31,101 +32,99 @@ fn at_maximum(scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
     Some(finding.since(limited.last_transition_time).suspect(&key, &["spec"]))
 }
 
-impl View<'_> {
-    pub(super) fn autoscaler(&self, scaler: &HorizontalPodAutoscaler) -> Vec<Finding> {
-        let target = target_of(scaler);
-        if let Some(target) = &target
-            && let Some(finding) = self.unsuitable_target(scaler, target)
+pub(super) fn check_autoscaler(view: &View<'_>, scaler: &HorizontalPodAutoscaler) -> Vec<Finding> {
+    let target = target_of(scaler);
+    if let Some(target) = &target
+        && let Some(finding) = unsuitable_target(view, scaler, target)
+    {
+        return vec![finding];
+    }
+    let Some(inactive) = inactive(view, scaler) else { return Vec::from_iter(at_maximum(scaler)) };
+    // Failing pods deliver no metrics, so a failure of the target is the deeper cause.
+    if let Some(target) = &target {
+        let of_target = check_key(view, target);
+        if !of_target.is_empty() {
+            return of_target;
+        }
+    }
+    vec![inactive]
+}
+
+fn unsuitable_target(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
+    let key = scaler.key();
+    if let Some(missing) = view.missing(target, &format!("{} scales it", named(&key))) {
+        return Some(missing.suspect(&key, &["scaleTargetRef"]));
+    }
+    if let Some(finding) = second_autoscaler(view, scaler, target) {
+        return Some(finding);
+    }
+    without_request(view, scaler, target)
+}
+
+fn second_autoscaler(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
+    let name = &scaler.metadata.name;
+    let scalers = view.all::<HorizontalPodAutoscaler>(&scaler.metadata.namespace);
+    let rival =
+        scalers.iter().find(|other| other.metadata.name != *name && target_of(other).as_ref() == Some(target))?;
+    // The names are sorted, so that the checks of both autoscalers give the same text.
+    let first = name.min(&rival.metadata.name);
+    let second = name.max(&rival.metadata.name);
+    let cause = format!("the autoscalers {first} and {second} both scale it");
+    let finding = Finding::error(target, "TwoAutoscalers", cause);
+    Some(finding.remedy("Keep one, with the metrics of both.").suspect(&scaler.key(), &["spec"]))
+}
+
+/// Finds a container that lacks the request of which an autoscaler wants a percentage.
+fn without_request(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
+    // This looks at a pod, since a pod has the defaults of a LimitRange and its template has not.
+    let pod = first_pod_of(view, view.object(target)?)?;
+    for metric in &scaler.spec.metrics {
+        if let Some(source) = &metric.resource
+            && source.target.average_utilization.is_some()
+            && let Some(container) = pod.spec.containers.iter().find(|it| !requests(it, &source.name))
         {
-            return vec![finding];
+            let resource = &source.name;
+            let cause = format!(
+                "container {} requests no {resource}, so {} cannot compute a percentage of it",
+                container.name,
+                named(&scaler.key())
+            );
+            let finding = Finding::error(target, "NoRequest", cause)
+                .remedy(format!("Set resources.requests.{resource}."))
+                .suspect(target, &["resources"]);
+            return Some(finding.suspect(&scaler.key(), &["metrics"]));
         }
-        let Some(inactive) = self.inactive(scaler) else { return Vec::from_iter(at_maximum(scaler)) };
-        // Failing pods deliver no metrics, so a failure of the target is the deeper cause.
-        if let Some(target) = &target {
-            let of_target = self.check_key(target);
-            if !of_target.is_empty() {
-                return of_target;
-            }
-        }
-        vec![inactive]
     }
+    None
+}
 
-    fn unsuitable_target(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
-        let key = scaler.key();
-        if let Some(missing) = self.missing(target, &format!("{} scales it", named(&key))) {
-            return Some(missing.suspect(&key, &["scaleTargetRef"]));
-        }
-        if let Some(finding) = self.second_autoscaler(scaler, target) {
-            return Some(finding);
-        }
-        self.without_request(scaler, target)
+fn first_pod_of<'a>(view: &View<'a>, workload: &Object) -> Option<&'a Pod> {
+    if let Object::Deployment(_) = workload {
+        let sets = view.controlled::<ReplicaSet>(workload.meta());
+        sets.iter().find_map(|set| view.controlled::<Pod>(&set.metadata).first().copied())
+    } else {
+        view.controlled::<Pod>(workload.meta()).first().copied()
     }
+}
 
-    fn second_autoscaler(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
-        let name = &scaler.metadata.name;
-        let scalers = self.all::<HorizontalPodAutoscaler>(&scaler.metadata.namespace);
-        let rival =
-            scalers.iter().find(|other| other.metadata.name != *name && target_of(other).as_ref() == Some(target))?;
-        // The names are sorted, so that the checks of both autoscalers give the same text.
-        let first = name.min(&rival.metadata.name);
-        let second = name.max(&rival.metadata.name);
-        let cause = format!("the autoscalers {first} and {second} both scale it");
-        let finding = Finding::error(target, "TwoAutoscalers", cause);
-        Some(finding.remedy("Keep one, with the metrics of both.").suspect(&scaler.key(), &["spec"]))
+/// Reports the condition by which an autoscaler says that it cannot scale.
+fn inactive(view: &View<'_>, scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
+    let key = scaler.key();
+    // Scaling is disabled on purpose for a target without replicas.
+    let failure = ["AbleToScale", "ScalingActive"]
+        .into_iter()
+        .filter_map(|kind| condition(&scaler.status.conditions, kind))
+        .find(|condition| condition.status == "False" && condition.reason != "ScalingDisabled")?;
+    let since = failure.last_transition_time;
+    let cause = format!("it cannot scale: {}", failure.message);
+    let finding = Finding::error(&key, &failure.reason, cause).since(since);
+    if failure.reason == "InvalidDecision" {
+        return Some(finding.remedy("Correct the AutoScaler of the program that runs the cluster."));
     }
-
-    /// Finds a container that lacks the request of which an autoscaler wants a percentage.
-    fn without_request(&self, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {
-        // This looks at a pod, since a pod has the defaults of a LimitRange and its template has not.
-        let pod = self.first_pod_of(self.object(target)?)?;
-        for metric in &scaler.spec.metrics {
-            if let Some(source) = &metric.resource
-                && source.target.average_utilization.is_some()
-                && let Some(container) = pod.spec.containers.iter().find(|it| !requests(it, &source.name))
-            {
-                let resource = &source.name;
-                let cause = format!(
-                    "container {} requests no {resource}, so {} cannot compute a percentage of it",
-                    container.name,
-                    named(&scaler.key())
-                );
-                let finding = Finding::error(target, "NoRequest", cause)
-                    .remedy(format!("Set resources.requests.{resource}."))
-                    .suspect(target, &["resources"]);
-                return Some(finding.suspect(&scaler.key(), &["metrics"]));
-            }
-        }
-        None
+    // It takes a while until new pods have metrics.
+    if !view.is_older(since, GRACE * 4) {
+        return None;
     }
-
-    fn first_pod_of(&self, workload: &Object) -> Option<&Pod> {
-        if let Object::Deployment(_) = workload {
-            let sets = self.controlled::<ReplicaSet>(workload.meta());
-            sets.iter().find_map(|set| self.controlled::<Pod>(&set.metadata).first().copied())
-        } else {
-            self.controlled::<Pod>(workload.meta()).first().copied()
-        }
-    }
-
-    /// Reports the condition by which an autoscaler says that it cannot scale.
-    fn inactive(&self, scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
-        let key = scaler.key();
-        // Scaling is disabled on purpose for a target without replicas.
-        let failure = ["AbleToScale", "ScalingActive"]
-            .into_iter()
-            .filter_map(|kind| condition(&scaler.status.conditions, kind))
-            .find(|condition| condition.status == "False" && condition.reason != "ScalingDisabled")?;
-        let since = failure.last_transition_time;
-        let cause = format!("it cannot scale: {}", failure.message);
-        let finding = Finding::error(&key, &failure.reason, cause).since(since);
-        if failure.reason == "InvalidDecision" {
-            return Some(finding.remedy("Correct the AutoScaler of the program that runs the cluster."));
-        }
-        // It takes a while until new pods have metrics.
-        if !self.is_older(since, GRACE * 4) {
-            return None;
-        }
-        let remedy = "Check its target, and that the source of the metric, such as metrics-server, runs.";
-        Some(finding.remedy(remedy).suspect(&key, &["spec"]))
-    }
+    let remedy = "Check its target, and that the source of the metric, such as metrics-server, runs.";
+    Some(finding.remedy(remedy).suspect(&key, &["spec"]))
 }

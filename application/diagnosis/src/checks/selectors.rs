@@ -1,9 +1,8 @@
 //! Selectors that match no pod, whether they belong to a Service, a disruption budget or a NetworkPolicy.
 
-use super::blame::controller_key;
 use crate::finding::named;
 use crate::near::{self, Candidate, NearMiss};
-use crate::view::{View, has_labels};
+use crate::view::{View, controller_key, has_labels};
 use steersman_domain::{CronJob, DaemonSet, Deployment, Job, Key, Kind, Map, Pod, Resource as _, StatefulSet, Str};
 
 /// A selector that matches neither a pod nor the template of a workload.
@@ -25,53 +24,51 @@ impl Unmatched {
     }
 }
 
-impl<'a> View<'a> {
-    /// Returns the mismatch if a selector certainly matches no pod, and no workload would create a pod that it matches.
-    pub(super) fn unmatched(&self, namespace: &str, selector: &Map<Str>) -> Option<Unmatched> {
-        if !self.knows(Kind::Pod, namespace) || selector.is_empty() || !self.selected(namespace, selector).is_empty() {
-            return None;
-        }
-        let mut candidates = self.templates(namespace);
-        if candidates.iter().any(|template| has_labels(template.labels, selector)) {
-            return None;
-        }
-        for pod in self.all::<Pod>(namespace) {
-            // The other pods are represented by the templates of their workloads.
-            if controller_key(&pod.metadata).is_none() {
-                candidates.push(Candidate { owner: pod.key(), labels: &pod.metadata.labels });
-            }
-        }
-        Some(Unmatched { selector: near::text(selector), near_miss: near::labels(selector, candidates) })
+/// Returns the mismatch if a selector certainly matches no pod, and no workload would create a pod that it matches.
+pub(super) fn unmatched(view: &View<'_>, namespace: &str, selector: &Map<Str>) -> Option<Unmatched> {
+    if !view.knows(Kind::Pod, namespace) || selector.is_empty() || !view.selected(namespace, selector).is_empty() {
+        return None;
     }
+    let mut candidates = templates(view, namespace);
+    if candidates.iter().any(|template| has_labels(template.labels, selector)) {
+        return None;
+    }
+    for pod in view.all::<Pod>(namespace) {
+        // The other pods are represented by the templates of their workloads.
+        if controller_key(&pod.metadata).is_none() {
+            candidates.push(Candidate { owner: pod.key(), labels: &pod.metadata.labels });
+        }
+    }
+    Some(Unmatched { selector: near::text(selector), near_miss: near::labels(selector, candidates) })
+}
 
-    /// Returns the workloads whose pods a selector matches, whether or not they have pods at present.
-    pub(super) fn selected_workloads(&self, namespace: &str, selector: &Map<Str>) -> Vec<Key> {
-        let templates = self.templates(namespace).into_iter();
-        templates.filter(|template| has_labels(template.labels, selector)).map(|template| template.owner).collect()
-    }
+/// Returns the workloads whose pods a selector matches, whether or not they have pods at present.
+pub(super) fn selected_workloads(view: &View<'_>, namespace: &str, selector: &Map<Str>) -> Vec<Key> {
+    let templates = templates(view, namespace).into_iter();
+    templates.filter(|template| has_labels(template.labels, selector)).map(|template| template.owner).collect()
+}
 
-    /// Returns the workloads of a namespace, each with the labels that it gives to its pods.
-    fn templates(&self, namespace: &str) -> Vec<Candidate<'a, Key>> {
-        let mut templates = Vec::new();
-        for deployment in self.all::<Deployment>(namespace) {
-            templates.push(Candidate { owner: deployment.key(), labels: &deployment.spec.template.metadata.labels });
-        }
-        for set in self.all::<StatefulSet>(namespace) {
-            templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
-        }
-        for set in self.all::<DaemonSet>(namespace) {
-            templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
-        }
-        for job in self.all::<Job>(namespace) {
-            // The Jobs of a CronJob have its labels.
-            if controller_key(&job.metadata).is_none() {
-                templates.push(Candidate { owner: job.key(), labels: &job.spec.template.metadata.labels });
-            }
-        }
-        for cron_job in self.all::<CronJob>(namespace) {
-            let labels = &cron_job.spec.job_template.spec.template.metadata.labels;
-            templates.push(Candidate { owner: cron_job.key(), labels });
-        }
-        templates
+/// Returns the workloads of a namespace, each with the labels that it gives to its pods.
+fn templates<'a>(view: &View<'a>, namespace: &str) -> Vec<Candidate<'a, Key>> {
+    let mut templates = Vec::new();
+    for deployment in view.all::<Deployment>(namespace) {
+        templates.push(Candidate { owner: deployment.key(), labels: &deployment.spec.template.metadata.labels });
     }
+    for set in view.all::<StatefulSet>(namespace) {
+        templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
+    }
+    for set in view.all::<DaemonSet>(namespace) {
+        templates.push(Candidate { owner: set.key(), labels: &set.spec.template.metadata.labels });
+    }
+    for job in view.all::<Job>(namespace) {
+        // The Jobs of a CronJob have its labels.
+        if controller_key(&job.metadata).is_none() {
+            templates.push(Candidate { owner: job.key(), labels: &job.spec.template.metadata.labels });
+        }
+    }
+    for cron_job in view.all::<CronJob>(namespace) {
+        let labels = &cron_job.spec.job_template.spec.template.metadata.labels;
+        templates.push(Candidate { owner: cron_job.key(), labels });
+    }
+    templates
 }

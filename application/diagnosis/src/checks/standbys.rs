@@ -1,5 +1,6 @@
 //! Local volumes with a standby on another node: those that are lost, on their way, or behind with their rounds.
 
+use super::{nodes, pod_claims};
 use crate::finding::{Finding, argument};
 use crate::view::{LONG_GRACE, View};
 use steersman_domain::meta::condition;
@@ -18,165 +19,162 @@ pub(super) const BEHIND: &str = "StandbyBehind";
 /// The reason of a finding about a standby on a node that the selectors of a pod exclude.
 pub(super) const MISPLACED: &str = "StandbyOnExcludedNode";
 
-impl View<'_> {
-    /// Explains a volume that is lost and has a standby, or that is on its way to another node.
-    pub(super) fn displaced(&self, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
-        let copies = Copies::of(volume)?;
-        if let Some(finding) = self.lost_volume(claim, volume, &copies) {
-            return Some(finding);
-        }
-        // The loss of the node is the deeper cause.
-        self.get::<Node>("", volume.made_by()?).filter(|node| node.is_ready())?;
-        self.unfinished_move(claim, &copies)
+/// Explains a volume that is lost and has a standby, or that is on its way to another node.
+pub(super) fn displaced(view: &View<'_>, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
+    let copies = Copies::of(volume)?;
+    if let Some(finding) = lost_volume(view, claim, volume, &copies) {
+        return Some(finding);
     }
+    // The loss of the node is the deeper cause.
+    view.get::<Node>("", volume.made_by()?).filter(|node| node.is_ready())?;
+    unfinished_move(view, claim, &copies)
+}
 
-    /// Returns the offers to promote the standbys of a pod's claims.
-    pub(super) fn promotions(&self, pod: &Pod) -> Vec<Finding> {
-        let mut findings = self.claims_of(pod);
-        findings.retain(|finding| finding.reason == LOST);
-        findings
+/// Returns the offers to promote the standbys of a pod's claims.
+pub(super) fn promotions(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let mut findings = pod_claims::check_claims_of(view, pod);
+    findings.retain(|finding| finding.reason == LOST);
+    findings
+}
+
+/// Returns the moves for which a drained node keeps a pod that has ended.
+pub(super) fn departures(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
+    let mut findings = pod_claims::check_claims_of(view, pod);
+    findings.retain(|finding| finding.reason == MOVING || finding.reason == NOT_MOVED);
+    findings
+}
+
+fn lost_volume(
+    view: &View<'_>,
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+    copies: &Copies,
+) -> Option<Finding> {
+    let name = volume.made_by()?;
+    let standby = copies.standby_node()?;
+    let taken_at = copies.taken_at()?;
+    if !view.knows(Kind::Node, "") {
+        return None;
     }
-
-    /// Returns the moves for which a drained node keeps a pod that has ended.
-    pub(super) fn departures(&self, pod: &Pod) -> Vec<Finding> {
-        let mut findings = self.claims_of(pod);
-        findings.retain(|finding| finding.reason == MOVING || finding.reason == NOT_MOVED);
-        findings
-    }
-
-    fn lost_volume(
-        &self,
-        claim: &PersistentVolumeClaim,
-        volume: &PersistentVolume,
-        copies: &Copies,
-    ) -> Option<Finding> {
-        let name = volume.made_by()?;
-        let standby = copies.standby_node()?;
-        let taken_at = copies.taken_at()?;
-        if !self.knows(Kind::Node, "") {
-            return None;
-        }
-        let (state, first_remedy, since) = match self.get::<Node>("", name) {
-            None => ("was deleted".to_owned(), "Let that node join again", None),
-            Some(node) if !node.is_ready() => {
-                if let Some(finding) = self.cut_off(node) {
-                    return Some(finding);
-                }
-                let since = condition(&node.status.conditions, "Ready").and_then(|ready| ready.last_transition_time);
-                (format!("has not been ready for {}", self.age(since)), "Start that node", since)
+    let (state, first_remedy, since) = match view.get::<Node>("", name) {
+        None => ("was deleted".to_owned(), "Let that node join again", None),
+        Some(node) if !node.is_ready() => {
+            if let Some(finding) = nodes::cut_off(view, node) {
+                return Some(finding);
             }
-            Some(_) if copies.is_missing() => ("has lost its directory".to_owned(), "Bring the directory back", None),
-            Some(_) => return None,
-        };
-        let loss = since.unwrap_or(self.scene.now).since(taken_at).as_secs();
-        let loss = human_duration(loss.try_into().unwrap_or(i64::MAX));
-        let key = claim.key();
-        let cause = format!(
-            "its volume is on node {name}, which {state}; the standby on node {standby} lacks up to {loss} before that"
-        );
-        let remedy = if !self.get::<Node>("", standby).is_some_and(Node::is_ready) {
-            format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
-        } else if volume.metadata.annotations.contains_key(PROMOTE) {
-            format!("A promotion is requested. `steer volume promote {} --cancel` withdraws that.", argument(&key))
-        } else {
-            format!("{first_remedy}, or give up these writes: `steer volume promote {}`.", argument(&key))
-        };
-        let mut finding = Finding::error(&key, LOST, cause).remedy(remedy).since(since);
-        if let Some(obstacle) = &copies.obstacle {
-            finding = finding.evidence(format!("the promotion waits: {obstacle}"));
+            let since = condition(&node.status.conditions, "Ready").and_then(|ready| ready.last_transition_time);
+            (format!("has not been ready for {}", view.age(since)), "Start that node", since)
         }
-        if let Some(failure) = copies.failure().filter(|_| copies.stage == Stage::Promoting) {
-            finding = finding.evidence(format!("the promotion has failed: {failure}"));
-        }
-        Some(finding)
+        Some(_) if copies.is_missing() => ("has lost its directory".to_owned(), "Bring the directory back", None),
+        Some(_) => return None,
+    };
+    let loss = since.unwrap_or(view.scene.now).since(taken_at).as_secs();
+    let loss = human_duration(loss.try_into().unwrap_or(i64::MAX));
+    let key = claim.key();
+    let cause = format!(
+        "its volume is on node {name}, which {state}; the standby on node {standby} lacks up to {loss} before that"
+    );
+    let remedy = if !view.get::<Node>("", standby).is_some_and(Node::is_ready) {
+        format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
+    } else if volume.metadata.annotations.contains_key(PROMOTE) {
+        format!("A promotion is requested. `steer volume promote {} --cancel` withdraws that.", argument(&key))
+    } else {
+        format!("{first_remedy}, or give up these writes: `steer volume promote {}`.", argument(&key))
+    };
+    let mut finding = Finding::error(&key, LOST, cause).remedy(remedy).since(since);
+    if let Some(obstacle) = &copies.obstacle {
+        finding = finding.evidence(format!("the promotion waits: {obstacle}"));
     }
+    if let Some(failure) = copies.failure().filter(|_| copies.stage == Stage::Promoting) {
+        finding = finding.evidence(format!("the promotion has failed: {failure}"));
+    }
+    Some(finding)
+}
 
-    /// Explains a move that is under way, or a drain that cannot begin.
-    fn unfinished_move(&self, claim: &PersistentVolumeClaim, copies: &Copies) -> Option<Finding> {
-        let key = claim.key();
-        let target = copies.standby_node()?;
-        let (cause, remedy) = match (copies.stage, &copies.obstacle, copies.failure()) {
-            (Stage::Settled, None, _) => return None,
-            (Stage::Settled, Some(obstacle), _) => {
-                (format!("its volume cannot leave its node: {obstacle}"), "Resolve that, or uncordon its node.")
-            }
-            (_, Some(obstacle), _) => (
-                format!("the move of its volume to node {target} waits: {obstacle}"),
-                "Resolve that, or end the move with `steer volume move --cancel`.",
-            ),
-            (_, None, Some(failure)) => (
-                format!("the move of its volume to node {target} has failed so far: {failure}"),
-                "Resolve that. The volume stays complete on its node meanwhile.",
-            ),
-            (_, None, None) => {
-                let cause = format!("its volume is moving to node {target}");
-                return Some(Finding::warning(&key, MOVING, cause).remedy("Wait, and keep both nodes running."));
-            }
-        };
-        self.load(Kind::Pod, &key.namespace);
-        let has_waiting_pod =
-            self.scene.snapshot.pods_with(&key.namespace, &key.name).any(|pod| pod.spec.node_name.is_empty());
-        Some(Finding::error(&key, NOT_MOVED, cause).remedy(remedy).warning_if(!has_waiting_pod))
-    }
-
-    /// Warns of a claim that would lose more than its interval with its node.
-    pub(super) fn standby_behind(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
-        condition(&claim.status.conditions, STANDBY_CONDITION)?;
-        let volume = self.get::<PersistentVolume>("", &claim.spec.volume_name)?;
-        let copies = Copies::of(volume)?;
-        // The finding about a lost volume states the age of its standby.
-        if self.lost_volume(claim, volume, &copies).is_some() {
-            return None;
+/// Explains a move that is under way, or a drain that cannot begin.
+fn unfinished_move(view: &View<'_>, claim: &PersistentVolumeClaim, copies: &Copies) -> Option<Finding> {
+    let key = claim.key();
+    let target = copies.standby_node()?;
+    let (cause, remedy) = match (copies.stage, &copies.obstacle, copies.failure()) {
+        (Stage::Settled, None, _) => return None,
+        (Stage::Settled, Some(obstacle), _) => {
+            (format!("its volume cannot leave its node: {obstacle}"), "Resolve that, or uncordon its node.")
         }
-        let key = claim.key();
-        let Some(standby) = &copies.standby else {
-            let cause = format!("it asks for a standby, but {}", copies.obstacle.as_ref()?);
-            let remedy = "Add a node, or set the annotation steersman.io/standby of the claim to off.";
-            return Some(Finding::warning(&key, BEHIND, cause).remedy(remedy));
-        };
-        let node = &standby.node;
-        let state = match standby.taken_at {
-            Some(taken_at) => format!("its standby on node {node} is {} old", self.age(Some(taken_at))),
-            None => format!("its standby on node {node} has no complete copy"),
-        };
-        let finding = match &standby.failure {
-            Some(failure) => {
-                let remedy = match failure.kind {
-                    FailureKind::Pause => "Resolve that. A database that is too busy for it needs its own replication.",
-                    _ => "Resolve that. The next round begins within a minute.",
-                };
-                Finding::warning(&key, BEHIND, format!("{state}, and the last round has failed: {failure}"))
-                    .remedy(remedy)
-            }
-            None if self.is_older(standby.taken_at, copies.interval()?.saturating_mul(2) + LONG_GRACE) => {
-                Finding::warning(&key, BEHIND, format!("{state}, which is far more than its interval"))
-                    .remedy("Check that all servers run this release, and how fast the disks and the network are.")
-            }
-            None => return None,
-        };
-        Some(finding.since(standby.taken_at))
-    }
-
-    /// Warns of a standby that was placed before a selector excluded its node.
-    pub(super) fn misplaced_standby(&self, claim: &PersistentVolumeClaim) -> Option<Finding> {
-        condition(&claim.status.conditions, STANDBY_CONDITION)?;
-        let copies = Copies::of(self.get::<PersistentVolume>("", &claim.spec.volume_name)?)?;
-        let node = self.get::<Node>("", copies.standby_node()?)?;
-        let key = claim.key();
-        self.load(Kind::Pod, &key.namespace);
-        let mut pods = self.scene.snapshot.pods_with(&key.namespace, &key.name);
-        let pod = pods.find(|pod| !pod.is_terminal() && !pod.spec.selects(&node.metadata))?;
-        if allows_any_node(claim, self.get::<StorageClass>("", claim.class())) || !self.knows(Kind::StorageClass, "") {
-            return None;
+        (_, Some(obstacle), _) => (
+            format!("the move of its volume to node {target} waits: {obstacle}"),
+            "Resolve that, or end the move with `steer volume move --cancel`.",
+        ),
+        (_, None, Some(failure)) => (
+            format!("the move of its volume to node {target} has failed so far: {failure}"),
+            "Resolve that. The volume stays complete on its node meanwhile.",
+        ),
+        (_, None, None) => {
+            let cause = format!("its volume is moving to node {target}");
+            return Some(Finding::warning(&key, MOVING, cause).remedy("Wait, and keep both nodes running."));
         }
-        let cause = format!(
-            "its standby is on node {}, which the selectors of pod {} exclude",
-            node.metadata.name, pod.metadata.name
-        );
-        let remedy = format!(
-            "If its data may lie there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its annotation \
-             steersman.io/standby to off, and then on again."
-        );
-        Some(Finding::warning(&key, MISPLACED, cause).remedy(remedy))
+    };
+    view.load(Kind::Pod, &key.namespace);
+    let has_waiting_pod =
+        view.scene.snapshot.pods_with(&key.namespace, &key.name).any(|pod| pod.spec.node_name.is_empty());
+    Some(Finding::error(&key, NOT_MOVED, cause).remedy(remedy).warning_if(!has_waiting_pod))
+}
+
+/// Warns of a claim that would lose more than its interval with its node.
+pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    condition(&claim.status.conditions, STANDBY_CONDITION)?;
+    let volume = view.get::<PersistentVolume>("", &claim.spec.volume_name)?;
+    let copies = Copies::of(volume)?;
+    // The finding about a lost volume states the age of its standby.
+    if lost_volume(view, claim, volume, &copies).is_some() {
+        return None;
     }
+    let key = claim.key();
+    let Some(standby) = &copies.standby else {
+        let cause = format!("it asks for a standby, but {}", copies.obstacle.as_ref()?);
+        let remedy = "Add a node, or set the annotation steersman.io/standby of the claim to off.";
+        return Some(Finding::warning(&key, BEHIND, cause).remedy(remedy));
+    };
+    let node = &standby.node;
+    let state = match standby.taken_at {
+        Some(taken_at) => format!("its standby on node {node} is {} old", view.age(Some(taken_at))),
+        None => format!("its standby on node {node} has no complete copy"),
+    };
+    let finding = match &standby.failure {
+        Some(failure) => {
+            let remedy = match failure.kind {
+                FailureKind::Pause => "Resolve that. A database that is too busy for it needs its own replication.",
+                _ => "Resolve that. The next round begins within a minute.",
+            };
+            Finding::warning(&key, BEHIND, format!("{state}, and the last round has failed: {failure}")).remedy(remedy)
+        }
+        None if view.is_older(standby.taken_at, copies.interval()?.saturating_mul(2) + LONG_GRACE) => {
+            Finding::warning(&key, BEHIND, format!("{state}, which is far more than its interval"))
+                .remedy("Check that all servers run this release, and how fast the disks and the network are.")
+        }
+        None => return None,
+    };
+    Some(finding.since(standby.taken_at))
+}
+
+/// Warns of a standby that was placed before a selector excluded its node.
+pub(super) fn misplaced_standby(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Finding> {
+    condition(&claim.status.conditions, STANDBY_CONDITION)?;
+    let copies = Copies::of(view.get::<PersistentVolume>("", &claim.spec.volume_name)?)?;
+    let node = view.get::<Node>("", copies.standby_node()?)?;
+    let key = claim.key();
+    view.load(Kind::Pod, &key.namespace);
+    let mut pods = view.scene.snapshot.pods_with(&key.namespace, &key.name);
+    let pod = pods.find(|pod| !pod.is_terminal() && !pod.spec.selects(&node.metadata))?;
+    if allows_any_node(claim, view.get::<StorageClass>("", claim.class())) || !view.knows(Kind::StorageClass, "") {
+        return None;
+    }
+    let cause = format!(
+        "its standby is on node {}, which the selectors of pod {} exclude",
+        node.metadata.name, pod.metadata.name
+    );
+    let remedy = format!(
+        "If its data may lie there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its annotation \
+         steersman.io/standby to off, and then on again."
+    );
+    Some(Finding::warning(&key, MISPLACED, cause).remedy(remedy))
 }

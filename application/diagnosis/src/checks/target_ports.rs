@@ -1,5 +1,6 @@
 //! Ports of a Service that lead to a port on which its pods do not listen.
 
+use super::blame;
 use crate::finding::{Finding, named};
 use crate::view::View;
 use steersman_domain::{ContainerPort, IntOrString, Pod, Protocol, Resource as _, Service, ServicePort};
@@ -36,56 +37,59 @@ fn title(port: &ContainerPort) -> String {
     }
 }
 
-impl View<'_> {
-    /// Checks one port of a Service against the pods that the Service selects.
-    pub(super) fn wrong_target_port(&self, service: &Service, port: &ServicePort, pods: &[&Pod]) -> Option<Finding> {
-        // One pod stands for all. During a rollout they differ, so this takes the one that is most likely to work.
-        let pod = pods.iter().max_by_key(|pod| (target_port(port, pod).is_some(), pod.is_ready()))?;
-        let Some(number) = target_port(port, pod) else {
-            let target = format!("the port named {}, which its pods do not have", port.target_port.as_ref()?);
-            return Some(self.leads_nowhere(service, port, pod, &target));
-        };
-        let is_suspicious = declared_ports(pod).next().is_some() && !pods.iter().any(|pod| declares(pod, number));
-        // A connection for every port would be too much for a whole cluster, so there only suspicious ports are tried.
-        let is_worth_trying = is_suspicious || self.subject.object().is_some();
-        let can_be_tried = pod.is_ready() && port.protocol == Protocol::Tcp;
-        let is_listening = if is_worth_trying && can_be_tried { self.is_listening(pod, number) } else { None };
-        match is_listening {
-            Some(false) if declares(pod, number) => Some(self.not_listening(service, port, pod, number)),
-            Some(false) => {
-                let target = format!("port {number}, on which its pods do not listen");
-                Some(self.leads_nowhere(service, port, pod, &target))
-            }
-            // A program may listen on a port that its container does not declare, so this is only a warning.
-            None if is_suspicious && !leads_to_declared_port(service, pod) => {
-                let target = format!("port {number}, which its pods do not declare");
-                Some(self.leads_nowhere(service, port, pod, &target).into_warning())
-            }
-            _ => None,
+/// Checks one port of a Service against the pods that the Service selects.
+pub(super) fn wrong_target_port(
+    view: &View<'_>,
+    service: &Service,
+    port: &ServicePort,
+    pods: &[&Pod],
+) -> Option<Finding> {
+    // One pod stands for all. During a rollout they differ, so this takes the one that is most likely to work.
+    let pod = pods.iter().max_by_key(|pod| (target_port(port, pod).is_some(), pod.is_ready()))?;
+    let Some(number) = target_port(port, pod) else {
+        let target = format!("the port named {}, which its pods do not have", port.target_port.as_ref()?);
+        return Some(leads_nowhere(view, service, port, pod, &target));
+    };
+    let is_suspicious = declared_ports(pod).next().is_some() && !pods.iter().any(|pod| declares(pod, number));
+    // A connection for every port would be too much for a whole cluster, so there only suspicious ports are tried.
+    let is_worth_trying = is_suspicious || view.subject.object().is_some();
+    let can_be_tried = pod.is_ready() && port.protocol == Protocol::Tcp;
+    let is_listening = if is_worth_trying && can_be_tried { view.is_listening(pod, number) } else { None };
+    match is_listening {
+        Some(false) if declares(pod, number) => Some(not_listening(view, service, port, pod, number)),
+        Some(false) => {
+            let target = format!("port {number}, on which its pods do not listen");
+            Some(leads_nowhere(view, service, port, pod, &target))
         }
-    }
-
-    /// Explains a port on which the Service and its pods agree, but not their program.
-    fn not_listening(&self, service: &Service, port: &ServicePort, pod: &Pod, number: u16) -> Finding {
-        let workload = named(&self.workload(pod));
-        let cause = format!("the program of {workload} does not listen on port {number}, which it declares");
-        let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
-            "Make it listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
-        ));
-        self.blame_template(finding, pod, &["ports", "image", "command", "args", "env"])
-    }
-
-    fn leads_nowhere(&self, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
-        let key = service.key();
-        let mut cause = format!("its port {} leads to {target}", port.port);
-        let declared: Vec<String> = declared_ports(pod).map(title).collect();
-        if !declared.is_empty() {
-            cause = format!("{cause}; they declare {}", declared.join(", "));
+        // A program may listen on a port that its container does not declare, so this is only a warning.
+        None if is_suspicious && !leads_to_declared_port(service, pod) => {
+            let target = format!("port {number}, which its pods do not declare");
+            Some(leads_nowhere(view, service, port, pod, &target).into_warning())
         }
-        let finding = Finding::error(&key, "TargetPort", cause)
-            .remedy("Set targetPort to the port on which the program listens.")
-            .part(port.port)
-            .suspect(&key, &["ports"]);
-        self.blame_template(finding, pod, &["ports"])
+        _ => None,
     }
+}
+
+/// Explains a port on which the Service and its pods agree, but not their program.
+fn not_listening(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, number: u16) -> Finding {
+    let workload = named(&view.workload(pod));
+    let cause = format!("the program of {workload} does not listen on port {number}, which it declares");
+    let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
+        "Make it listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
+    ));
+    blame::template(view, finding, pod, &["ports", "image", "command", "args", "env"])
+}
+
+fn leads_nowhere(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
+    let key = service.key();
+    let mut cause = format!("its port {} leads to {target}", port.port);
+    let declared: Vec<String> = declared_ports(pod).map(title).collect();
+    if !declared.is_empty() {
+        cause = format!("{cause}; they declare {}", declared.join(", "));
+    }
+    let finding = Finding::error(&key, "TargetPort", cause)
+        .remedy("Set targetPort to the port on which the program listens.")
+        .part(port.port)
+        .suspect(&key, &["ports"]);
+    blame::template(view, finding, pod, &["ports"])
 }

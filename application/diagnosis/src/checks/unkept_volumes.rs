@@ -6,20 +6,18 @@ use steersman_domain::compose::{UNLISTED_VOLUME, UNLISTED_VOLUME_REMEDY, VOLUMES
 use steersman_domain::meta::condition;
 use steersman_domain::{Kind, Pod};
 
-impl View<'_> {
-    /// Returns the warnings for all pods that have been checked. As a finding of a pod, such a warning would pass for the
-    /// cause of any failure of its workload.
-    pub(crate) fn unkept_volumes(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for key in self.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
-            if let Some(pod) = self.get::<Pod>(&key.namespace, &key.name)
-                && !pod.metadata.is_deleting()
-                && let Some(unkept) = condition(&pod.status.conditions, VOLUMES_KEPT)
-            {
-                let finding = Finding::warning(&self.workload(pod), UNLISTED_VOLUME, &unkept.message);
-                findings.push(finding.remedy(UNLISTED_VOLUME_REMEDY).since(unkept.last_transition_time));
-            }
+/// Returns the warnings for all pods that have been checked. As a finding of a pod, such a warning would pass for the
+/// cause of any failure of its workload.
+pub(crate) fn check_unkept_volumes(view: &View<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for key in view.checked.borrow().keys().filter(|key| key.kind == Kind::Pod) {
+        if let Some(pod) = view.get::<Pod>(&key.namespace, &key.name)
+            && !pod.metadata.is_deleting()
+            && let Some(unkept) = condition(&pod.status.conditions, VOLUMES_KEPT)
+        {
+            let finding = Finding::warning(&view.workload(pod), UNLISTED_VOLUME, &unkept.message);
+            findings.push(finding.remedy(UNLISTED_VOLUME_REMEDY).since(unkept.last_transition_time));
         }
-        findings
     }
+    findings
 }

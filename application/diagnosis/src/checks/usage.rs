@@ -1,6 +1,7 @@
 //! Containers at their limits of CPU and memory, and limits that nothing can keep.
 
-use super::containers::Observed;
+use super::blame;
+use super::observed::{self, Observed};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use steersman_domain::{Pod, Quantity};
@@ -15,47 +16,45 @@ struct NearLimit<'q> {
     limit: &'q Quantity,
 }
 
-impl View<'_> {
-    /// Explains a pod with a memory limit such as `128m`. Nodes report only its effects, such as a full volume.
-    pub(super) fn mistyped_memory_limit(&self, pod: &Pod) -> Option<Finding> {
-        for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-            let Some(limit) = container.resources.limits.get("memory") else { continue };
-            if limit.milli() <= 0 || limit.value() >= MEBIBYTE / 8 {
-                continue;
-            }
-            let (bytes, meant) = match limit.milli() % 1000 {
-                0 => (limit.value().to_string(), limit.as_str().trim_end_matches(char::is_alphabetic).to_owned()),
-                fraction => (format!("{}.{fraction:03}", limit.milli() / 1000), limit.milli().to_string()),
-            };
-            let cause = format!("container {} has the memory limit {limit}, which is {bytes} bytes", container.name);
-            let finding = self.of_pod(pod, "MemoryLimitTooLow", cause, &["resources"]);
-            return Some(finding.remedy(format!("Did you mean {meant}Mi?")));
+/// Explains a pod with a memory limit such as `128m`. Nodes report only its effects, such as a full volume.
+pub(super) fn mistyped_memory_limit(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
+        let Some(limit) = container.resources.limits.get("memory") else { continue };
+        if limit.milli() <= 0 || limit.value() >= MEBIBYTE / 8 {
+            continue;
         }
-        None
-    }
-
-    pub(super) fn throttled(&self, container: Observed<'_>) -> Option<Finding> {
-        let NearLimit { used, limit } = self.near_limit(container, "cpu")?;
-        let cause = format!("uses {}m of its CPU limit of {limit}, so it is probably throttled", used.milli());
-        let finding = self.of_container(container, "CPUAtLimit", &cause, &["resources", "image"]);
-        Some(finding.remedy("Raise or remove resources.limits.cpu, or run more replicas.").into_warning())
-    }
-
-    pub(super) fn short_of_memory(&self, container: Observed<'_>) -> Option<Finding> {
-        let NearLimit { used, limit } = self.near_limit(container, "memory")?;
-        let cause = format!("uses {}Mi of its memory limit of {limit}, at which it is killed", used.value() / MEBIBYTE);
-        let finding = self.of_container(container, "MemoryAtLimit", &cause, &["resources", "image"]);
-        Some(finding.remedy("Raise resources.limits.memory, or make the program use less.").into_warning())
-    }
-
-    fn near_limit<'q>(&'q self, container: Observed<'q>, resource: &str) -> Option<NearLimit<'q>> {
-        let limit = container.spec.resources.limits.get(resource).filter(|limit| limit.milli() > 0)?;
-        let Some(used) = self.usage(container.pod).and_then(|usage| usage.of(&container.spec.name, resource)) else {
-            let what = format!("the CPU and memory of {}", named(&self.workload(container.pod)));
-            self.skip(what, "there are no metrics");
-            return None;
+        let (bytes, meant) = match limit.milli() % 1000 {
+            0 => (limit.value().to_string(), limit.as_str().trim_end_matches(char::is_alphabetic).to_owned()),
+            fraction => (format!("{}.{fraction:03}", limit.milli() / 1000), limit.milli().to_string()),
         };
-        let is_near = i128::from(used.milli()) * 100 >= i128::from(limit.milli()) * NEAR_LIMIT_PERCENT;
-        is_near.then_some(NearLimit { used, limit })
+        let cause = format!("container {} has the memory limit {limit}, which is {bytes} bytes", container.name);
+        let finding = blame::of_pod(view, pod, "MemoryLimitTooLow", cause, &["resources"]);
+        return Some(finding.remedy(format!("Did you mean {meant}Mi?")));
     }
+    None
+}
+
+pub(super) fn throttled(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
+    let NearLimit { used, limit } = near_limit(view, container, "cpu")?;
+    let cause = format!("uses {}m of its CPU limit of {limit}, so it is probably throttled", used.milli());
+    let finding = observed::of_container(view, container, "CPUAtLimit", &cause, &["resources", "image"]);
+    Some(finding.remedy("Raise or remove resources.limits.cpu, or run more replicas.").into_warning())
+}
+
+pub(super) fn short_of_memory(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
+    let NearLimit { used, limit } = near_limit(view, container, "memory")?;
+    let cause = format!("uses {}Mi of its memory limit of {limit}, at which it is killed", used.value() / MEBIBYTE);
+    let finding = observed::of_container(view, container, "MemoryAtLimit", &cause, &["resources", "image"]);
+    Some(finding.remedy("Raise resources.limits.memory, or make the program use less.").into_warning())
+}
+
+fn near_limit<'q>(view: &'q View<'_>, container: Observed<'q>, resource: &str) -> Option<NearLimit<'q>> {
+    let limit = container.spec.resources.limits.get(resource).filter(|limit| limit.milli() > 0)?;
+    let Some(used) = view.usage(container.pod).and_then(|usage| usage.of(&container.spec.name, resource)) else {
+        let what = format!("the CPU and memory of {}", named(&view.workload(container.pod)));
+        view.skip(what, "there are no metrics");
+        return None;
+    };
+    let is_near = i128::from(used.milli()) * 100 >= i128::from(limit.milli()) * NEAR_LIMIT_PERCENT;
+    is_near.then_some(NearLimit { used, limit })
 }

@@ -1,6 +1,7 @@
 //! Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 use super::node_selection::{is_selected, unselected};
+use super::{check_each, check_key, creation};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
@@ -22,150 +23,148 @@ fn blocked_rollout(set: &Key, pod: &Pod) -> Finding {
         .suspect(set, &["template"])
 }
 
-impl View<'_> {
-    /// Checks the pods that an object controls.
-    pub(super) fn pods_of(&self, owner: &ObjectMeta) -> Vec<Finding> {
-        self.check_each(self.controlled::<Pod>(owner))
-    }
+/// Checks the pods that an object controls.
+pub(super) fn pods_of(view: &View<'_>, owner: &ObjectMeta) -> Vec<Finding> {
+    check_each(view, view.controlled::<Pod>(owner))
+}
 
-    /// Adds the way back to a remedy, if the pod belongs to a Deployment with an earlier revision.
-    pub(super) fn with_undo(&self, pod: &Pod, remedy: &str) -> String {
-        let workload = self.workload(pod);
-        if workload.kind == Kind::Deployment
-            && let Some(deployment) = self.object(&workload)
-            && self.controlled::<ReplicaSet>(deployment.meta()).len() > 1
-        {
-            return format!("{remedy} Or return with `kubectl rollout undo {}`.", argument(&workload));
-        }
-        remedy.to_owned()
+/// Adds the way back to a remedy, if the pod belongs to a Deployment with an earlier revision.
+pub(super) fn with_undo(view: &View<'_>, pod: &Pod, remedy: &str) -> String {
+    let workload = view.workload(pod);
+    if workload.kind == Kind::Deployment
+        && let Some(deployment) = view.object(&workload)
+        && view.controlled::<ReplicaSet>(deployment.meta()).len() > 1
+    {
+        return format!("{remedy} Or return with `kubectl rollout undo {}`.", argument(&workload));
     }
+    remedy.to_owned()
+}
 
-    /// Reports a workload without replicas, but only to a user who has asked for it, since that state is intended.
-    fn scaled_to_zero(&self, key: &Key, replicas: i32) -> Option<Finding> {
-        if replicas != 0 || !self.is_subject(key) {
-            return None;
-        }
-        let finding = Finding::warning(key, "Stopped", "it is scaled to 0 replicas");
-        Some(finding.remedy("Raise replicas.").suspect(key, &["replicas"]))
+/// Reports a workload without replicas, but only to a user who has asked for it, since that state is intended.
+fn scaled_to_zero(view: &View<'_>, key: &Key, replicas: i32) -> Option<Finding> {
+    if replicas != 0 || !view.is_subject(key) {
+        return None;
     }
+    let finding = Finding::warning(key, "Stopped", "it is scaled to 0 replicas");
+    Some(finding.remedy("Raise replicas.").suspect(key, &["replicas"]))
+}
 
-    pub(super) fn deployment(&self, deployment: &Deployment) -> Vec<Finding> {
-        let key = deployment.key();
-        let status = &deployment.status;
-        let desired = deployment.replicas();
-        let mut findings = self.check_each(self.controlled::<ReplicaSet>(&deployment.metadata));
-        if let Some(progressing) = condition(&status.conditions, "Progressing")
-            && progressing.reason == "ProgressDeadlineExceeded"
-        {
-            let stall = format!("the rollout has stalled with {} of {desired} pods updated", status.updated_replicas);
-            // If pods fail, the stall is only a consequence. Otherwise it is all that can be said.
-            for finding in &mut findings {
-                finding.evidence.insert(0, stall.clone());
-            }
-            if findings.is_empty() {
-                let finding = Finding::error(&key, "RolloutStalled", stall)
-                    .remedy("Raise progressDeadlineSeconds if its pods need that long.")
-                    .since(progressing.last_transition_time);
-                findings.push(finding.suspect(&key, &["spec"]));
-            }
-        }
-        if deployment.spec.paused && status.updated_replicas < desired {
-            let cause = "its rollout is paused, so its last change has not reached all pods";
-            let remedy = format!("`kubectl rollout resume {}`.", argument(&key));
-            findings.push(Finding::warning(&key, "RolloutPaused", cause).remedy(remedy).suspect(&key, &["paused"]));
-        }
-        findings.extend(self.scaled_to_zero(&key, desired));
-        findings.extend(self.unobserved(deployment));
-        findings
-    }
-
-    /// Explains a Deployment that no controller has ever looked at.
-    fn unobserved(&self, deployment: &Deployment) -> Option<Finding> {
-        let created = deployment.metadata.creation_timestamp;
-        if deployment.status.observed_generation != 0 || !self.is_older(created, GRACE * 2) {
-            return None;
-        }
-        let cause = format!("no controller has acted on it for {}", self.age(created));
-        let finding = Finding::error(&deployment.key(), "NoController", cause);
-        Some(finding.remedy("Check that the controller manager runs and has a leader."))
-    }
-
-    pub(super) fn replica_set(&self, set: &ReplicaSet) -> Vec<Finding> {
-        let mut findings = self.pods_of(&set.metadata);
-        findings.extend(self.refused_replicas(set));
-        findings
-    }
-
-    /// Explains the pods that a ReplicaSet lacks because the API refuses to create them.
-    fn refused_replicas(&self, set: &ReplicaSet) -> Vec<Finding> {
-        let Some(failure) = condition(&set.status.conditions, "ReplicaFailure") else { return Vec::new() };
-        if !failure.is_true() || set.status.replicas.0 >= set.replicas() {
-            return Vec::new();
-        }
-        // A quota may refuse the extra pod of a rollout until an old pod has gone. Such a rollout still makes progress.
-        if set.status.ready_replicas > 0 && !self.is_older(failure.last_transition_time, GRACE) {
-            return Vec::new();
-        }
-        let refusals = self.refused(&self.workload_of(set.key(), &set.metadata), &failure.message);
-        refusals.into_iter().map(|finding| finding.since(failure.last_transition_time)).collect()
-    }
-
-    pub(super) fn stateful_set(&self, set: &StatefulSet) -> Vec<Finding> {
-        let key = set.key();
-        let mut findings = Vec::new();
-        for pod in self.controlled::<Pod>(&set.metadata) {
-            let of_pod = self.check_key(&pod.key());
-            if !of_pod.is_empty() && blocks_rollout(set, pod) {
-                findings.push(blocked_rollout(&key, pod));
-            }
-            findings.extend(of_pod);
-        }
-        if set.status.replicas.0 < set.replicas() {
-            findings.extend(self.refused_lately(&key, &set.metadata));
-        }
-        findings.extend(self.missing_governing_service(set));
-        findings.extend(self.scaled_to_zero(&key, set.replicas()));
-        findings
-    }
-
-    fn missing_governing_service(&self, set: &StatefulSet) -> Option<Finding> {
-        if set.spec.service_name.is_empty() || !self.is_older(set.metadata.creation_timestamp, GRACE) {
-            return None;
-        }
-        let key = set.key();
-        let service = Key::new(Kind::Service, &key.namespace, &set.spec.service_name);
-        let missing = self.missing(&service, &format!("the DNS names of the pods of {} need it", named(&key)))?;
-        Some(missing.into_warning().suspect(&key, &["serviceName"]))
-    }
-
-    pub(super) fn daemon_set(&self, set: &DaemonSet) -> Vec<Finding> {
-        let mut findings = self.pods_of(&set.metadata);
-        if set.status.current_number_scheduled.0 < set.status.desired_number_scheduled.0 {
-            findings.extend(self.refused_lately(&set.key(), &set.metadata));
+pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<Finding> {
+    let key = deployment.key();
+    let status = &deployment.status;
+    let desired = deployment.replicas();
+    let mut findings = check_each(view, view.controlled::<ReplicaSet>(&deployment.metadata));
+    if let Some(progressing) = condition(&status.conditions, "Progressing")
+        && progressing.reason == "ProgressDeadlineExceeded"
+    {
+        let stall = format!("the rollout has stalled with {} of {desired} pods updated", status.updated_replicas);
+        // If pods fail, the stall is only a consequence. Otherwise it is all that can be said.
+        for finding in &mut findings {
+            finding.evidence.insert(0, stall.clone());
         }
         if findings.is_empty() {
-            findings.extend(self.selects_no_node(set));
+            let finding = Finding::error(&key, "RolloutStalled", stall)
+                .remedy("Raise progressDeadlineSeconds if its pods need that long.")
+                .since(progressing.last_transition_time);
+            findings.push(finding.suspect(&key, &["spec"]));
         }
-        findings
     }
+    if deployment.spec.paused && status.updated_replicas < desired {
+        let cause = "its rollout is paused, so its last change has not reached all pods";
+        let remedy = format!("`kubectl rollout resume {}`.", argument(&key));
+        findings.push(Finding::warning(&key, "RolloutPaused", cause).remedy(remedy).suspect(&key, &["paused"]));
+    }
+    findings.extend(scaled_to_zero(view, &key, desired));
+    findings.extend(unobserved(view, deployment));
+    findings
+}
 
-    fn selects_no_node(&self, set: &DaemonSet) -> Option<Finding> {
-        if set.status.desired_number_scheduled.0 != 0 || set.status.observed_generation <= 0 {
-            return None;
-        }
-        let key = set.key();
-        let spec = &set.spec.template.spec;
-        let nodes = self.all::<Node>("");
-        if nodes.iter().any(|node| is_selected(spec, node)) {
-            return None;
-        }
-        let why = unselected(spec, &nodes);
-        // DaemonSets for hardware that a cluster lacks are common. A node with a similar label points to a mistake.
-        let has_similar_label = why.contains("instead of");
-        if !has_similar_label && !self.is_subject(&key) {
-            return None;
-        }
-        let finding = Finding::warning(&key, "NodeSelector", format!("it has no pods: {why}"));
-        Some(finding.remedy("Correct the selector, or label a node.").suspect(&key, &["nodeSelector", "nodeAffinity"]))
+/// Explains a Deployment that no controller has ever looked at.
+fn unobserved(view: &View<'_>, deployment: &Deployment) -> Option<Finding> {
+    let created = deployment.metadata.creation_timestamp;
+    if deployment.status.observed_generation != 0 || !view.is_older(created, GRACE * 2) {
+        return None;
     }
+    let cause = format!("no controller has acted on it for {}", view.age(created));
+    let finding = Finding::error(&deployment.key(), "NoController", cause);
+    Some(finding.remedy("Check that the controller manager runs and has a leader."))
+}
+
+pub(super) fn check_replica_set(view: &View<'_>, set: &ReplicaSet) -> Vec<Finding> {
+    let mut findings = pods_of(view, &set.metadata);
+    findings.extend(refused_replicas(view, set));
+    findings
+}
+
+/// Explains the pods that a ReplicaSet lacks because the API refuses to create them.
+fn refused_replicas(view: &View<'_>, set: &ReplicaSet) -> Vec<Finding> {
+    let Some(failure) = condition(&set.status.conditions, "ReplicaFailure") else { return Vec::new() };
+    if !failure.is_true() || set.status.replicas.0 >= set.replicas() {
+        return Vec::new();
+    }
+    // A quota may refuse the extra pod of a rollout until an old pod has gone. Such a rollout still makes progress.
+    if set.status.ready_replicas > 0 && !view.is_older(failure.last_transition_time, GRACE) {
+        return Vec::new();
+    }
+    let refusals = creation::refused(view, &view.workload_of(set.key(), &set.metadata), &failure.message);
+    refusals.into_iter().map(|finding| finding.since(failure.last_transition_time)).collect()
+}
+
+pub(super) fn check_stateful_set(view: &View<'_>, set: &StatefulSet) -> Vec<Finding> {
+    let key = set.key();
+    let mut findings = Vec::new();
+    for pod in view.controlled::<Pod>(&set.metadata) {
+        let of_pod = check_key(view, &pod.key());
+        if !of_pod.is_empty() && blocks_rollout(set, pod) {
+            findings.push(blocked_rollout(&key, pod));
+        }
+        findings.extend(of_pod);
+    }
+    if set.status.replicas.0 < set.replicas() {
+        findings.extend(creation::refused_lately(view, &key, &set.metadata));
+    }
+    findings.extend(missing_governing_service(view, set));
+    findings.extend(scaled_to_zero(view, &key, set.replicas()));
+    findings
+}
+
+fn missing_governing_service(view: &View<'_>, set: &StatefulSet) -> Option<Finding> {
+    if set.spec.service_name.is_empty() || !view.is_older(set.metadata.creation_timestamp, GRACE) {
+        return None;
+    }
+    let key = set.key();
+    let service = Key::new(Kind::Service, &key.namespace, &set.spec.service_name);
+    let missing = view.missing(&service, &format!("the DNS names of the pods of {} need it", named(&key)))?;
+    Some(missing.into_warning().suspect(&key, &["serviceName"]))
+}
+
+pub(super) fn check_daemon_set(view: &View<'_>, set: &DaemonSet) -> Vec<Finding> {
+    let mut findings = pods_of(view, &set.metadata);
+    if set.status.current_number_scheduled.0 < set.status.desired_number_scheduled.0 {
+        findings.extend(creation::refused_lately(view, &set.key(), &set.metadata));
+    }
+    if findings.is_empty() {
+        findings.extend(selects_no_node(view, set));
+    }
+    findings
+}
+
+fn selects_no_node(view: &View<'_>, set: &DaemonSet) -> Option<Finding> {
+    if set.status.desired_number_scheduled.0 != 0 || set.status.observed_generation <= 0 {
+        return None;
+    }
+    let key = set.key();
+    let spec = &set.spec.template.spec;
+    let nodes = view.all::<Node>("");
+    if nodes.iter().any(|node| is_selected(spec, node)) {
+        return None;
+    }
+    let why = unselected(spec, &nodes);
+    // DaemonSets for hardware that a cluster lacks are common. A node with a similar label points to a mistake.
+    let has_similar_label = why.contains("instead of");
+    if !has_similar_label && !view.is_subject(&key) {
+        return None;
+    }
+    let finding = Finding::warning(&key, "NodeSelector", format!("it has no pods: {why}"));
+    Some(finding.remedy("Correct the selector, or label a node.").suspect(&key, &["nodeSelector", "nodeAffinity"]))
 }

@@ -7,6 +7,7 @@
 mod events;
 mod index;
 mod objects;
+mod owners;
 mod pods;
 
 use crate::finding::Finding;
@@ -23,6 +24,7 @@ use steersman_domain::{Event, Key, Pod, Time};
 use steersman_kubernetes::human_duration;
 
 pub(crate) use events::last_seen;
+pub(crate) use owners::controller_key;
 pub(crate) use pods::{Run, has_labels};
 
 /// The time that a step of a healthy cluster may take without any sign of progress.
