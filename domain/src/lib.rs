@@ -63,6 +63,8 @@ pub mod time;
 pub mod usage;
 pub mod validate;
 #[doc(hidden)]
+pub mod views;
+#[doc(hidden)]
 pub mod volume_copies;
 #[doc(hidden)]
 pub mod volume_settings;

@@ -6,6 +6,8 @@ use http::{StatusCode, Uri};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::views::decode;
+use steersman_domain::views::extensions::{ClientConfigSpec, ServiceReference};
 use steersman_driver::api::Api;
 
 const HTTPS_PORT: u16 = 443;
@@ -65,21 +67,19 @@ pub enum Destination {
 impl ClientConfig {
     /// Parses `url` or `service`, and `caBundle`.
     pub fn parse(config: &Value) -> Result<Self, String> {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let bundle = STANDARD.decode(text(&config["caBundle"])).map_err(|error| format!("caBundle: {error}"))?;
-        let (destination, port, path) = match (config["url"].as_str(), &config["service"]) {
+        let config: ClientConfigSpec = decode(config);
+        let bundle = STANDARD.decode(&config.ca_bundle).map_err(|error| format!("caBundle: {error}"))?;
+        let (destination, port, path) = match (config.url, config.service) {
             (Some(url), _) => {
                 let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some("https"));
                 let uri = uri.ok_or_else(|| format!("{url:?} is not a URL such as https://host:port/path"))?;
                 let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
                 (Destination::Host(host), uri.port_u16(), uri.path().to_owned())
             }
-            (None, service) if service.is_object() => {
-                let destination =
-                    Destination::Service { namespace: text(&service["namespace"]), name: text(&service["name"]) };
-                (destination, service["port"].as_u64().and_then(|port| port.try_into().ok()), text(&service["path"]))
+            (None, Some(ServiceReference { namespace, name, port, path })) => {
+                (Destination::Service { namespace, name }, port, path)
             }
-            (None, _) => return Err("exactly one of url or service is required".into()),
+            (None, None) => return Err("exactly one of url or service is required".into()),
         };
         Ok(ClientConfig {
             destination,

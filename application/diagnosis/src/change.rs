@@ -5,10 +5,10 @@
 
 use crate::edit::{Edit, Field};
 use crate::finding::{Suspect, named};
-use crate::kinds::embedded::{ManagedFields, RevisionData};
 use crate::scene::Want;
 use crate::view::View;
 use serde_json::{Value, json};
+use steersman_domain::views::{ManagedFieldsEntry, VerbatimTemplate};
 use steersman_domain::{ControllerRevision, Key, Object, ObjectMeta, ReplicaSet, Str, Time};
 use steersman_kubernetes::differences;
 
@@ -45,7 +45,7 @@ impl Revision {
     }
 
     fn of_controller_revision(revision: &ControllerRevision) -> Option<Self> {
-        let template = RevisionData::of(revision).spec.template?;
+        let template = VerbatimTemplate::of_revision(revision).spec.template?;
         Some(Revision { number: revision.revision, created: revision.metadata.creation_timestamp?, template })
     }
 }
@@ -61,7 +61,7 @@ struct Write {
 /// of the status do not count.
 fn last_write(meta: &ObjectMeta, field: Option<&str>) -> Option<Write> {
     let mut writes = Vec::new();
-    for entry in ManagedFields::of(meta) {
+    for entry in ManagedFieldsEntry::all(meta) {
         if entry.subresource != "status"
             && field.is_none_or(|name| entry.owns(name))
             && let Some(time) = entry.time

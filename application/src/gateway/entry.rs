@@ -4,6 +4,7 @@ use super::rule::{Filter, Rule};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
+use steersman_domain::views::gateway_api::Reference;
 use steersman_domain::{Str, Time};
 
 /// The namespace of the Secrets with entries.
@@ -21,6 +22,15 @@ pub struct Source {
 }
 
 impl Source {
+    /// Returns the object that a reference names.
+    pub(crate) fn of_reference(reference: &Reference, default_kind: &str, default_namespace: &str) -> Self {
+        Source {
+            kind: reference.kind.as_deref().unwrap_or(default_kind).into(),
+            namespace: reference.namespace.as_deref().unwrap_or(default_namespace).into(),
+            name: reference.name.text().into(),
+        }
+    }
+
     /// Returns the source of the entry with a namespace's account for ACME.
     pub fn of_account(namespace: &str) -> Self {
         Source { kind: "Account".into(), namespace: namespace.into(), name: "acme".into() }

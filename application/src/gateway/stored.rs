@@ -12,10 +12,9 @@ use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::dynamic::builtin::{INGRESS, INGRESS_CLASS};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
+pub use steersman_domain::views::gateway_api::GATEWAY_GROUP;
 use steersman_domain::{Key, Kind, Secret, Str};
 
-/// The API group of the Gateway API.
-pub const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 /// The type of the Secrets.
 pub const ENTRY_TYPE: &str = "steersman.io/gateway-entry";
 const DATA_KEY: &str = "entry";

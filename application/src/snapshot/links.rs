@@ -10,63 +10,36 @@
 use super::{Snapshot, link, unlink};
 use crate::gateway::{GATEWAY_GROUP, owned_hosts, source_of};
 use imbl::OrdSet;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde::Deserialize;
 use std::collections::BTreeSet;
-use steersman_domain::dynamic::Dynamic;
+use steersman_domain::views::gateway_api::Reference;
+use steersman_domain::views::spec_of;
 use steersman_domain::{HorizontalPodAutoscaler, Key, Object, Secret, Str};
 
-/// The references in an object of the Gateway API.
-///
-/// Users install the definitions of these kinds, so nothing guarantees the type of a field. A field of a wrong type
-/// counts as absent, and does not affect the other fields.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Content {
-    #[serde(deserialize_with = "object")]
-    spec: Spec,
-}
-
+/// The references in the spec of a route or a ListenerSet. The index is updated with every change of such an object, so
+/// the rest of the spec is not decoded.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Spec {
+struct References {
     /// The parents of a route.
-    #[serde(deserialize_with = "objects")]
     parent_refs: Vec<Reference>,
-    #[serde(deserialize_with = "objects")]
-    rules: Vec<Rule>,
+    rules: Vec<Backends>,
     /// The Gateway of a ListenerSet.
-    #[serde(deserialize_with = "object")]
     parent_ref: Reference,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Rule {
-    #[serde(deserialize_with = "objects")]
+struct Backends {
     backend_refs: Vec<Reference>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Reference {
-    #[serde(deserialize_with = "text")]
-    kind: Option<Str>,
-    #[serde(deserialize_with = "text")]
-    namespace: Option<Str>,
-    #[serde(deserialize_with = "text")]
-    name: Option<Str>,
-}
-
-impl Reference {
-    /// Returns the link to the object that the reference names, unless it has no name.
-    fn link(&self, prefix: &str, default_kind: &str, default_namespace: &str) -> Option<Str> {
-        let kind = self.kind.as_deref().unwrap_or(default_kind);
-        let namespace = self.namespace.as_deref().unwrap_or(default_namespace);
-        let name = self.name.as_ref()?;
-        Some(format!("{prefix}/{kind}/{namespace}/{name}").into())
-    }
+/// Returns the link to the object that a reference names, unless the reference has no name.
+fn link_to(reference: &Reference, prefix: &str, default_kind: &str, default_namespace: &str) -> Option<Str> {
+    let kind = reference.kind.as_deref().unwrap_or(default_kind);
+    let namespace = reference.namespace.as_deref().unwrap_or(default_namespace);
+    let name = reference.name.as_str()?;
+    Some(format!("{prefix}/{kind}/{namespace}/{name}").into())
 }
 
 /// Returns the links of an object.
@@ -97,37 +70,16 @@ fn links_of_scaler(scaler: &HorizontalPodAutoscaler, namespace: &str) -> BTreeSe
 }
 
 fn links_of_references(object: &Object, namespace: &str) -> BTreeSet<Str> {
-    let json = Dynamic::of(object).map_or("", Dynamic::content);
-    let Content { spec } = serde_json::from_str(json).unwrap_or_default();
+    let spec: References = spec_of(object);
     let mut links = BTreeSet::new();
     for parent in &spec.parent_refs {
-        links.extend(parent.link("routes", "Gateway", namespace));
+        links.extend(link_to(parent, "routes", "Gateway", namespace));
     }
     for backend in spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
-        links.extend(backend.link("routes", "Service", namespace));
+        links.extend(link_to(backend, "routes", "Service", namespace));
     }
-    links.extend(spec.parent_ref.link("sets", "Gateway", namespace));
+    links.extend(link_to(&spec.parent_ref, "sets", "Gateway", namespace));
     links
-}
-
-fn text<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Str>, D::Error> {
-    Ok(Value::deserialize(field)?.as_str().map(Str::from))
-}
-
-fn object<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(field: D) -> Result<T, D::Error> {
-    Value::deserialize(field).map(from_object)
-}
-
-fn objects<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(field: D) -> Result<Vec<T>, D::Error> {
-    match Value::deserialize(field)? {
-        Value::Array(items) => Ok(items.into_iter().map(from_object).collect()),
-        _ => Ok(Vec::new()),
-    }
-}
-
-/// Decodes a struct from a JSON object. serde alone would also fill the fields of a struct from the items of a list.
-fn from_object<T: DeserializeOwned + Default>(json: Value) -> T {
-    if json.is_object() { serde_json::from_value(json).unwrap_or_default() } else { T::default() }
 }
 
 impl Snapshot {
@@ -147,7 +99,7 @@ impl Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use steersman_domain::dynamic::builtin::INGRESS;
 
     fn links_of(spec: Value) -> Vec<Str> {

@@ -141,7 +141,7 @@ impl Call<'_> {
                 };
                 match self.server().decide(user, &attrs).await? {
                     Decision::Allowed(BY_RBAC) => {
-                        (true, self.binding(user, attrs.namespace, Permission::of(&attrs)).await?.unwrap_or_default())
+                        (true, self.binding(user, attrs.namespace, attrs.permission()).await?.unwrap_or_default())
                     }
                     Decision::Allowed(reason) => (true, reason.to_owned()),
                     Decision::Denied(reason) => (false, reason),

@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use steersman_domain::selector::{FieldSelector, Requirement, Selector};
+use steersman_domain::views::rbac::Permission;
 use steersman_domain::{Key, Kind};
 use steersman_kubernetes::schema::KINDS;
 
@@ -70,6 +71,14 @@ impl<'a> Attributes<'a> {
         let name = if self.name.is_empty() { self.required_field("metadata.name")? } else { self.name };
         let scope_matches = kind.info().namespaced != self.namespace.is_empty();
         (!name.is_empty() && scope_matches).then(|| Key::new(kind, self.namespace, name))
+    }
+
+    /// Returns the permission that the request needs. A list or watch can select one object by name.
+    pub fn permission(&self) -> Permission<'_> {
+        let Attributes { verb, group, resource, subresource, name, .. } = *self;
+        let selects = name.is_empty() && matches!(verb, "list" | "watch");
+        let name = if selects { self.required_field("metadata.name").unwrap_or(name) } else { name };
+        Permission::Resource { verb, group, resource, subresource, name: Some(name) }
     }
 }
 

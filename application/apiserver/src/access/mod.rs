@@ -41,7 +41,7 @@ impl ApiServer {
             return Ok(decision);
         }
         let policy = self.rbac().policy(self.api()).await?;
-        let allows = |attrs: &Attributes<'_>| policy.find(user, attrs.namespace, Permission::of(attrs)).is_some();
+        let allows = |attrs: &Attributes<'_>| policy.find(user, attrs.namespace, attrs.permission()).is_some();
         // Roles written for Kubernetes do not name these subresources.
         let describes_object = attrs.verb == "get" && matches!(attrs.subresource, "explain" | "history");
         let is_allowed = allows(attrs) || describes_object && allows(&Attributes { subresource: "", ..attrs.clone() });

@@ -3,11 +3,11 @@
 use super::messages::{before, quoted_after};
 use super::{blame, check};
 use crate::finding::{Finding, named};
-use crate::kinds::content_of;
-use crate::kinds::rbac::{Binding, BindingSubject, Role};
 use crate::near;
 use crate::view::View;
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
+use steersman_domain::views::content_of;
+use steersman_domain::views::rbac::{Binding, Permission, Reference, Role};
 use steersman_domain::{Key, Kind, Object, Pod, ServiceAccount};
 
 /// A request of a ServiceAccount that the API has refused.
@@ -41,6 +41,12 @@ impl<'l> ForbiddenRequest<'l> {
         })
     }
 
+    /// Returns the permission to make this request for all objects.
+    fn permission(&self) -> Permission<'l> {
+        let (resource, subresource) = self.plural.split_once('/').unwrap_or((self.plural, ""));
+        Permission::Resource { verb: self.verb, group: self.group, resource, subresource, name: None }
+    }
+
     /// Returns the commands that grant the permission.
     fn remedy(&self) -> String {
         let ForbiddenRequest { account, verb, resource, namespace, .. } = self;
@@ -69,8 +75,8 @@ fn role_of(key: &Key, binding: &Binding) -> Key {
 /// Returns whether a binding has a ServiceAccount among its subjects.
 fn names_account(object: &Object, account: &Key) -> bool {
     content_of::<Binding>(object).subjects.iter().any(|subject| {
-        let namespace = subject.namespace.as_ref().unwrap_or(&object.meta().namespace);
-        subject.service_account() == Some(account.name.as_str()) && *namespace == account.namespace
+        let namespace = subject.namespace_or(&object.meta().namespace);
+        subject.service_account() == Some(account.name.as_str()) && namespace == account.namespace
     })
 }
 
@@ -83,7 +89,7 @@ pub(super) fn is_granted_by_now(view: &View<'_>, line: &str) -> bool {
     }
     bindings.retain(|binding| names_account(binding, &request.account));
     let mut roles = bindings.into_iter().filter_map(|it| view.object(&role_of(&it.key(), &content_of(it))));
-    roles.any(|role| content_of::<Role>(role).allows(request.verb, request.group, request.plural))
+    roles.any(|role| content_of::<Role>(role).rules.iter().any(|rule| rule.allows(request.permission())))
 }
 
 /// Checks the RoleBindings of a pod that has a ServiceAccount of its own.
@@ -149,9 +155,9 @@ pub(super) fn check_binding(view: &View<'_>, object: &Object) -> Vec<Finding> {
 
 /// Reports a missing ServiceAccount if another one has a similar name. Bindings for accounts that do not exist are
 /// common, above all in kube-system, so an absence alone is no sign of a mistake.
-fn misspelt_account(view: &View<'_>, binding: &Key, subject: &BindingSubject) -> Option<Finding> {
+fn misspelt_account(view: &View<'_>, binding: &Key, subject: &Reference) -> Option<Finding> {
     let name = subject.service_account()?;
-    let namespace = subject.namespace.as_deref().unwrap_or(binding.object_namespace());
+    let namespace = subject.namespace_or(binding.object_namespace());
     if namespace == "kube-system" {
         return None;
     }

@@ -4,10 +4,10 @@ use super::messages::mentions;
 use super::vocabulary::{is_bad_state, is_failure, is_fine, is_negated, is_paused};
 use super::{check_key, extensions};
 use crate::finding::Finding;
-use crate::kinds::conventions::{Condition, Part, Pausable, Status};
-use crate::kinds::{content_of, status_of};
+use crate::kinds::conventions::{Part, Pausable, Status};
 use crate::view::{GRACE, LONG_GRACE, View};
 use steersman_application::gateway::GATEWAY_GROUP;
+use steersman_domain::views::{Condition, status_of};
 use steersman_domain::{Kind, Object, Time};
 
 /// A reason with one of these words names a failure that waiting does not resolve.
@@ -52,12 +52,12 @@ fn describe(condition: &Condition) -> String {
 }
 
 fn since(object: &Object, condition: &Condition) -> Option<Time> {
-    condition.last_transition_time.or(object.meta().creation_timestamp)
+    condition.since().or(object.meta().creation_timestamp)
 }
 
 /// Says what shows that an object is paused.
 fn sign_of_pause(object: &Object, whole: &Part) -> Option<String> {
-    if let Some(field) = content_of::<Pausable>(object).field() {
+    if let Some(field) = Pausable::of(object).field() {
         return Some(format!("spec.{field} is true"));
     }
     for condition in &whole.status.conditions {

@@ -3,10 +3,10 @@
 use super::messages::quoted_after;
 use super::{check, services};
 use crate::finding::{Finding, named};
-use crate::kinds::content_of;
-use crate::kinds::extensions::{ApiService, ServiceReference, WebhookConfiguration};
 use crate::view::View;
 use steersman_domain::dynamic::builtin::{MUTATING_WEBHOOK_CONFIGURATION, VALIDATING_WEBHOOK_CONFIGURATION};
+use steersman_domain::views::extensions::{ClientConfigSpec, ServiceReference, WebhookConfiguration};
+use steersman_domain::views::{content_of, spec_of};
 use steersman_domain::{Key, Kind, Object, Service};
 
 /// Checks the Service of each webhook in a configuration.
@@ -16,8 +16,8 @@ pub(super) fn check_webhooks(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let mut findings = Vec::new();
     for webhook in &configuration.webhooks {
         let need = format!("{} sends requests for the webhook {} to it", named(&key), webhook.name);
-        for finding in extension_service(view, &webhook.client_config.service, &need) {
-            findings.push(finding.warning_if(webhook.failure_policy == "Ignore").suspect(&key, &["clientConfig"]));
+        for finding in extension_service(view, &webhook.client_config.fields, &need) {
+            findings.push(finding.warning_if(webhook.ignores_failure()).suspect(&key, &["clientConfig"]));
         }
     }
     findings
@@ -25,8 +25,8 @@ pub(super) fn check_webhooks(view: &View<'_>, object: &Object) -> Vec<Finding> {
 
 /// Checks the Service of an APIService.
 pub(super) fn check_api_service(view: &View<'_>, object: &Object) -> Vec<Finding> {
-    let api_service: ApiService = content_of(object);
-    extension_service(view, &api_service.spec.service, &format!("{} is served by it", named(&object.key())))
+    let spec: ClientConfigSpec = spec_of(object);
+    extension_service(view, &spec, &format!("{} is served by it", named(&object.key())))
 }
 
 /// Explains a refusal by the API whose message says that a webhook could not be called.
@@ -58,12 +58,13 @@ fn configuration_with_webhook<'a>(view: &View<'a>, name: &str) -> Option<&'a Obj
 
 /// Returns why a Service that extends the API does not respond. Each cause is an error, since the API depends on
 /// it.
-fn extension_service(view: &View<'_>, reference: &ServiceReference, need: &str) -> Vec<Finding> {
-    let Some(name) = &reference.name else { return Vec::new() };
-    if let Some(missing) = view.missing(&Key::new(Kind::Service, &reference.namespace, name), need) {
+fn extension_service(view: &View<'_>, config: &ClientConfigSpec, need: &str) -> Vec<Finding> {
+    let service = config.service.as_ref().filter(|service| !service.name.is_empty());
+    let Some(ServiceReference { namespace, name, .. }) = service else { return Vec::new() };
+    if let Some(missing) = view.missing(&Key::new(Kind::Service, namespace, name), need) {
         return vec![missing.remedy("Install its program again, or delete what refers to it.")];
     }
-    match view.get::<Service>(&reference.namespace, name) {
+    match view.get::<Service>(namespace, name) {
         Some(service) if !services::has_ready_pod(view, service) => {
             services::check_backend(view, service).into_iter().map(Finding::into_error).collect()
         }

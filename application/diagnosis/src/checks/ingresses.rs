@@ -2,11 +2,11 @@
 
 use super::{network_policies, routes};
 use crate::finding::{Finding, named};
-use crate::kinds::ingress::{Ingress, IngressStatus, Tls};
-use crate::kinds::{content_of, status_of};
 use crate::view::{GRACE, View, last_seen};
 use steersman_application::gateway::{ENTRY_NAMESPACE, INGRESS_SERVICE, Problem};
 use steersman_domain::dynamic::builtin::INGRESS_CLASS;
+use steersman_domain::views::ingress::{IngressSpec, IngressTls, StoredIngressStatus};
+use steersman_domain::views::{spec_of, status_of};
 use steersman_domain::{Key, Kind, Object, Service};
 
 /// The reason by which Steersman's gateway reports an Ingress or a route that it has set aside.
@@ -31,8 +31,8 @@ fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
 
 pub(super) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let key = object.key();
-    let ingress: Ingress = content_of(object);
-    let status: IngressStatus = status_of(object);
+    let spec: IngressSpec = spec_of(object);
+    let status: StoredIngressStatus = status_of(object);
     let mut findings = reported_by_gateway(view, &key);
     // None of its rules is served, so their backends do not matter.
     if findings.iter().any(|finding| finding.reason == TOO_LARGE) {
@@ -42,22 +42,23 @@ pub(super) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
     if !is_on_gateway {
         findings.extend(reported_as_too_large(view, object));
     }
-    for backend in ingress.spec.services() {
+    for backend in spec.services() {
         let service = Key::new(Kind::Service, key.object_namespace(), &backend.name);
-        findings.extend(routes::check_destination(view, &key, &service, backend.port().as_ref()));
+        let port = backend.port.name_or_number().as_port();
+        findings.extend(routes::check_destination(view, &key, &service, port.as_ref()));
         if is_on_gateway {
-            findings.extend(network_policies::blocked_gateway(view, &service, backend.port().as_ref()));
+            findings.extend(network_policies::blocked_gateway(view, &service, port.as_ref()));
         }
     }
     if should_have_certificates(view, object) {
-        for tls in &ingress.spec.tls {
+        for tls in &spec.tls {
             findings.extend(missing_certificate(view, &key, tls));
         }
     }
     // A conflict about a host already explains why the Ingress has no address.
     let has_conflict = findings.iter().any(|finding| finding.reason == "HostConflict");
     if !status.load_balancer.has_address() && !has_conflict {
-        findings.extend(unserved(view, object, ingress.spec.ingress_class_name.as_deref()));
+        findings.extend(unserved(view, object, spec.ingress_class_name.as_deref()));
     }
     findings
 }
@@ -69,12 +70,15 @@ fn should_have_certificates(view: &View<'_>, ingress: &Object) -> bool {
     view.is_older(meta.creation_timestamp, GRACE * 4) || (view.is_subject(&ingress.key()) && !has_issuer)
 }
 
-fn missing_certificate(view: &View<'_>, ingress: &Key, tls: &Tls) -> Option<Finding> {
+fn missing_certificate(view: &View<'_>, ingress: &Key, tls: &IngressTls) -> Option<Finding> {
+    if tls.secret_name.is_empty() {
+        return None;
+    }
     // The gateway makes the certificates for local names itself.
     if tls.hosts.iter().any(|host| host.ends_with("localhost")) {
         return None;
     }
-    let secret = Key::new(Kind::Secret, ingress.object_namespace(), tls.secret_name.as_ref()?);
+    let secret = Key::new(Kind::Secret, ingress.object_namespace(), &tls.secret_name);
     let missing = view.missing(&secret, &format!("{} needs its certificate", named(ingress)))?;
     Some(missing.suspect(ingress, &["tls"]))
 }

@@ -3,8 +3,7 @@
 use super::selectors::{self, Unmatched};
 use super::target_ports::target_port;
 use crate::finding::{Finding, named};
-use crate::kinds::content_of;
-use crate::kinds::network_policy::NetworkPolicy;
+use crate::kinds::network_policy::NetworkPolicySpec;
 use crate::near;
 use crate::view::View;
 use std::net::Ipv4Addr;
@@ -13,6 +12,7 @@ use steersman_application::network::connection::denied_to_gateway;
 use steersman_application::network::policy::{Policies, TooLarge};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{CLUSTER_DNS, End, allows};
+use steersman_domain::views::spec_of;
 use steersman_domain::{DNS_SERVICE, IntOrString, Key, Kind, Namespace, Object, Pod, Protocol, Resource as _, Service};
 
 /// The reason of a finding about a blocked connection.
@@ -95,14 +95,14 @@ pub(super) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Find
     if let Some(too_large) = TooLarge::of(object) {
         return vec![Finding::error(&key, TooLarge::REASON, too_large.consequence()).remedy(too_large.remedy())];
     }
-    let policy: NetworkPolicy = content_of(object);
+    let spec: NetworkPolicySpec = spec_of(object);
     let mut findings = Vec::new();
-    if let Some(selector) = &policy.spec.pod_selector
+    if let Some(selector) = &spec.pod_selector
         && let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
     {
         findings.push(selector_mismatch(&key, "it", &unmatched));
     }
-    for selector in policy.spec.local_peers() {
+    for selector in spec.local_peers() {
         // A rule may allow pods that do not exist yet, so only a near miss points to a mistake.
         if let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
             && unmatched.near_miss.is_some()

@@ -2,10 +2,10 @@
 
 use super::messages::{before, mentions};
 use super::{blame, pod_claims, requirements};
-use crate::finding::{Finding, named};
+use crate::finding::Finding;
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, Key, Kind, Pod, Resource as _, Time};
+use steersman_domain::{Condition, Kind, Pod, Resource as _, Time};
 
 pub(super) fn check_placement(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     if let Some(gate) = pod.spec.scheduling_gates.first() {

@@ -3,12 +3,12 @@
 use super::ingresses::{TOO_LARGE, TOO_LARGE_REMEDY};
 use super::{check_key, conditions, network_policies, services};
 use crate::finding::{Fields, Finding, named};
-use crate::kinds::route::{Reference, Route, RouteStatus};
-use crate::kinds::{content_of, status_of};
 use crate::view::View;
 use serde_json::json;
 use steersman_application::gateway::{CONTROLLER, GATEWAY_GROUP};
 use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::views::gateway_api::{Reference, RouteSpec, StoredStatus};
+use steersman_domain::views::{Condition, spec_of, status_of};
 use steersman_domain::{IntOrString, Key, Kind, Object, Resource as _, Service};
 
 /// The fields in which a route or an Ingress names its Services.
@@ -24,7 +24,7 @@ fn gateway_key(route: &Key, parent: &Reference) -> Option<Key> {
         return None;
     }
     let namespace = parent.namespace.as_deref().unwrap_or(route.object_namespace());
-    Some(gateway_kind().key(namespace, &parent.name))
+    Some(gateway_kind().key(namespace, parent.name.text()))
 }
 
 /// Returns the key of the Service that a route refers to, unless the backend is of another kind.
@@ -33,7 +33,7 @@ fn service_key(route: &Key, backend: &Reference) -> Option<Key> {
         return None;
     }
     let namespace = backend.namespace.as_deref().unwrap_or(route.object_namespace());
-    Some(Key::new(Kind::Service, namespace, &backend.name))
+    Some(Key::new(Kind::Service, namespace, backend.name.text()))
 }
 
 fn has_port(service: &Service, wanted: &IntOrString) -> bool {
@@ -59,31 +59,32 @@ fn port_not_found(route: &Key, service: &Service, wanted: &IntOrString) -> Findi
 
 pub(super) fn check_route(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let key = object.key();
-    let route: Route = content_of(object);
-    let status: RouteStatus = status_of(object);
-    let mut conditions = status.parents.iter().flat_map(|parent| &parent.conditions);
+    let spec: RouteSpec = spec_of(object);
+    let status: StoredStatus = status_of(object);
+    let mut conditions = status.parents.iter().flat_map(|parent| parent.fields.conditions.iter());
     // None of its rules is served, so their backends do not matter.
     if let Some(too_large) = conditions.find(|condition| condition.reason() == TOO_LARGE) {
-        let finding = Finding::error(&key, TOO_LARGE, &too_large.message).since(too_large.last_transition_time);
+        let finding = Finding::error(&key, TOO_LARGE, &too_large.message).since(too_large.since());
         return vec![finding.remedy(TOO_LARGE_REMEDY).suspect(&key, &["spec"])];
     }
-    let is_on_gateway = status.parents.iter().any(|parent| parent.controller_name == CONTROLLER);
+    let is_on_gateway = status.parents.iter().any(|parent| parent.fields.controller_name == CONTROLLER);
     let mut findings = Vec::new();
-    for parent in &route.spec.parent_refs {
-        let Some(gateway) = gateway_key(&key, parent) else { continue };
+    for parent in &spec.parent_refs {
+        let Some(gateway) = gateway_key(&key, &parent.fields) else { continue };
         match view.missing(&gateway, &format!("{} attaches to it", named(&key))) {
             Some(missing) => findings.push(missing.suspect(&key, &["parentRefs"])),
             None => findings.extend(check_key(view, &gateway)),
         }
     }
-    for backend in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
+    for backend in spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
         // A backend with the weight 0 gets no requests.
         if backend.weight != Some(0)
-            && let Some(service) = service_key(&key, backend)
+            && let Some(service) = service_key(&key, &backend.reference)
         {
-            findings.extend(check_destination(view, &key, &service, backend.port.as_ref()));
+            let port = backend.reference.port.as_port();
+            findings.extend(check_destination(view, &key, &service, port.as_ref()));
             if is_on_gateway {
-                findings.extend(network_policies::blocked_gateway(view, &service, backend.port.as_ref()));
+                findings.extend(network_policies::blocked_gateway(view, &service, port.as_ref()));
             }
         }
     }
@@ -91,7 +92,11 @@ pub(super) fn check_route(view: &View<'_>, object: &Object) -> Vec<Finding> {
         return findings;
     }
     // The conditions of a route mostly repeat the causes above in less exact words, so they come last.
-    status.parents.iter().filter_map(|parent| conditions::failed_condition(view, object, &parent.conditions)).collect()
+    for parent in &status.parents {
+        let reported: Vec<Condition> = parent.fields.conditions.iter().cloned().collect();
+        findings.extend(conditions::failed_condition(view, object, &reported));
+    }
+    findings
 }
 
 /// Checks a port of a Service to which a route or an Ingress sends requests.

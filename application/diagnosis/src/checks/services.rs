@@ -4,9 +4,9 @@ use super::network_policies::CONNECTION_DENIED;
 use super::selectors::{self, Unmatched};
 use super::{check_each, check_key, target_ports};
 use crate::finding::{Finding, Severity, named};
-use crate::kinds::embedded::LoadBalancerStatus;
 use crate::view::{GRACE, LONG_GRACE, View};
 use steersman_domain::meta::condition;
+use steersman_domain::views::ingress::StoredLoadBalancer;
 use steersman_domain::{Condition, EndpointSlice, Key, Kind, Object, Resource as _, Service};
 use steersman_kubernetes::k4s::POD_NAMES;
 
@@ -148,7 +148,7 @@ fn unexposed(view: &View<'_>, service: &Service) -> Option<Finding> {
         let finding = Finding::error(&key, &obstacle.reason, cause).since(obstacle.last_transition_time);
         return Some(finding.remedy(format!("To resolve it, {remedy}.")).suspect(&key, &["ports", "type"]));
     }
-    if !service.is_load_balancer() || LoadBalancerStatus::of(service).has_address() {
+    if !service.is_load_balancer() || StoredLoadBalancer::of(service).has_address() {
         return None;
     }
     let since = service.metadata.creation_timestamp;

@@ -1,6 +1,6 @@
 //! The meaning of the words that operators use in the types and reasons of conditions, and in states.
 
-use crate::kinds::conventions::Condition;
+use steersman_domain::views::Condition;
 
 /// A condition whose type ends with one of these words should be true.
 const GOOD: &[&str] = &[

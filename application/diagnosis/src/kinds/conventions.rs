@@ -1,9 +1,10 @@
 //! The status of an object of any kind, as far as it follows the habits of Kubernetes and of common operators.
 
-use super::{lenient, lenient_list};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use steersman_domain::{Str, Time};
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::views::{Condition, decode, if_valid};
+use steersman_domain::{Object, Str};
 
 /// A field whose name ends with one of these words sums up a state.
 const STATE_ENDINGS: [&str; 4] = ["phase", "state", "status", "health"];
@@ -16,19 +17,13 @@ const MAX_DEPTH: usize = 2;
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Status {
-    #[serde(deserialize_with = "lenient_list")]
     pub(crate) conditions: Vec<Condition>,
-    #[serde(deserialize_with = "lenient")]
     message: Str,
-    #[serde(deserialize_with = "lenient")]
     error: Str,
-    #[serde(deserialize_with = "lenient")]
     error_message: Str,
-    #[serde(deserialize_with = "lenient")]
     failure_message: Str,
-    #[serde(deserialize_with = "lenient")]
     reason: Str,
-    #[serde(deserialize_with = "lenient")]
+    #[serde(deserialize_with = "if_valid")]
     pub(crate) healthy: Option<bool>,
 }
 
@@ -67,7 +62,7 @@ impl Part {
     }
 
     fn at(path: String, fields: &Map<String, Value>, depth_left: usize) -> Self {
-        let status = super::decode(&serde_json::to_string(fields).unwrap_or_default());
+        let status = decode(&Value::Object(fields.clone()));
         let mut part = Part { path, status, ..Part::default() };
         for (name, value) in fields {
             let lower = name.to_lowercase();
@@ -98,54 +93,50 @@ impl Part {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pausable {
-    #[serde(deserialize_with = "lenient")]
     spec: PausableSpec,
 }
 
+/// Each field accepts a value of any type, and only `true` counts.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct PausableSpec {
-    #[serde(deserialize_with = "lenient")]
-    pause: bool,
-    #[serde(deserialize_with = "lenient")]
-    paused: bool,
-    #[serde(deserialize_with = "lenient")]
-    suspend: bool,
-    #[serde(deserialize_with = "lenient")]
-    suspended: bool,
+    pause: Value,
+    paused: Value,
+    suspend: Value,
+    suspended: Value,
 }
 
 impl Pausable {
+    /// Reads the text of an object directly, which skips the rest of the spec. Every custom resource and every
+    /// definition is read like this, and the spec of a definition can have a megabyte.
+    pub(crate) fn of(object: &Object) -> Self {
+        Dynamic::of(object).and_then(|object| serde_json::from_str(object.content()).ok()).unwrap_or_default()
+    }
+
     /// Returns the name of the field of the spec that pauses the object.
     pub(crate) fn field(&self) -> Option<&'static str> {
-        let PausableSpec { pause, paused, suspend, suspended } = self.spec;
+        let PausableSpec { pause, paused, suspend, suspended } = &self.spec;
         let fields = [("pause", pause), ("paused", paused), ("suspend", suspend), ("suspended", suspended)];
-        fields.into_iter().find(|(_, is_set)| *is_set).map(|(name, _)| name)
+        fields.into_iter().find(|(_, value)| value.as_bool() == Some(true)).map(|(name, _)| name)
     }
 }
 
-/// A condition of any kind. The domain's struct would refuse the whole condition for one malformed field.
-#[derive(Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Condition {
-    #[serde(rename = "type", deserialize_with = "lenient")]
-    pub(crate) kind: Str,
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) status: Str,
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) reason: Option<Str>,
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) message: Str,
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) last_transition_time: Option<Time>,
-    /// Knative and Cluster API mark a condition that is false without harm as `Info`.
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) severity: Str,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use steersman_domain::views::decode_text;
 
-impl Condition {
-    /// Returns the reason, or an empty text if there is none.
-    pub(crate) fn reason(&self) -> &str {
-        self.reason.as_deref().unwrap_or_default()
+    #[test]
+    fn a_field_of_another_type_counts_as_absent() {
+        let fields = decode_text(
+            r#"{"phase": "Failed", "state": {"code": 3}, "message": 7, "listeners": "none", "conditions": [
+                "Ready", {"type": "Synced", "status": "False", "reason": 1, "lastTransitionTime": "yesterday"}]}"#,
+        );
+        let Part { status, states, .. } = Part::of(&fields);
+        assert_eq!(Vec::from_iter(states.iter().map(|state| &state.value)), ["Failed"]);
+        assert_eq!(status.detail(), None);
+        let synced = &status.conditions[1];
+        assert_eq!([synced.kind.as_str(), synced.status.as_str(), synced.reason()], ["Synced", "False", ""]);
+        assert_eq!(synced.since(), None);
     }
 }

@@ -1,25 +1,16 @@
 //! The selectors of NetworkPolicies.
 
-use super::{lenient, lenient_list};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use steersman_domain::LabelSelector;
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct NetworkPolicy {
-    #[serde(deserialize_with = "lenient")]
-    pub(crate) spec: NetworkPolicySpec,
-}
+use steersman_domain::views::if_valid;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct NetworkPolicySpec {
-    #[serde(deserialize_with = "lenient")]
+    #[serde(deserialize_with = "if_valid")]
     pub(crate) pod_selector: Option<LabelSelector>,
-    #[serde(deserialize_with = "lenient_list")]
     ingress: Vec<IngressRule>,
-    #[serde(deserialize_with = "lenient_list")]
     egress: Vec<EgressRule>,
 }
 
@@ -36,22 +27,19 @@ impl NetworkPolicySpec {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct IngressRule {
-    #[serde(deserialize_with = "lenient_list")]
     from: Vec<Peer>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct EgressRule {
-    #[serde(deserialize_with = "lenient_list")]
     to: Vec<Peer>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Peer {
-    #[serde(deserialize_with = "lenient")]
+    #[serde(deserialize_with = "if_valid")]
     pod_selector: Option<LabelSelector>,
-    #[serde(deserialize_with = "lenient")]
     namespace_selector: Option<IgnoredAny>,
 }

@@ -8,7 +8,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_cel::Compiler;
+use steersman_domain::Str;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+use steersman_domain::views::decode;
+use steersman_domain::views::extensions::WebhookSpec;
 
 /// The versions of `AdmissionReview`.
 pub(super) const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
@@ -60,19 +63,24 @@ impl Webhook {
             errors.extend(compiled.err().map(|error| FieldError::new(FieldErrorKind::Invalid, "webhooks", error)));
         }
         conditions.resize_with(webhooks.len(), Conditions::default);
-        let known = |version: &Value| REVIEW_VERSIONS.into_iter().find(|known| version == known);
-        let webhooks = webhooks.iter().zip(conditions).map(|(webhook, conditions)| Webhook {
-            name: text(&webhook["name"]).to_owned(),
-            client_config: webhook["clientConfig"].clone(),
+        let webhooks = webhooks.iter().zip(conditions);
+        webhooks.map(|(webhook, conditions)| Webhook::new(webhook, conditions, is_mutating)).collect()
+    }
+
+    fn new(webhook: &Value, conditions: Conditions, is_mutating: bool) -> Self {
+        let spec: WebhookSpec = decode(webhook);
+        let known = |version: &Str| REVIEW_VERSIONS.into_iter().find(|known| version == known);
+        Webhook {
             matcher: Matcher::of_webhook(webhook),
             conditions,
-            ignores_failure: webhook["failurePolicy"] == "Ignore",
-            is_reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
-            timeout: Duration::from_secs(webhook["timeoutSeconds"].as_u64().unwrap_or(10).clamp(1, 30)),
+            ignores_failure: spec.ignores_failure(),
+            is_reinvoked: spec.is_reinvoked(),
+            timeout: Duration::from_secs(spec.timeout_seconds.unwrap_or(10).clamp(1, 30)),
             is_mutating,
-            review_version: items(&webhook["admissionReviewVersions"]).iter().find_map(known).unwrap_or("v1"),
-        });
-        webhooks.collect()
+            review_version: spec.admission_review_versions.iter().find_map(known).unwrap_or("v1"),
+            name: spec.name,
+            client_config: spec.client_config.json,
+        }
     }
 
     fn api_version(&self) -> String {

@@ -1,11 +1,11 @@
 //! Decides which routes a listener admits, and which ListenerSets a Gateway admits.
 
-use super::api::{GatewaySpec, ListenerSpec, NamespaceRule, Reference, RouteSpec};
 use super::listeners::served_kinds;
 use super::view::{Parsed, View};
 use crate::gateway::limits::{Budget, MAX_BYTES};
 use crate::gateway::{Problem, Source, hosts};
 use steersman_domain::selector::Selector;
+use steersman_domain::views::gateway_api::{GatewaySpec, ListenerSpec, NamespaceRule, Reference, RouteSpec};
 use steersman_domain::{Namespace, Str};
 
 /// A listener that serves a route.

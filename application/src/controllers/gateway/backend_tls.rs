@@ -1,14 +1,15 @@
 //! BackendTLSPolicies: the settings that they give to the ports of Services, and their statuses.
 
-use super::api::{BackendTlsPolicySpec, StoredStatus, Verbatim};
 use super::status::{Report, SharedList, State};
 use super::view::{Parsed, View, to_json};
-use crate::gateway::{BackendTls, GATEWAY_GROUP, Problem, Source};
+use crate::gateway::{BackendTls, CONTROLLER, GATEWAY_GROUP, Problem, Source};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::Str;
+use steersman_domain::views::Verbatim;
+use steersman_domain::views::gateway_api::{BackendTlsPolicySpec, StoredStatus};
 
 /// The most ancestors that the Gateway API allows in a status.
 const MAX_ANCESTORS: usize = 16;
@@ -105,11 +106,15 @@ pub(super) fn reconcile(view: &mut View<'_>) {
 fn ancestors(view: &mut View<'_>, policy: &Policy<'_>) -> BTreeSet<Source> {
     let mut ancestors = BTreeSet::new();
     for target in policy.spec.services() {
-        let service = target.resolve("Service", &policy.source.namespace);
+        let service = Source::of_reference(target, "Service", &policy.source.namespace);
         for route in view.linked_objects::<IgnoredAny>(format!("routes/{service}")) {
             for parent in route.status::<StoredStatus>().parents {
-                if parent.fields.is_own() {
-                    ancestors.insert(parent.fields.parent_ref.fields.resolve("Gateway", &route.source.namespace));
+                if parent.fields.controller_name == CONTROLLER {
+                    ancestors.insert(Source::of_reference(
+                        &parent.fields.parent_ref.fields,
+                        "Gateway",
+                        &route.source.namespace,
+                    ));
                 }
             }
         }

@@ -1,8 +1,9 @@
 //! Resolves references to the Services that receive requests.
 
-use super::api::{Reference, Verbatim};
 use super::view::View;
 use crate::gateway::{Problem, ServiceRef, Source, Target};
+use steersman_domain::views::Verbatim;
+use steersman_domain::views::gateway_api::Reference;
 use steersman_domain::{IntOrString, Protocol, Service, ServicePort, Str};
 
 /// The ports of a Service that a message lists. Each wrong reference has such a message.
@@ -76,7 +77,7 @@ impl View<'_> {
 
     /// Resolves a backend of a route, with the BackendTLSPolicy of its port.
     pub(super) fn route_backend(&mut self, route: &Source, reference: &Reference) -> Result<Target, Problem> {
-        let to = reference.resolve("Service", &route.namespace);
+        let to = Source::of_reference(reference, "Service", &route.namespace);
         if to.kind != "Service" || !reference.is_in_core_group() {
             return Err(Problem::new("InvalidKind", format!("the backend {to} is no Service of the core group")));
         }

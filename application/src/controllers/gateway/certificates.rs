@@ -1,6 +1,5 @@
 //! The certificates of listeners: from Secrets, from the cluster's authority, or to be ordered by ACME.
 
-use super::api::Reference;
 use super::view::View;
 use crate::authority::announcement;
 use crate::gateway::limits::MAX_BYTES;
@@ -8,6 +7,7 @@ use crate::gateway::{Certificates, ISSUED_BY, KeyPair, Order, Problem, ServiceRe
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::sync::Arc;
+use steersman_domain::views::gateway_api::Reference;
 use steersman_domain::{ConfigMap, ObjectMeta, Secret, Str, Time};
 
 /// Some editors begin a file with this character, which parsers of PEM refuse.
@@ -80,7 +80,7 @@ impl View<'_> {
         reference: &Reference,
         wrong_kind: &str,
     ) -> Result<Loaded, Problem> {
-        let to = reference.resolve("Secret", &from.namespace);
+        let to = Source::of_reference(reference, "Secret", &from.namespace);
         if to.kind != "Secret" || !reference.is_in_core_group() {
             return Err(Problem::new(wrong_kind, format!("{to} is no Secret of the core group")));
         }
@@ -198,7 +198,7 @@ impl View<'_> {
     }
 
     fn load_authority(&mut self, from: &Source, reference: &Reference, wrong_kind: &str) -> Result<String, Problem> {
-        let to = reference.resolve("ConfigMap", &from.namespace);
+        let to = Source::of_reference(reference, "ConfigMap", &from.namespace);
         self.check_grant(from, &to)?;
         let pem = match to.kind.as_str() {
             "ConfigMap" if reference.is_in_core_group() => {

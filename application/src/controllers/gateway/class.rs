@@ -1,6 +1,5 @@
 //! GatewayClasses. The class `steersman` is created once the definitions of the Gateway API are installed.
 
-use super::api::{GatewayClassSpec, GatewaySpec, StoredStatus};
 use super::status::{Conditions, State};
 use super::view::{Parsed, View};
 use crate::client::Write;
@@ -9,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use steersman_domain::Key;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_domain::views::gateway_api::{GatewayClassSpec, GatewaySpec, StoredStatus};
 
 /// The name of the built-in GatewayClass and IngressClass.
 pub(super) const NAME: &str = "steersman";

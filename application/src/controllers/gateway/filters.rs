@@ -2,9 +2,12 @@
 //!
 //! An error is the text that tells the author of the route why the rule is not supported.
 
-use super::api::{CorsSpec, FilterSpec, Header, HeaderModifier, MirrorSpec, PathModifier, Reference, Verbatim};
 use crate::gateway::{Cors, Filter, HeaderChanges, PathChange, Redirect, Target};
 use steersman_domain::Str;
+use steersman_domain::views::Verbatim;
+use steersman_domain::views::gateway_api::{
+    CorsSpec, FilterSpec, Header, HeaderModifier, MirrorSpec, PathModifier, Reference,
+};
 
 /// The seconds for which browsers keep the result of a preflight request, by the default of the Gateway API.
 const DEFAULT_CORS_MAX_AGE: u64 = 5;

@@ -3,7 +3,6 @@
 //! These Services have no endpoints, because the gateway on each host serves their connections itself. They have the
 //! type LoadBalancer, so they also get their ports on the hosts, if those ports are free.
 
-use super::api::GatewaySpec;
 use super::view::{Parsed, View};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::fnv64;
@@ -16,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::views::gateway_api::GatewaySpec;
 use steersman_domain::{
     IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Resource as _, Service, ServicePort,
     ServiceSpec, Str, Time, names,

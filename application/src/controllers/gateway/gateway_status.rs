@@ -1,14 +1,15 @@
 //! The statuses of Gateways and ListenerSets.
 
-use super::api::{ClientValidation, GatewaySpec, RouteSpec, StoredStatus, Verbatim};
 use super::listeners::{Checked, served_kinds};
 use super::status::{Conditions, State};
 use super::view::{Parsed, View};
 use super::{frontend, routes};
-use crate::gateway::{ADDRESSES, GATEWAY_GROUP, Problem};
+use crate::gateway::{ADDRESSES, GATEWAY_GROUP, Problem, Source};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::meta::condition;
+use steersman_domain::views::Verbatim;
+use steersman_domain::views::gateway_api::{ClientValidation, GatewaySpec, RouteSpec, StoredStatus};
 use steersman_domain::{Service, Str};
 
 /// What the reconciliation of a Gateway or a ListenerSet has found.
@@ -190,7 +191,7 @@ fn count_routes(view: &mut View<'_>, owner: &Parsed<'_, GatewaySpec>) -> BTreeMa
         // A route counts once for a listener, even if several of its references select that listener.
         let mut names = BTreeSet::new();
         for reference in &route.spec.parent_refs {
-            if reference.fields.resolve("Gateway", &route.source.namespace) == owner.source
+            if Source::of_reference(&reference.fields, "Gateway", &route.source.namespace) == owner.source
                 && let Ok(listeners) = view.attach(&route, &reference.fields, owner)
             {
                 names.extend(listeners.into_iter().map(|listener| listener.name));

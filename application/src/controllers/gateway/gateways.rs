@@ -1,14 +1,14 @@
 //! Reconciles Gateways and ListenerSets. Each gets an entry with its valid listeners, and a Gateway also gets a Service
 //! with the ports of its own listeners and of its sets.
 
-use super::api::{GatewaySpec, StoredStatus};
 use super::class::unsupported_parameters;
 use super::gateway_status::{self, Findings, GatewayFindings};
 use super::listeners::{Checked, Surroundings};
 use super::view::{Parsed, View};
-use crate::gateway::{Entry, KeyPair, Listener, Problem};
+use crate::gateway::{Entry, KeyPair, Listener, Problem, Source};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use steersman_domain::views::gateway_api::{GatewaySpec, StoredStatus};
 
 /// The reason for an object that has an invalid listener.
 const LISTENERS_NOT_VALID: &str = "ListenersNotValid";
@@ -153,7 +153,7 @@ impl<'a> View<'a> {
         let gateway = if owner.source.kind == "Gateway" {
             owner.clone()
         } else {
-            let parent = owner.spec.parent_ref.resolve("Gateway", &owner.source.namespace);
+            let parent = Source::of_reference(&owner.spec.parent_ref, "Gateway", &owner.source.namespace);
             if parent.kind != "Gateway" {
                 return None;
             }

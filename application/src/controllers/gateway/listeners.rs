@@ -1,12 +1,12 @@
 //! Checks the listeners of a Gateway or a ListenerSet, and loads their certificates.
 
-use super::api::{ClientValidation, GatewaySpec, ListenerSpec, Reference};
 use super::certificates::order_at;
 use super::frontend;
 use super::view::{Parsed, View};
 use crate::gateway::limits::{Budget, MAX_BYTES};
 use crate::gateway::{Listener, Order, Problem, Protocol, ServiceRef, Source};
 use std::sync::Arc;
+use steersman_domain::views::gateway_api::{ClientValidation, GatewaySpec, ListenerSpec, Reference};
 
 /// The room for certificates in an entry. The rest is for the other fields of the listeners, of which the Gateway API
 /// allows 64.
@@ -208,7 +208,7 @@ impl View<'_> {
             if !budget.admits(&loaded.pair) {
                 return;
             }
-            let secret = reference.resolve("Secret", &owner.source.namespace);
+            let secret = Source::of_reference(reference, "Secret", &owner.source.namespace);
             if may_order && secret.namespace == owner.source.namespace {
                 let wanted = order_at(&listener.at, &secret.name, vec![listener.host.clone()]);
                 let order = self.order_if_due(owner.meta, wanted, &loaded, |_, host| around.owns_secure_host(host));

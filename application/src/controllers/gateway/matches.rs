@@ -2,10 +2,10 @@
 //!
 //! An error is the text that tells the author of the route why the rule is not supported.
 
-use super::api::{GrpcMethod, MatchSpec, Method, ValueMatch};
 use crate::gateway::{Condition, Match, PathMatch, Pattern};
 use std::collections::BTreeSet;
 use steersman_domain::Str;
+use steersman_domain::views::gateway_api::{GrpcMethod, MatchSpec, Method, ValueMatch};
 
 /// The pattern for any one segment of a path.
 const ANY_SEGMENT: &str = "[^/]+";

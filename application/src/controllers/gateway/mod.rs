@@ -17,7 +17,6 @@
 //! again.
 
 mod annotations;
-mod api;
 mod attachment;
 mod backend_tls;
 mod backends;

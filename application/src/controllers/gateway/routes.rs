@@ -1,6 +1,5 @@
 //! HTTPRoutes, GRPCRoutes and TLSRoutes: their parents, their entries and their statuses.
 
-use super::api::{GatewaySpec, Reference, RouteSpec};
 use super::attachment::AttachedListener;
 use super::oversize;
 use super::rules::{self, CompiledRules};
@@ -9,6 +8,7 @@ use super::view::{Parsed, View};
 use crate::gateway::limits::{Budget, MAX_BYTES};
 use crate::gateway::{Attachment, Problem, Source};
 use serde_json::Value;
+use steersman_domain::views::gateway_api::{GatewaySpec, Reference, RouteSpec};
 
 /// The kinds of routes.
 pub(super) const KINDS: [&str; 3] = ["HTTPRoute", "GRPCRoute", "TLSRoute"];
@@ -62,7 +62,7 @@ fn attach_to_parents(
     let mut parents = Vec::new();
     let mut budget = Budget::new(MAX_BYTES);
     for reference in &route.spec.parent_refs {
-        let source = reference.fields.resolve("Gateway", &route.source.namespace);
+        let source = Source::of_reference(&reference.fields, "Gateway", &route.source.namespace);
         let Some(parent) = find_parent(view, &reference.fields, &source) else {
             view.outcome.why.push(format!("its parent {source} does not exist"));
             continue;

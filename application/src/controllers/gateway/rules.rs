@@ -1,11 +1,11 @@
 //! Compiles the rules of a route, with their backends and time-outs.
 
-use super::api::{FilterSpec, MatchSpec, Reference, RouteSpec, RuleSpec};
 use super::view::{Parsed, View};
 use super::{filters, matches};
 use crate::gateway::limits::{Budget, MAX_BYTES, MAX_PATTERNS};
 use crate::gateway::{Backend, Condition, Filter, Match, PathMatch, Problem, Rule, Source, Target, Timeouts};
 use std::time::Duration;
+use steersman_domain::views::gateway_api::{FilterSpec, MatchSpec, Reference, RouteSpec, RuleSpec};
 
 /// The longest silence of a backend, for a rule of an HTTPRoute that has no `timeouts`.
 const DEFAULT_SILENCE: Duration = Duration::from_secs(300);

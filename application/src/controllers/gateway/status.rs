@@ -1,11 +1,11 @@
 //! The conditions of the Gateway API, and the statuses that several controllers share.
 
-use super::api::{StoredConditions, StoredSharedItem, StoredStatus};
 use super::view::{Parsed, View, to_json};
 use crate::gateway::{CONTROLLER, Problem};
 use serde::Serialize;
 use serde_json::Value;
 use steersman_domain::Str;
+use steersman_domain::views::gateway_api::{StoredConditions, StoredSharedItem, StoredStatus};
 
 /// What a condition says, without its time and generation.
 #[derive(Clone)]
@@ -148,7 +148,8 @@ impl View<'_> {
             SharedList::Parents => stored.parents,
             SharedList::Ancestors => stored.ancestors,
         };
-        let old_own: Vec<_> = old_items.iter().map(|item| &item.fields).filter(|item| item.is_own()).collect();
+        let old_own: Vec<_> =
+            old_items.iter().map(|item| &item.fields).filter(|item| item.controller_name == CONTROLLER).collect();
         if reports.is_empty() && old_own.is_empty() {
             return;
         }
@@ -165,7 +166,7 @@ impl View<'_> {
         let mut new_own = new_own.into_iter();
         let mut items = Vec::new();
         for old in old_items {
-            if !old.fields.is_own() {
+            if old.fields.controller_name != CONTROLLER {
                 items.push(Item::Foreign(old.json));
             } else if let Some(new) = new_own.next() {
                 items.push(new);

@@ -1,6 +1,5 @@
 //! One reconciliation: the objects that it reads, and its writes.
 
-use super::api::{ReferenceGrantSpec, decode};
 use super::oversize;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::{Note, Outcome};
@@ -14,6 +13,8 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
+use steersman_domain::views::decode;
+use steersman_domain::views::gateway_api::ReferenceGrantSpec;
 use steersman_domain::{Key, Object, ObjectMeta, Resource, Secret, Str, Time};
 
 /// The reasons that the Events about an Ingress or the settings can have. Any other problem gets the reason `Invalid`.
@@ -167,7 +168,9 @@ impl<'a> View<'a> {
             return Ok(());
         }
         let grants = self.list::<ReferenceGrantSpec>("ReferenceGrant", &to.namespace);
-        if grants.iter().any(|grant| grant.spec.permits(from, to)) {
+        if grants.iter().any(|grant| {
+            grant.spec.has_referrer(&from.kind, &from.namespace) && grant.spec.has_target(&to.kind, &to.name)
+        }) {
             return Ok(());
         }
         let message = format!("no ReferenceGrant in namespace {} lets {from} use {to}", to.namespace);

@@ -2,7 +2,7 @@
 
 use super::field::Field;
 use crate::names;
-use serde::Deserialize;
+use crate::views::rbac::Role;
 use serde_json::Value;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -64,15 +64,7 @@ fn group(reference: &Field<'_>, expected: &str) {
 
 /// Returns a warning for the JSON of a role with the verbs of constrained impersonation.
 pub(super) fn warning(role: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Role {
-        rules: Vec<Rule>,
-    }
-    #[derive(Deserialize)]
-    struct Rule {
-        verbs: Vec<String>,
-    }
-    let role: Role = serde_json::from_slice(role.as_bytes()).ok()?;
+    let role: Role = serde_json::from_str(role).ok()?;
     let mut verbs = role.rules.iter().flat_map(|rule| &rule.verbs);
     let verb = verbs.find(|verb| verb.starts_with("impersonate:") || verb.starts_with("impersonate-on:"))?;
     Some(format!("the verb {verb:?} is stored but has no effect: only the verb \"impersonate\" allows impersonation"))

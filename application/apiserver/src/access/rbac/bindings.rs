@@ -1,51 +1,24 @@
 //! Role bindings, indexed by subject. A request reads only the bindings that name its user or one
 //! of its groups, and a change of a binding updates only the entries of its subjects.
 
-use super::rule::nullable;
 use crate::informer::{Index, Name, Objects};
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::service_account::USER_PREFIX;
-use steersman_domain::dynamic::Dynamic;
-use steersman_domain::{Object, Str};
+use steersman_domain::Str;
+use steersman_domain::views::rbac::Binding;
 
-/// The content of a RoleBinding or ClusterRoleBinding.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Binding {
-    pub(crate) role_ref: Reference,
-    #[serde(deserialize_with = "nullable")]
-    subjects: Vec<Reference>,
-}
-
-/// The role or a subject of a binding.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Reference {
-    pub kind: Str,
-    pub name: Str,
-    #[serde(deserialize_with = "nullable")]
-    namespace: Str,
-}
-
-impl Binding {
-    pub fn parse(object: &Object) -> Option<Self> {
-        serde_json::from_str(Dynamic::of(object)?.content()).ok()
-    }
-
-    /// Returns the users and groups of a binding in a namespace.
-    fn subjects<'a>(&'a self, namespace: &'a Str) -> impl Iterator<Item = (SubjectKind, Str)> {
-        self.subjects.iter().filter_map(move |Reference { kind, name, namespace: own }| match kind.as_str() {
-            "User" => Some((SubjectKind::User, name.clone())),
-            "Group" => Some((SubjectKind::Group, name.clone())),
-            "ServiceAccount" => {
-                let namespace = [own, namespace].into_iter().find(|namespace| !namespace.is_empty())?;
-                Some((SubjectKind::User, format!("{USER_PREFIX}{namespace}:{name}").into()))
-            }
-            _ => None,
-        })
-    }
+/// Returns the users and groups of a binding in a namespace.
+fn subjects_of<'a>(binding: &'a Binding, namespace: &'a str) -> impl Iterator<Item = (SubjectKind, Str)> {
+    binding.subjects.iter().filter_map(move |subject| match subject.kind.as_str() {
+        "User" => Some((SubjectKind::User, subject.name.clone())),
+        "Group" => Some((SubjectKind::Group, subject.name.clone())),
+        "ServiceAccount" => {
+            let namespace = Some(subject.namespace_or(namespace)).filter(|namespace| !namespace.is_empty())?;
+            Some((SubjectKind::User, format!("{USER_PREFIX}{namespace}:{}", subject.name).into()))
+        }
+        _ => None,
+    })
 }
 
 /// A service account counts as the user of its name.
@@ -84,7 +57,7 @@ impl Bindings {
 impl Index<Binding> for Bindings {
     fn set(&mut self, name: Name, binding: Option<Arc<Binding>>) {
         if let Some(old) = self.all.remove(&name) {
-            for (kind, subject) in old.subjects(&name.0) {
+            for (kind, subject) in subjects_of(&old, &name.0) {
                 let subjects = &mut self.by_subject[kind as usize];
                 let Some(bindings) = subjects.get_mut(&subject) else { continue };
                 bindings.remove(&name);
@@ -94,7 +67,7 @@ impl Index<Binding> for Bindings {
             }
         }
         let Some(new) = binding else { return };
-        for (kind, subject) in new.subjects(&name.0) {
+        for (kind, subject) in subjects_of(&new, &name.0) {
             self.by_subject[kind as usize].entry(subject).or_default().insert(name.clone(), new.clone());
         }
         self.all.insert(name, new);

@@ -1,11 +1,11 @@
 //! The roles and bindings that manifests expect in every cluster, under the names that Kubernetes
 //! gives them. `defaults.txt` lists the rules.
 
-use super::rule::Rule;
 use serde_json::{Value, json};
 use steersman_application::client::{ApiError, Client as _, Part, Write, WriteOptions};
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::views::rbac::Rule;
 use steersman_domain::{KubernetesVersion, Str};
 use steersman_driver::api::Api;
 

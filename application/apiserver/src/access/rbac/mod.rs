@@ -6,40 +6,21 @@
 
 mod bindings;
 mod defaults;
-mod rule;
 
 use crate::access::user::User;
 use crate::informer::{Informer, Objects};
-pub use bindings::Binding;
 use bindings::{Bindings, SubjectKind};
-pub use rule::{Permission, Rule, path_matches};
-use serde::Deserialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_application::client::ApiError;
 use steersman_application::service_account::USER_PREFIX;
-use steersman_domain::dynamic::Dynamic;
+use steersman_domain::Str;
 use steersman_domain::dynamic::builtin::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
-use steersman_domain::{Object, Str};
+pub use steersman_domain::views::rbac::{Binding, Permission, Role, Rule, path_matches};
 use steersman_driver::api::Api;
 
 /// API group of roles and bindings.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
-
-/// The content of a Role or ClusterRole.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Role {
-    #[serde(deserialize_with = "rule::nullable")]
-    pub rules: Vec<Rule>,
-    pub(crate) aggregation_rule: Option<serde::de::IgnoredAny>,
-}
-
-impl Role {
-    pub fn parse(object: &Object) -> Option<Self> {
-        serde_json::from_str(Dynamic::of(object)?.content()).ok()
-    }
-}
 
 /// The roles and bindings of a cluster.
 pub struct Rbac {

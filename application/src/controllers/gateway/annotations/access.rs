@@ -1,7 +1,6 @@
 //! The annotations that restrict access: by the client's address, by a password, or by the decision of a server.
 
 use super::reader::{Reader, header_text, list, number};
-use crate::controllers::gateway::api::Verbatim;
 use crate::controllers::gateway::backends::service_of_name;
 use crate::controllers::gateway::certificates::secret_text;
 use crate::controllers::gateway::view::View;
@@ -10,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use steersman_domain::views::Verbatim;
 use steersman_domain::{Secret, Str};
 
 /// The highest cost of bcrypt that the gateway verifies. At this cost, one password takes about a second.

@@ -5,9 +5,9 @@
 
 use super::claims::{Claim, Hosts, claim, has_owner};
 use crate::controllers::gateway::annotations::AuthUrl;
-use crate::controllers::gateway::api::IngressSpec;
 use crate::controllers::gateway::view::View;
 use crate::gateway::{Entry, Filter, Problem, Source, hosts};
+use steersman_domain::views::ingress::IngressSpec;
 
 pub(super) fn problem(view: &mut View<'_>, own: &Hosts<'_>, entry: &Entry) -> Option<Problem> {
     let text = entry.filters.iter().find_map(|filter| match filter {

@@ -3,12 +3,12 @@
 //! All Ingresses share the same listeners. So that one namespace cannot take over the requests of another, a host name
 //! belongs to the namespace that has first used that name, or a wildcard that covers it.
 
-use crate::controllers::gateway::api::IngressSpec;
 use crate::controllers::gateway::view::View;
 use crate::gateway::{Entry, Filter, Problem, Source, source_of};
 use crate::snapshot::Snapshot;
 use imbl::OrdSet;
 use std::collections::BTreeSet;
+use steersman_domain::views::ingress::IngressSpec;
 use steersman_domain::{Key, ObjectMeta, Secret, Str};
 
 /// The annotation of an Ingress that lists the other namespaces that may use its host names, or `*` for all.

@@ -1,10 +1,10 @@
 //! Decides whether this controller serves an Ingress.
 
 use super::status;
-use crate::controllers::gateway::api::{IngressClassSpec, IngressSpec};
 use crate::controllers::gateway::class::NAME;
 use crate::controllers::gateway::view::{Parsed, View};
 use crate::gateway::CONTROLLER;
+use steersman_domain::views::ingress::{IngressClassSpec, IngressSpec};
 
 /// The annotation that named the class of an Ingress before `spec.ingressClassName` existed.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";

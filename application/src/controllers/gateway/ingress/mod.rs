@@ -9,11 +9,11 @@ mod status;
 mod tls;
 
 use super::annotations::Settings;
-use super::api::IngressSpec;
 use super::oversize;
 use super::view::View;
 use crate::gateway::{Attachment, Listener, Options};
 use status::IngressStatus;
+use steersman_domain::views::ingress::IngressSpec;
 
 pub(super) fn reconcile(view: &mut View<'_>) {
     let Some(ingress) = view.own::<IngressSpec>() else {

@@ -1,13 +1,13 @@
 //! Compiles the paths and the default backend of an Ingress to rules.
 
 use crate::controllers::gateway::annotations::Settings;
-use crate::controllers::gateway::api::{IngressBackend, IngressPath, IngressSpec};
 use crate::controllers::gateway::view::View;
 use crate::gateway::limits::{Budget, MAX_BYTES, MAX_PATTERNS};
 use crate::gateway::{
     Backend, Entry, Filter, Match, PathChange, PathMatch, Pattern, Problem, Rule, Source, Target, path,
 };
 use std::collections::BTreeSet;
+use steersman_domain::views::ingress::{IngressBackend, IngressPath, IngressSpec};
 
 /// The paths of one Ingress that match as the start of a text. Each takes one of the regular expressions of the entry.
 const MAX_TEXT_PREFIXES: usize = MAX_PATTERNS / 4;

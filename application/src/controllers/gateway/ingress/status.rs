@@ -1,12 +1,12 @@
 //! The status of an Ingress, which lists the addresses at which it is served.
 
 use crate::controllers::FIELD_MANAGER;
-use crate::controllers::gateway::api::{IngressSpec, ManagedFieldsEntry, StoredIngressStatus, decode};
 use crate::controllers::gateway::frontend;
 use crate::controllers::gateway::view::{Parsed, View, to_json};
 use crate::gateway::{ENTRY_NAMESPACE, INGRESS_SERVICE};
 use serde::Serialize;
-use serde_json::Value;
+use steersman_domain::views::ManagedFieldsEntry;
+use steersman_domain::views::ingress::{IngressSpec, StoredIngressStatus};
 use steersman_domain::{ObjectMeta, Service};
 
 /// A status to write. The default has no addresses.
@@ -59,8 +59,6 @@ pub(super) fn is_from_another_controller(view: &mut View<'_>, ingress: &Parsed<'
 }
 
 fn has_foreign_status_manager(meta: &ObjectMeta) -> bool {
-    let Some(text) = meta.extra.get("managedFields") else { return false };
-    let json: Value = serde_json::from_str(text).unwrap_or_default();
-    let managers: Vec<ManagedFieldsEntry> = decode(&json);
-    managers.iter().any(|entry| entry.subresource == "status" && entry.manager != FIELD_MANAGER)
+    let entries = ManagedFieldsEntry::all(meta);
+    entries.iter().any(|entry| entry.subresource == "status" && entry.manager.as_deref() != Some(FIELD_MANAGER))
 }

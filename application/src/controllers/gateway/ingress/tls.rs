@@ -1,13 +1,13 @@
 //! The certificates of an Ingress.
 
 use super::claims::{Claim, Hosts, claim};
-use crate::controllers::gateway::api::{IngressSpec, IngressTls};
 use crate::controllers::gateway::certificates::{Loaded, order_at};
 use crate::controllers::gateway::settings::DEFAULT_CERTIFICATE;
 use crate::controllers::gateway::view::{Parsed, View};
 use crate::gateway::limits::{Budget, MAX_BYTES};
 use crate::gateway::{ENTRY_NAMESPACE, Entry, HostCertificate, Problem, SETTINGS, ServiceRef};
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::views::ingress::{IngressSpec, IngressTls};
 use steersman_domain::{ObjectMeta, Str};
 
 /// Adds the certificates for the host names that an Ingress owns, and for its rules without a host.

@@ -1,8 +1,7 @@
 //! The rules of a role, and the permissions that they allow.
 
-use crate::access::attributes::Attributes;
+use crate::Str;
 use serde::{Deserialize, Deserializer, Serialize};
-use steersman_domain::Str;
 
 const ANY: &str = "*";
 
@@ -40,14 +39,6 @@ impl<'a> Permission<'a> {
     /// Returns the permission to use a verb on every resource.
     pub fn on_everything(verb: &'a str) -> Self {
         Permission::Resource { verb, group: ANY, resource: ANY, subresource: "", name: None }
-    }
-
-    /// Returns the permission that a request needs. A list or watch can select one object by name.
-    pub fn of(attrs: &'a Attributes<'_>) -> Self {
-        let selects = attrs.name.is_empty() && matches!(attrs.verb, "list" | "watch");
-        let name = attrs.required_field("metadata.name").filter(|_| selects).unwrap_or(attrs.name);
-        let Attributes { verb, group, resource, subresource, .. } = *attrs;
-        Permission::Resource { verb, group, resource, subresource, name: Some(name) }
     }
 }
 
@@ -87,8 +78,8 @@ impl Rule {
             let all = self.resource_names.is_empty().then_some(None);
             self.resource_names.iter().map(|name| Some(name.as_str())).chain(all)
         };
-        let groups = self.api_groups.iter().filter(|_| !self.verbs.is_empty());
-        let resources = groups.flat_map(move |group| {
+        let groups = if self.verbs.is_empty() { &[][..] } else { &self.api_groups };
+        let resources = groups.iter().flat_map(move |group| {
             self.resources.iter().flat_map(move |resource| {
                 let split = resource.split_once('/').filter(|(_, subresource)| !subresource.is_empty());
                 let (resource, subresource) = split.unwrap_or((resource, ""));

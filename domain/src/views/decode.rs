@@ -2,7 +2,8 @@
 //!
 //! The kinds of the Gateway API are custom resources. Their definitions are installed by users, in any version and
 //! with any schema, so nothing guarantees the type of a field. If one wrong field made an object undecodable, a route
-//! would vanish, and its requests would go to a broader rule of another route. So a wrong field affects only itself:
+//! would vanish, and its requests would go to a broader rule of another route. The client and the diagnosis also read
+//! the objects of other clusters, and of dumps that nothing has validated. So a wrong field affects only itself:
 //!
 //! | Type of the field | Absent or null | A value of another type |
 //! |---|---|---|
@@ -13,6 +14,8 @@
 //!
 //! Numbers and enums have no empty value, so their fields must use [`if_valid`].
 
+use crate::dynamic::Dynamic;
+use crate::{IntOrString, Object};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
@@ -20,12 +23,40 @@ use serde_json::Value;
 use std::fmt;
 
 /// Decodes a value by the rules of this module.
-pub(crate) fn decode<T: DeserializeOwned + Default>(json: &Value) -> T {
+pub fn decode<T: DeserializeOwned + Default>(json: &Value) -> T {
     T::deserialize(Lenient(json)).unwrap_or_default()
 }
 
+/// Decodes JSON text by the rules of this module.
+pub fn decode_text<T: DeserializeOwned + Default>(json: &str) -> T {
+    decode(&parse(json))
+}
+
+/// Decodes the fields of a dynamic object other than its metadata and its status.
+pub fn content_of<T: DeserializeOwned + Default>(object: &Object) -> T {
+    decode(&content(object))
+}
+
+/// Decodes the spec of a dynamic object.
+pub fn spec_of<T: DeserializeOwned + Default>(object: &Object) -> T {
+    decode(&content(object)["spec"])
+}
+
+/// Decodes the status of a dynamic object.
+pub fn status_of<T: DeserializeOwned + Default>(object: &Object) -> T {
+    Dynamic::of(object).and_then(Dynamic::status).map(decode_text).unwrap_or_default()
+}
+
+fn content(object: &Object) -> Value {
+    Dynamic::of(object).map(Dynamic::content).map(parse).unwrap_or_default()
+}
+
+fn parse(json: &str) -> Value {
+    serde_json::from_str(json).unwrap_or_default()
+}
+
 /// Decodes an optional field by the strict rules of its type. An invalid value counts as absent.
-pub(super) fn if_valid<'de, D: Deserializer<'de>, T: DeserializeOwned>(field: D) -> Result<Option<T>, D::Error> {
+pub fn if_valid<'de, D: Deserializer<'de>, T: DeserializeOwned>(field: D) -> Result<Option<T>, D::Error> {
     let json = Value::deserialize(field)?;
     Ok(serde_json::from_value(json).ok())
 }
@@ -43,28 +74,36 @@ where
 /// A name or a port as its author wrote it. The controller compares such a field with its counterpart in another
 /// object, or repeats it in a status or a message, so an absent field must differ from an empty one.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Verbatim(Value);
+pub struct Verbatim(Value);
 
 impl Verbatim {
-    pub(crate) fn new(value: impl Into<Value>) -> Self {
+    pub fn new(value: impl Into<Value>) -> Self {
         Verbatim(value.into())
     }
 
-    pub(crate) fn is_absent(&self) -> bool {
+    pub fn is_absent(&self) -> bool {
         self.0.is_null()
     }
 
-    pub(crate) fn as_str(&self) -> Option<&str> {
+    pub fn as_str(&self) -> Option<&str> {
         self.0.as_str()
     }
 
     /// Returns the text of the field, which is empty if the field is no string.
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         self.as_str().unwrap_or_default()
     }
 
-    pub(crate) fn as_number<T: TryFrom<i64>>(&self) -> Option<T> {
+    pub fn as_number<T: TryFrom<i64>>(&self) -> Option<T> {
         self.0.as_i64()?.try_into().ok()
+    }
+
+    /// Returns the field as the name or the number of a port.
+    pub fn as_port(&self) -> Option<IntOrString> {
+        match self.as_str() {
+            Some(name) => Some(IntOrString::Text(name.into())),
+            None => self.as_number().map(IntOrString::Int),
+        }
     }
 }
 
@@ -77,9 +116,9 @@ impl fmt::Display for Verbatim {
 
 /// A struct together with the JSON from which it was decoded, for parts that are copied into a status unchanged.
 #[derive(Clone, Default)]
-pub(crate) struct WithJson<T> {
-    pub(crate) fields: T,
-    pub(crate) json: Value,
+pub struct WithJson<T> {
+    pub fields: T,
+    pub json: Value,
 }
 
 impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for WithJson<T> {
@@ -163,8 +202,8 @@ impl<'de> IntoDeserializer<'de, serde_json::Error> for Lenient<'de> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Str;
     use serde_json::json;
-    use steersman_domain::Str;
 
     #[derive(Debug, Default, PartialEq, Deserialize)]
     #[serde(default)]

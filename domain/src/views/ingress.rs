@@ -1,0 +1,132 @@
+//! Ingresses and IngressClasses.
+
+use super::decode::{Verbatim, decode_text, if_object, if_valid};
+use crate::{Service, Str};
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct IngressClassSpec {
+    pub controller: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct IngressSpec {
+    #[serde(deserialize_with = "if_valid")]
+    pub ingress_class_name: Option<Str>,
+    #[serde(deserialize_with = "if_object")]
+    pub default_backend: Option<IngressBackend>,
+    pub rules: Vec<IngressRule>,
+    pub tls: Vec<IngressTls>,
+}
+
+impl IngressSpec {
+    /// Returns the Services of all paths, and then the Service of the default backend.
+    pub fn services(&self) -> impl Iterator<Item = &ServiceBackend> {
+        let paths = self.rules.iter().flat_map(|rule| &rule.http.paths);
+        let backends = paths.map(|path| &path.backend).chain(&self.default_backend);
+        backends.filter_map(|backend| backend.service.as_ref())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct IngressRule {
+    /// Empty for a rule that applies to all hosts.
+    pub host: Str,
+    pub http: HttpRule,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct HttpRule {
+    pub paths: Vec<IngressPath>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct IngressPath {
+    pub path: Str,
+    pub path_type: Str,
+    pub backend: IngressBackend,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct IngressBackend {
+    /// `None` if the backend is a `resource`.
+    pub service: Option<ServiceBackend>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct ServiceBackend {
+    pub name: Str,
+    pub port: BackendPort,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct BackendPort {
+    name: Verbatim,
+    number: Verbatim,
+}
+
+impl BackendPort {
+    pub fn name_or_number(&self) -> &Verbatim {
+        if self.name.as_str().is_some() { &self.name } else { &self.number }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct IngressTls {
+    pub hosts: Vec<Str>,
+    pub secret_name: Str,
+}
+
+/// The status that an Ingress has now.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StoredIngressStatus {
+    pub load_balancer: StoredLoadBalancer,
+}
+
+/// The `status.loadBalancer` of an Ingress or a Service.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct StoredLoadBalancer {
+    /// The list of addresses. It stays JSON, so that a comparison also sees the fields that another program has added.
+    pub ingress: Value,
+}
+
+impl StoredLoadBalancer {
+    pub fn of(service: &Service) -> Self {
+        service.status.extra.get("loadBalancer").map(decode_text).unwrap_or_default()
+    }
+
+    pub fn has_address(&self) -> bool {
+        !self.ingress[0].is_null()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::IntOrString;
+
+    #[test]
+    fn absent_null_and_unknown_fields_leave_the_others_intact() {
+        let spec: IngressSpec = decode_text(
+            r#"{"tls": null, "fromLaterVersion": {}, "rules": [null, {"http": null}, {"http": {"paths": [
+                {"backend": {"resource": {"name": "bucket"}}},
+                {"backend": {"service": {"name": "web", "port": {"name": null, "number": 80}}}}]}}]}"#,
+        );
+        let services: Vec<_> =
+            spec.services().map(|service| (service.name.as_str(), service.port.name_or_number().as_port())).collect();
+        assert_eq!(services, [("web", Some(IntOrString::Int(80)))]);
+        assert!(spec.tls.is_empty());
+    }
+}
