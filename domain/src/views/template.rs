@@ -5,7 +5,8 @@ use crate::ControllerRevision;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A workload, or the `data` of a ControllerRevision: a patch that restores one version of a StatefulSet or a DaemonSet.
+/// A workload, or the `data` of a ControllerRevision: a patch that restores one version of a StatefulSet or a
+/// DaemonSet.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct VerbatimTemplate {

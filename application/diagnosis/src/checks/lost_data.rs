@@ -63,7 +63,8 @@ pub(super) fn lost_directory(
     Some(Finding::error(&key, "VolumeLost", cause).remedy(remedy))
 }
 
-/// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node exists.
+/// Explains a claim whose data is out of reach. A pod on the `lost` node keeps the claim for as long as that node
+/// exists.
 pub(super) fn unreachable_data(
     view: &View<'_>,
     claim: &PersistentVolumeClaim,

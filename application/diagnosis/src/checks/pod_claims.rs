@@ -1,12 +1,16 @@
 //! The claims of a pod. The checks of the pod and those of its node both follow them.
 
-use super::standbys::{BEHIND, MISPLACED};
 use super::{blame, check_key};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use steersman_application::backups::health::RESTORE_FAILED;
 use steersman_application::claims::usage::Concern;
 use steersman_domain::{Key, Kind, Pod};
+
+/// The reason of a finding about a standby that is missing or too old. It keeps no pod from running.
+pub(super) const BEHIND: &str = "StandbyBehind";
+/// The reason of a finding about a standby on a node that the selectors of a pod exclude.
+pub(super) const MISPLACED: &str = "StandbyOnExcludedNode";
 
 /// Checks the claims of a pod, without whose volumes it gets no node.
 pub(super) fn check_claims_of(view: &View<'_>, pod: &Pod) -> Vec<Finding> {

@@ -1,6 +1,7 @@
 //! Local volumes with a standby on another node: those that are lost, on their way, or behind with their rounds.
 
-use super::{nodes, pod_claims};
+use super::nodes;
+use super::pod_claims::{self, BEHIND, MISPLACED};
 use crate::finding::{Finding, argument};
 use crate::view::{LONG_GRACE, View};
 use steersman_domain::meta::condition;
@@ -14,10 +15,6 @@ const LOST: &str = "StandbyAvailable";
 /// The reasons of findings about a move that is under way, and about one that has met an obstacle.
 const MOVING: &str = "VolumeMoving";
 const NOT_MOVED: &str = "VolumeNotMoved";
-/// The reason of a finding about a standby that is missing or too old. It keeps no pod from running.
-pub(super) const BEHIND: &str = "StandbyBehind";
-/// The reason of a finding about a standby on a node that the selectors of a pod exclude.
-pub(super) const MISPLACED: &str = "StandbyOnExcludedNode";
 
 /// Explains a volume that is lost and has a standby, or that is on its way to another node.
 pub(super) fn displaced(view: &View<'_>, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
