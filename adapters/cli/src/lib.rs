@@ -32,6 +32,7 @@ mod project;
 pub mod settings;
 pub mod sources;
 pub mod table;
+mod typed;
 
 use std::pin::Pin;
 

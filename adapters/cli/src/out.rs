@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::io::{IsTerminal as _, Write as _};
+use steersman_domain::Time;
 
 /// A colour with a meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -201,8 +202,12 @@ pub fn duration(seconds: i64) -> String {
 
 /// Formats the age of a timestamp; `<unknown>` if there is none.
 pub(crate) fn age(time: &Value, now: i64) -> String {
-    let time = time.as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
-    time.map_or_else(|| "<unknown>".to_owned(), |time| duration(now - time.as_second()))
+    age_of(time.as_str().and_then(|text| Time::parse(text).ok()), now)
+}
+
+/// Like [`age`], for a time that has been decoded.
+pub(crate) fn age_of(time: Option<Time>, now: i64) -> String {
+    time.map_or_else(|| "<unknown>".to_owned(), |time| duration(now - time.secs()))
 }
 
 /// Returns the current time in seconds since 1970.

@@ -1,15 +1,28 @@
 //! `steer describe`: shows an object in detail: identity, specification, status and events.
 
+mod generic;
 mod kinds;
+mod page;
+mod pod;
 mod storage;
+mod trees;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, ScopeFlags};
 use crate::commands::events;
 use crate::commands::get::Select;
-use crate::out;
+use crate::{out, typed};
 use anyhow::bail;
 use clap::Args;
+pub(crate) use page::tree;
+use page::{Page, joined, optional};
+use serde::Deserialize;
 use serde_json::Value;
+use std::sync::Arc;
+use steersman_domain::views::{Condition, decode};
+use steersman_domain::{
+    Deployment, EndpointSlice, Node, ObjectMeta, PersistentVolume, PersistentVolumeClaim, Pod, ResourceQuota, Service,
+    StorageClass,
+};
 
 /// The arguments of `describe`.
 #[derive(Debug, Args)]
@@ -28,11 +41,13 @@ pub struct Describe {
 struct RelatedObjects {
     events: Vec<Value>,
     /// The pods of a node, or the pods in the namespace of a claim.
-    pods: Vec<Value>,
-    /// The volume of a claim, or all volumes for a storage class.
-    volumes: Vec<Value>,
+    pods: Vec<Arc<Pod>>,
+    /// The volume of a claim.
+    bound_volume: Option<storage::Volume>,
+    /// All volumes, for a storage class.
+    volumes: Vec<Arc<PersistentVolume>>,
     /// The EndpointSlices of a service.
-    slices: Vec<Value>,
+    slices: Vec<Arc<EndpointSlice>>,
 }
 
 /// Runs `describe`.
@@ -70,52 +85,39 @@ pub async fn run(describe: Describe) -> anyhow::Result<()> {
 async fn load_related(api: &Api, resource: &Resource, object: &Value) -> anyhow::Result<RelatedObjects> {
     let mut related =
         RelatedObjects { events: events::for_object(api, object, "").await?, ..RelatedObjects::default() };
-    let metadata = &object["metadata"];
-    let name = metadata["name"].as_str().unwrap_or_default();
+    let ObjectMeta { name, namespace, .. } = typed::metadata(object);
     if resource.is("", "Node") {
         let pods = ApiRequest::get("/api/v1/pods").query("fieldSelector", format!("spec.nodeName={name}"));
-        related.pods = api.list(&pods).await?;
+        related.pods = list(api, pods).await?;
     } else if resource.is("", "Service") {
-        let namespace = metadata["namespace"].as_str().unwrap_or_default();
         let path = format!("/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices");
         let slices = ApiRequest::get(path).query("labelSelector", format!("kubernetes.io/service-name={name}"));
-        related.slices = api.list(&slices).await?;
+        related.slices = list(api, slices).await?;
     } else if resource.is("", "PersistentVolumeClaim") {
-        let namespace = metadata["namespace"].as_str().unwrap_or_default();
-        related.pods = api.list(&ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods"))).await?;
-        if let Some(volume) = object["spec"]["volumeName"].as_str() {
+        related.pods = list(api, ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods"))).await?;
+        let claim: Arc<PersistentVolumeClaim> = typed::resource(object);
+        if !claim.spec.volume_name.is_empty() {
+            let volume = ApiRequest::get(format!("/api/v1/persistentvolumes/{}", claim.spec.volume_name));
             // If the volume is gone or the user may not read it, the rest is still shown.
-            related.volumes.extend(api.json(ApiRequest::get(format!("/api/v1/persistentvolumes/{volume}"))).await);
+            related.bound_volume = api.json(volume).await.ok().as_ref().map(storage::Volume::of);
         }
     } else if resource.is("storage.k8s.io", "StorageClass") {
-        related.volumes = api.list(&ApiRequest::get("/api/v1/persistentvolumes")).await?;
+        related.volumes = list(api, ApiRequest::get("/api/v1/persistentvolumes")).await?;
     }
     Ok(related)
 }
 
+async fn list<T: steersman_domain::Resource>(api: &Api, request: ApiRequest) -> anyhow::Result<Vec<Arc<T>>> {
+    Ok(api.list(&request).await?.iter().map(typed::resource).collect())
+}
+
 fn render(resource: &Resource, object: &Value, related: &RelatedObjects, now: i64) -> String {
     let mut page = Page::default();
-    identity(&mut page, object, now);
-    if resource.is("", "Pod") {
-        kinds::pod(&mut page, object, now);
-    } else if resource.is("apps", "Deployment") {
-        kinds::deployment(&mut page, object);
-    } else if resource.is("", "Node") {
-        kinds::node(&mut page, object, &related.pods);
-    } else if resource.is("", "Service") {
-        kinds::service(&mut page, object, &related.slices);
-    } else if resource.is("", "ResourceQuota") {
-        kinds::quota(&mut page, object);
-    } else if resource.is("", "PersistentVolume") {
-        storage::volume(&mut page, object);
-    } else if resource.is("", "PersistentVolumeClaim") {
-        storage::claim(&mut page, object, &related.pods, related.volumes.first());
-    } else if resource.is("storage.k8s.io", "StorageClass") {
-        storage::class(&mut page, object, &related.volumes);
-    } else {
-        kinds::describe_generic(&mut page, resource, object);
+    identity(&mut page, typed::metadata(object), now);
+    details(&mut page, resource, object, related, now);
+    if let Some(conditions) = condition_table(object, now) {
+        page.table("Conditions", &conditions);
     }
-    conditions(&mut page, object, now);
     if related.events.is_empty() {
         page.field("Events", "<none>");
     } else {
@@ -124,167 +126,76 @@ fn render(resource: &Resource, object: &Value, related: &RelatedObjects, now: i6
     page.text
 }
 
-fn identity(page: &mut Page, object: &Value, now: i64) {
-    let metadata = &object["metadata"];
-    page.field("Name", plain(&metadata["name"]));
-    if metadata["namespace"].is_string() {
-        page.field("Namespace", plain(&metadata["namespace"]));
+fn identity(page: &mut Page, mut metadata: ObjectMeta, now: i64) {
+    page.field_or_none("Name", &metadata.name);
+    if !metadata.namespace.is_empty() {
+        page.field("Namespace", &metadata.namespace);
     }
-    page.pairs("Labels", &metadata["labels"]);
-    let mut annotations = metadata["annotations"].clone();
-    if let Some(annotations) = annotations.as_object_mut() {
-        // It repeats the whole object, for `apply`.
-        annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
+    page.pairs("Labels", &metadata.labels);
+    // This annotation repeats the whole object, for `apply`.
+    metadata.annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
+    page.pairs("Annotations", &metadata.annotations);
+    let created = metadata.creation_timestamp;
+    page.field("Created", format!("{} ({} ago)", optional(created), out::age_of(created, now)));
+    if let Some(deadline) = metadata.deletion_timestamp {
+        page.field("Deleting", format!("gone by {deadline}"));
+        page.field("Finalizers", joined(&metadata.finalizers, ", "));
     }
-    page.pairs("Annotations", &annotations);
-    let created = &metadata["creationTimestamp"];
-    page.field("Created", format!("{} ({} ago)", plain(created), out::age(created, now)));
-    if metadata["deletionTimestamp"].is_string() {
-        page.field("Deleting", format!("gone by {}", plain(&metadata["deletionTimestamp"])));
-        page.field("Finalizers", joined(&metadata["finalizers"]));
+    if let Some(owner) = metadata.controller() {
+        page.field("Controlled By", format!("{}/{}", owner.kind, owner.name));
     }
-    for owner in metadata["ownerReferences"].as_array().into_iter().flatten() {
-        if owner["controller"] == true {
-            page.field("Controlled By", format!("{}/{}", plain(&owner["kind"]), plain(&owner["name"])));
+}
+
+/// Writes the part that is specific to the kind.
+fn details(page: &mut Page, resource: &Resource, object: &Value, related: &RelatedObjects, now: i64) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
+        ("", "Pod") => pod::pod(page, &typed::resource::<Pod>(object), &decode(object), now),
+        ("apps", "Deployment") => kinds::deployment(page, &typed::resource::<Deployment>(object), &decode(object)),
+        ("", "Node") => kinds::node(page, &typed::resource::<Node>(object), &decode(object), &related.pods),
+        ("", "Service") => kinds::service(page, &typed::resource::<Service>(object), &related.slices),
+        ("", "ResourceQuota") => kinds::quota(page, &typed::resource::<ResourceQuota>(object), &decode(object)),
+        ("", "PersistentVolume") => storage::volume(page, &storage::Volume::of(object)),
+        ("", "PersistentVolumeClaim") => {
+            storage::claim(
+                page,
+                &typed::resource::<PersistentVolumeClaim>(object),
+                &related.pods,
+                related.bound_volume.as_ref(),
+            );
         }
+        ("storage.k8s.io", "StorageClass") => {
+            storage::class(page, &typed::resource::<StorageClass>(object), &decode(object), &related.volumes);
+        }
+        _ => generic::describe(page, resource, object),
     }
 }
 
-fn conditions(page: &mut Page, object: &Value, now: i64) {
-    let Some(conditions) = object["status"]["conditions"].as_array().filter(|list| !list.is_empty()) else { return };
-    page.table("Conditions", &condition_table(conditions, now));
+/// An object of any kind, as far as it has conditions.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WithConditions {
+    status: Conditions,
 }
 
-/// Returns a table of conditions, header first.
-pub(crate) fn condition_table(conditions: &[Value], now: i64) -> Vec<Vec<String>> {
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Conditions {
+    conditions: Vec<Condition>,
+}
+
+/// Returns a table of an object's conditions, header first, or `None` if it has no conditions.
+pub(crate) fn condition_table(object: &Value, now: i64) -> Option<Vec<Vec<String>>> {
+    let conditions = decode::<WithConditions>(object).status.conditions;
+    if conditions.is_empty() {
+        return None;
+    }
     let mut lines = vec![["TYPE", "STATUS", "SINCE", "REASON", "MESSAGE"].map(str::to_owned).to_vec()];
-    for condition in conditions {
-        let text = |field: &str| condition[field].as_str().unwrap_or_default().replace('\n', " ");
-        let since = out::age(&condition["lastTransitionTime"], now);
-        lines.push(vec![text("type"), text("status"), since, text("reason"), text("message")]);
+    for condition in &conditions {
+        let since = out::age_of(condition.since(), now);
+        let cells = [condition.kind.as_str(), &condition.status, &since, condition.reason(), &condition.message];
+        lines.push(cells.map(|cell| cell.replace('\n', " ")).to_vec());
     }
-    lines
-}
-
-/// The text under construction.
-#[derive(Debug, Default)]
-struct Page {
-    text: String,
-}
-
-impl Page {
-    fn line(&mut self, text: impl AsRef<str>) {
-        self.text.push_str(text.as_ref().trim_end());
-        self.text.push('\n');
-    }
-
-    fn field(&mut self, name: &str, value: impl AsRef<str>) {
-        self.line(format!("{:<18}{}", format!("{name}:"), value.as_ref()));
-    }
-
-    fn pairs(&mut self, name: &str, pairs: &Value) {
-        let pairs = pairs.as_object().filter(|pairs| !pairs.is_empty());
-        let Some(pairs) = pairs else { return self.field(name, "<none>") };
-        for (at, (key, value)) in pairs.iter().enumerate() {
-            let text = format!("{key}={}", plain(value).replace('\n', " "));
-            if at == 0 { self.field(name, text) } else { self.line(format!("{:18}{text}", "")) }
-        }
-    }
-
-    fn tree(&mut self, name: &str, value: &Value) {
-        if is_empty(value) {
-            return;
-        }
-        self.line(format!("{name}:"));
-        self.text.push_str(&tree(value, 2));
-    }
-
-    fn table(&mut self, name: &str, lines: &[Vec<String>]) {
-        self.line(format!("{name}:"));
-        for line in out::columns(lines, false).lines() {
-            self.line(format!("  {line}"));
-        }
-    }
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Object(fields) => fields.values().all(is_empty),
-        Value::Array(items) => items.is_empty(),
-        Value::String(text) => text.is_empty(),
-        Value::Bool(_) | Value::Number(_) => false,
-    }
-}
-
-/// Formats a value on one line.
-fn plain(value: &Value) -> String {
-    match value {
-        Value::Null => "<none>".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-/// Formats a list on one line, or `<none>`.
-fn joined(list: &Value) -> String {
-    let parts: Vec<_> = list.as_array().into_iter().flatten().map(plain).collect();
-    if parts.is_empty() { "<none>".to_owned() } else { parts.join(", ") }
-}
-
-/// Formats a value as an indented tree, similar to YAML; each line ends with a line feed.
-pub(crate) fn tree(value: &Value, indent: usize) -> String {
-    let mut text = String::new();
-    branch(value, indent, &mut text);
-    text
-}
-
-fn branch(value: &Value, indent: usize, text: &mut String) {
-    let margin = " ".repeat(indent);
-    match value {
-        Value::Object(fields) => {
-            for (name, value) in fields.iter().filter(|(_, value)| !is_empty(value)) {
-                match leaf(value) {
-                    Some(leaf) => text.push_str(&format!("{margin}{name}: {leaf}\n")),
-                    None => {
-                        text.push_str(&format!("{margin}{name}:\n"));
-                        branch(value, indent + 2, text);
-                    }
-                }
-            }
-        }
-        Value::Array(items) => {
-            for item in items {
-                match leaf(item) {
-                    Some(leaf) => text.push_str(&format!("{margin}- {leaf}\n")),
-                    None => {
-                        let inner = tree(item, indent + 2);
-                        // The first line of the item follows the dash.
-                        text.push_str(&format!("{margin}- {}", inner.trim_start_matches(' ')));
-                    }
-                }
-            }
-        }
-        other => {
-            for line in plain(other).lines() {
-                text.push_str(&format!("{margin}{line}\n"));
-            }
-        }
-    }
-}
-
-/// Formats a value that fits on the line of its key.
-fn leaf(value: &Value) -> Option<String> {
-    match value {
-        Value::Object(_) => None,
-        Value::Array(items) => {
-            let short = items.len() <= 8
-                && items.iter().all(|item| matches!(item, Value::String(s) if s.len() < 40 && !s.contains('\n')));
-            short.then(|| Value::Array(items.clone()).to_string())
-        }
-        Value::String(text) if text.contains('\n') => None,
-        other => Some(plain(other)),
-    }
+    Some(lines)
 }
 
 #[cfg(test)]
@@ -294,14 +205,6 @@ mod tests {
 
     fn resource(group: &str, kind: &str) -> Resource {
         Resource { group: group.to_owned(), kind: kind.to_owned(), ..Resource::default() }
-    }
-
-    #[test]
-    fn trees_omit_empty_values() {
-        let value = json!({"a": {"b": [{"c": 1, "d": "x\ny"}, {"c": 2}], "e": {}, "f": null}, "g": ["p", "q"]});
-        let want =
-            "  a:\n    b:\n      - c: 1\n        d:\n          x\n          y\n      - c: 2\n  g: [\"p\",\"q\"]\n";
-        assert_eq!(tree(&value, 2), want);
     }
 
     #[test]
@@ -365,6 +268,17 @@ mod tests {
     }
 
     #[test]
+    fn odd_fields_hide_nothing_else_and_trees_keep_their_zeros() {
+        let mount = json!({"name": "v", "readOnly": false});
+        let container = json!({"name": "c", "image": "i", "ports": "none", "volumeMounts": [mount]});
+        let pod = json!({"metadata": {"name": "p", "resourceVersion": "x"}, "spec": {"containers": [container]}});
+        let text = render(&resource("", "Pod"), &pod, &RelatedObjects::default(), 0);
+        for part in ["Name:             p\n", "Image:          i\n", "readOnly: false\n"] {
+            assert!(text.contains(part), "{part:?} in\n{text}");
+        }
+    }
+
+    #[test]
     fn deployments_nodes_and_services_are_summed_up() {
         let deployment = json!({"metadata": {"name": "d"}, "spec": {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": {}},
             "status": {"replicas": 3, "updatedReplicas": 2, "availableReplicas": 1}});
@@ -372,7 +286,7 @@ mod tests {
         assert!(text.contains("3 desired, 2 updated, 3 total, 1 available, 2 unavailable"), "{text}");
         let pod = json!({"metadata": {"namespace": "x", "name": "p"}, "spec": {"containers": [{"resources": {"requests": {"cpu": "50m"}}}]}});
         let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": true}, "status": {"capacity": {"cpu": "2"}, "allocatable": {"cpu": "1"}}});
-        let related = RelatedObjects { pods: vec![pod], ..RelatedObjects::default() };
+        let related = RelatedObjects { pods: vec![typed::resource(&pod)], ..RelatedObjects::default() };
         let text = render(&resource("", "Node"), &node, &related, 0);
         assert!(
             text.contains("Unschedulable:    true") && text.contains("cpu        2          1") && text.contains("50m"),
@@ -381,7 +295,7 @@ mod tests {
         let service = json!({"metadata": {"name": "s"}, "spec": {"clusterIP": "127.64.0.1", "ports": [{"name": "h", "port": 80, "targetPort": "http"}]}});
         let slice = json!({"ports": [{"name": "h", "port": 8080}], "endpoints": [
             {"addresses": ["127.72.0.2"], "conditions": {"ready": true}}, {"addresses": ["127.72.0.3"], "conditions": {"ready": false}}]});
-        let related = RelatedObjects { slices: vec![slice], ..RelatedObjects::default() };
+        let related = RelatedObjects { slices: vec![typed::resource(&slice)], ..RelatedObjects::default() };
         let text = render(&resource("", "Service"), &service, &related, 0);
         assert!(
             text.contains("h 80/TCP -> http") && text.contains("127.72.0.2:8080\n") && !text.contains("127.72.0.3"),

@@ -5,12 +5,12 @@ mod offer;
 mod status;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, STRATEGIC_PATCH, TargetFlags};
-use crate::out;
+use crate::{out, typed};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 pub use offer::offer_after_load;
 use serde_json::{Value, json};
-use steersman_domain::Kind;
+use steersman_domain::{Kind, Object};
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]
@@ -41,12 +41,13 @@ pub struct WorkloadArgs {
 
 /// A workload in its current state.
 struct Workload {
-    kind: Kind,
     resource: Resource,
     path: String,
     name: String,
     namespace: String,
-    object: Value,
+    object: Object,
+    /// The object as the server has sent it, for the parts that are written back or passed on.
+    json: Value,
 }
 
 /// Runs a subcommand of `rollout`.
@@ -81,14 +82,14 @@ async fn workloads(args: &WorkloadArgs, api: &Api) -> anyhow::Result<Vec<Workloa
         }
         for name in target.names {
             let path = target.resource.path(Some(&namespace), Some(&name));
-            let object = api.json(ApiRequest::get(path.clone())).await?;
+            let json = api.json(ApiRequest::get(path.clone())).await?;
             found.push(Workload {
-                kind,
                 resource: target.resource.clone(),
                 path,
                 name,
                 namespace: namespace.clone(),
-                object,
+                object: typed::object(kind, &json),
+                json,
             });
         }
     }
@@ -110,12 +111,12 @@ async fn change(
 
 impl Workload {
     fn paused(&self) -> bool {
-        self.object["spec"]["paused"] == true
+        matches!(&self.object, Object::Deployment(deployment) if deployment.spec.paused)
     }
 
     fn check_pausable(&self) -> anyhow::Result<()> {
         ensure!(
-            self.kind == Kind::Deployment,
+            self.object.kind() == Kind::Deployment,
             "{} {:?} cannot be paused: only deployments can",
             self.resource.qualified(),
             self.name
@@ -155,11 +156,12 @@ mod tests {
     use super::*;
 
     fn workload(paused: bool) -> Workload {
-        let object = json!({"spec": {"paused": paused}});
+        let json = json!({"spec": {"paused": paused}});
+        let object = typed::object(Kind::Deployment, &json);
         let path = String::new();
         let name = "web".to_owned();
         let namespace = "default".to_owned();
-        Workload { kind: Kind::Deployment, resource: Resource::default(), path, name, namespace, object }
+        Workload { resource: Resource::default(), path, name, namespace, object, json }
     }
 
     #[test]

@@ -10,9 +10,10 @@ use crate::client::{Api, ApiRequest, has_status};
 use crate::diagnosis::Reporter;
 use crate::lists;
 use crate::out;
+use crate::typed;
 use anyhow::bail;
-use progress::{Progress, Screen, Workloads};
-use serde_json::Value;
+use progress::{Progress, Screen, Workloads, unkept_volumes};
+use state::WORKLOAD_KINDS;
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
@@ -23,15 +24,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-/// The watched kinds. ReplicaSets connect pods with deployments.
-const WATCHED_KINDS: [Kind; 6] =
-    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::ReplicaSet, Kind::Job, Kind::Pod];
 /// Maximum queued changes. When the queue is full, the watches wait.
 const MAX_QUEUED_CHANGES: usize = 256;
 
 /// A watch event, the end of a complete list of a kind, or a timer.
 enum Change {
-    Event(String, Value),
+    Event(String, Object),
     Listed,
     /// The time for a diagnosis.
     Due,
@@ -40,7 +38,7 @@ enum Change {
 /// Access to the cluster.
 #[derive(Clone)]
 pub enum Source {
-    /// In this process; only relevant objects are serialized.
+    /// In this process.
     InProcess(Arc<dyn Client>),
     /// Through its API.
     Remote(Arc<Api>),
@@ -75,7 +73,7 @@ async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow:
     let (sender, mut changes) = mpsc::channel(MAX_QUEUED_CHANGES);
     // Dropping this future also ends the tasks.
     let mut readers = JoinSet::new();
-    for kind in WATCHED_KINDS {
+    for kind in WORKLOAD_KINDS {
         match &source {
             Source::InProcess(client) => readers.spawn(watch_in_process(Arc::clone(client), kind, sender.clone())),
             Source::Remote(api) => readers.spawn(watch_remote(Arc::clone(api), kind, sender.clone())),
@@ -115,7 +113,7 @@ async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow:
                 }
             }
         }
-        if options.until_ready && listed >= WATCHED_KINDS.len() && changes.is_empty() {
+        if options.until_ready && listed >= WORKLOAD_KINDS.len() && changes.is_empty() {
             let failed = progress.failed();
             if !failed.is_empty() {
                 explain(api, &mut reporter, &mut progress, terminal).await?;
@@ -166,8 +164,8 @@ async fn watch_remote(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -
     let path = format!("/{}/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version, info.plural);
     loop {
         let chunks = api.chunks(&ApiRequest::get(&path)).await?;
-        let revision = chunks[0]["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-        let objects = chunks.iter().flat_map(lists::items);
+        let revision = typed::resource_version(&chunks[0]).to_owned();
+        let objects = chunks.iter().flat_map(lists::items).map(|json| typed::object(kind, &json));
         let listed = objects.map(|object| Change::Event("ADDED".to_owned(), object)).chain([Change::Listed]);
         for change in listed {
             if sender.send(change).await.is_err() {
@@ -177,8 +175,8 @@ async fn watch_remote(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -
         let mut watch = api.watch(ApiRequest::get(&path), &revision);
         loop {
             match watch.next().await {
-                Ok((kind, object)) => {
-                    if sender.send(Change::Event(kind, object)).await.is_err() {
+                Ok((event, json)) => {
+                    if sender.send(Change::Event(event, typed::object(kind, &json))).await.is_err() {
                         return Ok(());
                     }
                 }
@@ -198,7 +196,7 @@ async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sen
         let mut watch = client.watch(&selection, page.revision).await?;
         let mut batch: Vec<Change> = Vec::new();
         for stored in &page.items {
-            batch.extend(convert_event("ADDED", stored, &mut failing)?);
+            batch.extend(convert_event("ADDED", stored, &mut failing));
         }
         batch.push(Change::Listed);
         loop {
@@ -215,8 +213,8 @@ async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sen
             for change in &changes {
                 batch.extend(match change {
                     ports::Change::Put { before: Some(before), after } if is_same_link(before, after) => None,
-                    ports::Change::Put { after, .. } => convert_event("MODIFIED", after, &mut failing)?,
-                    ports::Change::Delete { last, .. } => convert_event("DELETED", last, &mut failing)?,
+                    ports::Change::Put { after, .. } => convert_event("MODIFIED", after, &mut failing),
+                    ports::Change::Delete { last, .. } => convert_event("DELETED", last, &mut failing),
                 });
             }
         }
@@ -234,35 +232,25 @@ fn is_same_link(before: &Stored, after: &Stored) -> bool {
 
 /// Converts an event. Pods that belong to a workload are only included if they have or had a
 /// problem, since most pods of a large workload have none.
-fn convert_event(event: &str, stored: &Stored, failing: &mut BTreeSet<Uid>) -> anyhow::Result<Option<Change>> {
+fn convert_event(event: &str, stored: &Stored, failing: &mut BTreeSet<Uid>) -> Option<Change> {
     if let Some(pod) = stored.typed::<Pod>().filter(|pod| pod.metadata.controller().is_some()) {
         let uid = &pod.metadata.uid;
         let was_failing = failing.remove(uid);
-        if event != "DELETED" && state::may_have_problem(pod) {
+        let has_problem = state::problem(pod).is_some() || unkept_volumes(pod).is_some();
+        if event != "DELETED" && has_problem {
             failing.insert(uid.clone());
         } else if !was_failing {
-            return Ok(None);
+            return None;
         }
     }
-    Ok(Some(Change::Event(event.to_owned(), serde_json::from_slice(&without_template(&stored.object).encode())?)))
-}
-
-/// Leaves out most of a Deployment, whose status changes with each pod: its template and its `managedFields`.
-fn without_template(object: &Object) -> Object {
-    let mut object = object.clone();
-    if let Object::Deployment(deployment) = &mut object {
-        let deployment = Arc::make_mut(deployment);
-        deployment.spec.template = Arc::default();
-        deployment.metadata.extra = Default::default();
-    }
-    object
+    Some(Change::Event(event.to_owned(), stored.object.clone()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::client::testing::{plain_client, serve, test_response};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn web(available: i64, reason: &str) -> Value {
         json!({"kind": "Deployment", "metadata": {"namespace": "default", "name": "web", "uid": "u"}, "spec": {"replicas": 1},
@@ -323,7 +311,7 @@ mod tests {
         let healthy = pod(json!({"reason": "ContainerCreating"}));
         let unhealthy = pod(json!({"reason": "CrashLoopBackOff"}));
         let mut failing = BTreeSet::new();
-        let mut is_reported = |event, stored| convert_event(event, stored, &mut failing).expect("JSON").is_some();
+        let mut is_reported = |event, stored| convert_event(event, stored, &mut failing).is_some();
         assert_eq!(
             [&healthy, &unhealthy, &unhealthy, &healthy, &healthy].map(|stored| is_reported("MODIFIED", stored)),
             [false, true, true, true, false]

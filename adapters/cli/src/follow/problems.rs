@@ -1,67 +1,74 @@
 //! The problems of pods by their workload. A pod and its owner can arrive in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::{Str, Uid};
 
 /// A workload without an owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) kind: &'static str,
-    pub(super) namespace: String,
-    pub(super) name: String,
+    pub(super) namespace: Str,
+    pub(super) name: Str,
 }
 
-/// Pods and their owners are given by UID.
+/// The failing pods. An owner is the controller of a pod, such as a ReplicaSet, and belongs to a workload.
 #[derive(Debug, Default)]
 pub(super) struct Problems {
-    /// The workload of each owner, and the reverse.
-    workloads: BTreeMap<String, Key>,
-    owners: BTreeSet<(Key, String)>,
-    /// The owner of each pod with a problem.
-    failing: BTreeMap<String, String>,
-    /// The problems by owner and pod.
-    texts: BTreeMap<(String, String), String>,
+    workload_of_owner: BTreeMap<Uid, Key>,
+    owners_of_workload: BTreeMap<Key, BTreeSet<Uid>>,
+    owner_of_failing_pod: BTreeMap<Uid, Uid>,
+    /// For each owner, the problem of each of its failing pods.
+    problems_of_owner: BTreeMap<Uid, BTreeMap<Uid, String>>,
 }
 
 impl Problems {
     /// Sets or removes the workload of an owner.
-    pub(super) fn set_owner(&mut self, owner: &str, workload: Option<Key>) {
-        if let Some(former) = self.workloads.remove(owner) {
-            self.owners.remove(&(former, owner.to_owned()));
+    pub(super) fn set_owner(&mut self, owner: &Uid, workload: Option<Key>) {
+        if let Some(former) = self.workload_of_owner.remove(owner)
+            && let Some(owners) = self.owners_of_workload.get_mut(&former)
+        {
+            owners.remove(owner);
+            if owners.is_empty() {
+                self.owners_of_workload.remove(&former);
+            }
         }
         if let Some(workload) = workload {
-            self.workloads.insert(owner.to_owned(), workload.clone());
-            self.owners.insert((workload, owner.to_owned()));
+            self.workload_of_owner.insert(owner.clone(), workload.clone());
+            self.owners_of_workload.entry(workload).or_default().insert(owner.clone());
         }
     }
 
-    /// Sets or removes the problem of a pod. Only that of a pod with an owner is kept.
-    pub(super) fn set(&mut self, pod: &str, owner: Option<&str>, problem: Option<String>) {
-        if let Some(former) = self.failing.remove(pod) {
-            self.texts.remove(&(former, pod.to_owned()));
+    /// Sets or removes the problem of a pod. The problem of a pod without an owner is not kept.
+    pub(super) fn set(&mut self, pod: &Uid, owner: Option<&Uid>, problem: Option<String>) {
+        if let Some(former) = self.owner_of_failing_pod.remove(pod)
+            && let Some(problems) = self.problems_of_owner.get_mut(&former)
+        {
+            problems.remove(pod);
+            if problems.is_empty() {
+                self.problems_of_owner.remove(&former);
+            }
         }
         if let (Some(owner), Some(problem)) = (owner, problem) {
-            self.failing.insert(pod.to_owned(), owner.to_owned());
-            self.texts.insert((owner.to_owned(), pod.to_owned()), problem);
+            self.owner_of_failing_pod.insert(pod.clone(), owner.clone());
+            self.problems_of_owner.entry(owner.clone()).or_default().insert(pod.clone(), problem);
         }
     }
 
-    pub(super) fn is_failing(&self, pod: &str) -> bool {
-        self.failing.contains_key(pod)
+    pub(super) fn is_failing(&self, pod: &Uid) -> bool {
+        self.owner_of_failing_pod.contains_key(pod)
     }
 
     /// Returns the workload of an owner, or of a pod with a problem.
-    pub(super) fn workload_of(&self, uid: &str) -> Option<&Key> {
-        self.workloads.get(self.failing.get(uid).map_or(uid, String::as_str))
+    pub(super) fn workload_of(&self, uid: &Uid) -> Option<&Key> {
+        let owner = self.owner_of_failing_pod.get(uid).unwrap_or(uid);
+        self.workload_of_owner.get(owner)
     }
 
-    /// Returns the problem of the first failing pod of a workload.
+    /// Returns the problem of the failing pod of a workload that has the lowest UID.
     pub(super) fn of(&self, workload: &Key) -> Option<&str> {
-        let owners = self.owners.range((workload.clone(), String::new())..).take_while(|(key, _)| key == workload);
-        let firsts = owners.filter_map(|(_, owner)| {
-            let ((found, pod), text) = self.texts.range((owner.clone(), String::new())..).next()?;
-            (found == owner).then_some((pod, text))
-        });
-        firsts.min().map(|(_, text)| text.as_str())
+        let owners = self.owners_of_workload.get(workload)?;
+        let firsts = owners.iter().filter_map(|owner| self.problems_of_owner.get(owner)?.first_key_value());
+        firsts.min().map(|(_, problem)| problem.as_str())
     }
 }
 
@@ -73,17 +80,17 @@ mod tests {
     fn a_workload_has_the_problem_of_its_first_pod_whatever_the_order_of_arrival() {
         let key = |name: &str| Key { kind: "deployment", namespace: "default".into(), name: name.into() };
         let mut problems = Problems::default();
-        problems.set("pod-2", Some("old"), Some("crashes".into()));
+        problems.set(&Uid::from("pod-2"), Some(&Uid::from("old")), Some("crashes".into()));
         assert_eq!(problems.of(&key("web")), None);
         for (owner, workload) in [("old", "web"), ("young", "web"), ("healthy", "db")] {
-            problems.set_owner(owner, Some(key(workload)));
+            problems.set_owner(&Uid::from(owner), Some(key(workload)));
         }
-        problems.set("pod-1", Some("young"), Some("no image".into()));
+        problems.set(&Uid::from("pod-1"), Some(&Uid::from("young")), Some("no image".into()));
         assert_eq!([problems.of(&key("web")), problems.of(&key("db"))], [Some("no image"), None]);
-        problems.set("pod-1", Some("young"), None);
+        problems.set(&Uid::from("pod-1"), Some(&Uid::from("young")), None);
         assert_eq!(problems.of(&key("web")), Some("crashes"));
-        assert_eq!(problems.workload_of("pod-2"), Some(&key("web")));
-        problems.set_owner("old", None);
+        assert_eq!(problems.workload_of(&Uid::from("pod-2")), Some(&key("web")));
+        problems.set_owner(&Uid::from("old"), None);
         assert_eq!(problems.of(&key("web")), None);
     }
 }

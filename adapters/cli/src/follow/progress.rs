@@ -5,31 +5,33 @@ use super::problems::{Key, Problems};
 use super::state::{self, State};
 use crate::files::Document;
 use crate::out::{self, Colour};
-use serde_json::Value;
+use crate::{files, typed};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::pod::PULL_PROGRESS;
-use steersman_domain::Kind;
 use steersman_domain::compose::{UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT};
+use steersman_domain::meta::condition;
+use steersman_domain::{Kind, Object, Pod};
 
 /// Workloads by lower-case kind, namespace and name.
 pub type Workloads = BTreeSet<(String, String, String)>;
 
 /// Returns the workloads in manifests; `namespace` is the default namespace.
 pub fn workloads(documents: &[Document], namespace: &str) -> Workloads {
-    let of = |document: &Document| {
-        let object = &document.object;
-        let kind = state::kind_name(object)?.to_owned();
-        let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());
-        Some((kind, declared.unwrap_or(namespace).to_owned(), text(&object["metadata"]["name"])))
-    };
-    documents.iter().filter_map(of).collect()
+    let mut found = Workloads::new();
+    for Document { object, .. } in documents {
+        let (_, kind_name) = files::object_kind(object);
+        let Some(kind) = state::WORKLOAD_KINDS.into_iter().find(|kind| kind.info().kind == kind_name) else { continue };
+        let metadata = typed::metadata(object);
+        let namespace = if metadata.namespace.is_empty() { namespace } else { &metadata.namespace };
+        found.insert((kind.info().singular.to_owned(), namespace.to_owned(), metadata.name.to_string()));
+    }
+    found
 }
 
 /// Returns the warning for a pod whose image has volumes that end with the pod.
-pub(crate) fn unkept_volumes(pod: &Value) -> Option<String> {
-    let unkept = pod["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == VOLUMES_KEPT)?;
-    let namespace = text(&pod["metadata"]["namespace"]);
-    Some(format!("Warning: {namespace}: {}. {UNLISTED_VOLUME_REMEDY}", text(&unkept["message"])))
+pub(crate) fn unkept_volumes(pod: &Pod) -> Option<String> {
+    let unkept = condition(&pod.status.conditions, VOLUMES_KEPT)?;
+    Some(format!("Warning: {}: {}. {UNLISTED_VOLUME_REMEDY}", pod.metadata.namespace, unkept.message))
 }
 
 /// The progress of workloads.
@@ -52,44 +54,47 @@ pub struct Progress {
 impl Progress {
     /// Processes a watch event (`ADDED`, `MODIFIED`, `DELETED`) of a workload or pod, and returns
     /// plain lines that report changes. Other kinds are ignored.
-    pub fn observe(&mut self, event: &str, object: &Value) -> Vec<String> {
-        let (Some(kind), Some(uid)) = (state::kind_name(object), object["metadata"]["uid"].as_str()) else {
-            return Vec::new();
-        };
-        if self.is_healthy_owned_pod(object) {
+    pub fn observe(&mut self, event: &str, object: &Object) -> Vec<String> {
+        let metadata = object.meta();
+        // A bookmark has no UID.
+        let is_workload = state::WORKLOAD_KINDS.contains(&object.kind()) && !metadata.uid.as_str().is_empty();
+        if !is_workload || self.is_healthy_owned_pod(object) {
             return Vec::new();
         }
         // Only the lines of the workloads to which the object belonged or belongs can change.
-        let mut affected = BTreeSet::from([workload_of(kind, object)]);
-        affected.extend(self.problems.workload_of(uid).cloned());
-        affected.extend(controller(object).and_then(|(_, _, owner)| self.problems.workload_of(&owner)).cloned());
+        let mut affected = BTreeSet::from([workload_of(object)]);
+        affected.extend(self.problems.workload_of(&metadata.uid).cloned());
+        affected.extend(metadata.controller().and_then(|owner| self.problems.workload_of(&owner.uid)).cloned());
         let before = self.lines(&affected);
-        self.record(kind, uid, object, event == "DELETED");
+        self.record(object, event == "DELETED");
         self.lines(&affected).into_iter().filter(|line| !before.contains(line)).collect()
     }
 
     /// Returns the warning for a pod in the namespace of a tracked workload, unless it has been shown.
-    pub(crate) fn new_warning(&mut self, pod: &Value) -> Option<String> {
+    pub(crate) fn new_warning(&mut self, object: &Object) -> Option<String> {
+        let Object::Pod(pod) = object else { return None };
         let warning = unkept_volumes(pod)?;
-        let namespace = text(&pod["metadata"]["namespace"]);
-        let is_tracked = self.only.as_ref().is_none_or(|only| only.iter().any(|(_, other, _)| *other == namespace));
+        let namespace = pod.metadata.namespace.as_str();
+        let is_tracked = self.only.as_ref().is_none_or(|only| only.iter().any(|(_, other, _)| other == namespace));
         // The successor of a deleted pod may have the volume.
-        let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
+        let is_deleted = pod.metadata.is_deleting();
         (is_tracked && !is_deleted && self.warnings.insert(warning.clone())).then_some(warning)
     }
 
     /// Returns whether this is a pod of a workload that neither has nor had a problem. Most pods of
     /// a large workload are.
-    fn is_healthy_owned_pod(&self, object: &Value) -> bool {
-        let had_problem = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.problems.is_failing(uid));
-        object["kind"] == "Pod" && controller(object).is_some() && state::problem(object).is_none() && !had_problem()
+    fn is_healthy_owned_pod(&self, object: &Object) -> bool {
+        let Object::Pod(pod) = object else { return false };
+        let had_problem = self.problems.is_failing(&pod.metadata.uid);
+        pod.metadata.controller().is_some() && state::problem(pod).is_none() && !had_problem
     }
 
-    fn record(&mut self, kind: &'static str, uid: &str, object: &Value, deleted: bool) {
-        let workload = workload_of(kind, object);
-        let owner = controller(object).map(|(_, _, owner)| owner);
-        if kind == "pod" {
-            self.problems.set(uid, owner.as_deref(), state::problem(object).filter(|_| !deleted));
+    fn record(&mut self, object: &Object, deleted: bool) {
+        let workload = workload_of(object);
+        let uid = &object.meta().uid;
+        let owner = object.meta().controller().map(|owner| &owner.uid);
+        if let Object::Pod(pod) = object {
+            self.problems.set(uid, owner, if deleted { None } else { state::problem(pod) });
         } else {
             self.problems.set_owner(uid, (!deleted).then(|| workload.clone()));
         }
@@ -104,7 +109,7 @@ impl Progress {
     }
 
     fn put(&mut self, key: Key, state: Option<State>) {
-        let named = || (key.kind.to_owned(), key.namespace.clone(), key.name.clone());
+        let named = || (key.kind.to_owned(), key.namespace.to_string(), key.name.to_string());
         if self.only.as_ref().is_some_and(|only| !only.contains(&named())) {
             return;
         }
@@ -212,37 +217,32 @@ pub struct Screen {
     pub colour: bool,
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
-}
-
 fn display_name(key: &Key) -> String {
     let namespace = if key.namespace == "default" { String::new() } else { format!("{}/", key.namespace) };
     format!("{namespace}{}/{}", key.kind, key.name)
 }
 
 /// Returns the Deployment that controls an object, or else the object itself.
-fn workload_of(kind: &'static str, object: &Value) -> Key {
-    let namespace = text(&object["metadata"]["namespace"]);
-    match controller(object) {
-        Some((owner, name, _)) if owner == "Deployment" => Key { kind: "deployment", namespace, name },
-        _ => Key { kind, namespace, name: text(&object["metadata"]["name"]) },
+fn workload_of(object: &Object) -> Key {
+    let metadata = object.meta();
+    let namespace = metadata.namespace.clone();
+    match metadata.controller() {
+        Some(owner) if owner.kind == "Deployment" => Key { kind: "deployment", namespace, name: owner.name.clone() },
+        _ => Key { kind: object.kind().info().singular, namespace, name: metadata.name.clone() },
     }
-}
-
-/// Returns kind, name and UID of an object's controller.
-fn controller(object: &Value) -> Option<(String, String, String)> {
-    let mut owners = object["metadata"]["ownerReferences"].as_array()?.iter();
-    let owner = owners.find(|owner| owner["controller"] == true)?;
-    Some((text(&owner["kind"]), text(&owner["name"]), text(&owner["uid"])))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     const SCREEN: Screen = Screen { columns: 80, rows: 24, colour: false };
+
+    fn decoded(json: &Value) -> Object {
+        let kind = state::WORKLOAD_KINDS.into_iter().find(|kind| json["kind"] == kind.info().kind);
+        typed::object(kind.expect("a workload"), json)
+    }
 
     fn web(updated: i64, available: i64) -> Value {
         json!({"kind": "Deployment", "metadata": {"namespace": "default", "name": "web", "uid": "web"}, "spec": {"replicas": 2},
@@ -258,25 +258,25 @@ mod tests {
     fn only_changes_produce_lines() {
         let mut progress = Progress::default();
         assert!(progress.is_ready());
-        let lines = progress.observe("ADDED", &web(0, 0));
+        let lines = progress.observe("ADDED", &decoded(&web(0, 0)));
         assert_eq!(lines, ["deployment/web 0/2 ready, 0 updated"]);
-        assert!(progress.observe("MODIFIED", &web(0, 0)).is_empty());
+        assert!(progress.observe("MODIFIED", &decoded(&web(0, 0))).is_empty());
         assert!(!progress.is_ready());
-        assert_eq!(progress.observe("MODIFIED", &web(2, 2)), ["deployment/web 2/2 ready"]);
+        assert_eq!(progress.observe("MODIFIED", &decoded(&web(2, 2))), ["deployment/web 2/2 ready"]);
         assert!(progress.is_ready() && progress.failed().is_empty());
-        assert!(progress.observe("DELETED", &web(2, 2)).is_empty());
+        assert!(progress.observe("DELETED", &decoded(&web(2, 2))).is_empty());
         assert_eq!(progress.redraw(SCREEN), "");
     }
 
     #[test]
     fn a_pod_problem_is_shown_on_its_deployment() {
         let mut progress = Progress::default();
-        progress.observe("ADDED", &web(2, 1));
-        progress.observe("ADDED", &owned("ReplicaSet", "web-1", "Deployment", "web", json!({})));
+        progress.observe("ADDED", &decoded(&web(2, 1)));
+        progress.observe("ADDED", &decoded(&owned("ReplicaSet", "web-1", "Deployment", "web", json!({}))));
         let waiting = json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff", "message": "again in 10s"}}}]});
-        let lines = progress.observe("ADDED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", waiting));
+        let lines = progress.observe("ADDED", &decoded(&owned("Pod", "web-1-x", "ReplicaSet", "web-1", waiting)));
         assert_eq!(lines, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
-        let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", json!({})));
+        let lines = progress.observe("MODIFIED", &decoded(&owned("Pod", "web-1-x", "ReplicaSet", "web-1", json!({}))));
         assert_eq!(lines, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
     }
 
@@ -284,25 +284,25 @@ mod tests {
     fn the_warning_of_a_pod_is_shown_once() {
         let status = json!({"conditions": [{"type": VOLUMES_KEPT, "status": "False", "message": "/data is lost"}]});
         let [first, second] = ["db-0", "db-1"].map(|name| owned("Pod", name, "StatefulSet", "db", status.clone()));
-        assert_eq!(Progress::new(Some(Workloads::new())).new_warning(&first), None);
+        assert_eq!(Progress::new(Some(Workloads::new())).new_warning(&decoded(&first)), None);
         let mut progress = Progress::default();
         let expected = format!("Warning: default: /data is lost. {UNLISTED_VOLUME_REMEDY}");
-        assert_eq!(progress.new_warning(&first), Some(expected));
-        assert_eq!(progress.new_warning(&second), None);
+        assert_eq!(progress.new_warning(&decoded(&first)), Some(expected));
+        assert_eq!(progress.new_warning(&decoded(&second)), None);
     }
 
     #[test]
     fn a_bare_pod_is_a_workload() {
         let mut progress = Progress::default();
         let pod = |status: Value| json!({"kind": "Pod", "metadata": {"namespace": "x", "name": "p", "uid": "u"}, "status": status});
-        assert_eq!(progress.observe("ADDED", &pod(json!({}))), ["x/pod/p 0/1 ready: it is Pending"]);
+        assert_eq!(progress.observe("ADDED", &decoded(&pod(json!({})))), ["x/pod/p 0/1 ready: it is Pending"]);
         let unscheduled = json!({"phase": "Pending", "conditions": [
             {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no node fits"}]});
         assert_eq!(
-            progress.observe("MODIFIED", &pod(unscheduled)),
+            progress.observe("MODIFIED", &decoded(&pod(unscheduled))),
             ["x/pod/p 0/1 ready: p: Unschedulable (no node fits)"]
         );
-        progress.observe("MODIFIED", &pod(json!({"phase": "Failed", "reason": "Evicted"})));
+        progress.observe("MODIFIED", &decoded(&pod(json!({"phase": "Failed", "reason": "Evicted"}))));
         assert_eq!(progress.failed(), ["x/pod/p: p: Evicted"]);
     }
 
@@ -315,8 +315,8 @@ mod tests {
         let mut progress = Progress::new(Some(only));
         let mut other = web(0, 0);
         other["metadata"]["namespace"] = json!("elsewhere");
-        assert!(progress.observe("ADDED", &other).is_empty() && progress.is_ready());
-        assert_eq!(progress.observe("ADDED", &web(0, 0)).len(), 1);
+        assert!(progress.observe("ADDED", &decoded(&other)).is_empty() && progress.is_ready());
+        assert_eq!(progress.observe("ADDED", &decoded(&web(0, 0))).len(), 1);
     }
 
     #[test]
@@ -325,7 +325,7 @@ mod tests {
         for number in 0..9 {
             let mut object = web(2, 2);
             object["metadata"]["name"] = json!(format!("web-{number}"));
-            progress.observe("ADDED", &object);
+            progress.observe("ADDED", &decoded(&object));
         }
         let small = Screen { rows: 4, ..SCREEN };
         let frame = progress.redraw(small);
@@ -336,9 +336,9 @@ mod tests {
     #[test]
     fn a_frame_replaces_the_one_before() {
         let mut progress = Progress::default();
-        progress.observe("ADDED", &web(2, 2));
+        progress.observe("ADDED", &decoded(&web(2, 2)));
         assert_eq!(progress.redraw(SCREEN), "deployment/web  2/2 ready\n");
-        progress.observe("MODIFIED", &web(2, 1));
+        progress.observe("MODIFIED", &decoded(&web(2, 1)));
         let frame = progress.redraw(Screen { columns: 30, colour: true, ..SCREEN });
         assert_eq!(frame, "\x1b[1A\x1b[J\x1b[33mdeployment/web  1/2 ready: 1 \x1b[0m\n");
     }

@@ -1,6 +1,10 @@
 //! The progress of a rollout, in kubectl's words.
 
-use serde_json::Value;
+use steersman_domain::meta::condition;
+use steersman_domain::{Deployment, Object};
+
+/// The annotation with the number of the revision that a Deployment or a ReplicaSet has.
+pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";
 
 /// Progress of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,33 +18,31 @@ pub(crate) enum Progress {
 }
 
 /// Returns the progress of a workload's rollout from its status. Only a Deployment can be asked for a revision.
-pub(crate) fn progress(workload: &Value, revision: i64) -> Progress {
-    let kind = match workload["kind"].as_str() {
-        Some("StatefulSet") => "statefulset",
-        Some("DaemonSet") => "daemon set",
-        _ => return of_deployment(workload, revision),
+pub(crate) fn progress(workload: &Object, revision: i64) -> Progress {
+    let (kind, strategy) = match workload {
+        Object::Deployment(deployment) => return of_deployment(deployment, revision),
+        Object::StatefulSet(set) => ("statefulset", &set.spec.update_strategy.kind),
+        Object::DaemonSet(set) => ("daemon set", &set.spec.update_strategy.kind),
+        _ => return Progress::Failed("only deployments, statefulsets and daemonsets have rollouts".to_owned()),
     };
     if revision > 0 {
         return Progress::Failed("--revision works only for deployments".to_owned());
     }
-    if workload["spec"]["updateStrategy"]["type"] == "OnDelete" {
+    if strategy == "OnDelete" {
         return Progress::Failed("rollout status is only available for RollingUpdate strategy type".to_owned());
     }
-    let name = workload["metadata"]["name"].as_str().unwrap_or_default();
+    let name = workload.meta().name.as_str();
     match super::state::of(workload).map(|state| state.waiting_for).filter(|missing| !missing.is_empty()) {
         Some(missing) => Progress::Waiting(format!("Waiting for {kind} {name:?} rollout to finish: {missing}...")),
         None => Progress::Done(format!("{kind} {name:?} successfully rolled out")),
     }
 }
 
-fn of_deployment(deployment: &Value, revision: i64) -> Progress {
-    let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
-    let spec = &deployment["spec"];
-    let status = &deployment["status"];
-    let count = |value: &Value| value.as_i64().unwrap_or(0);
+pub(super) fn of_deployment(deployment: &Deployment, revision: i64) -> Progress {
+    let name = deployment.metadata.name.as_str();
+    let status = &deployment.status;
     if revision > 0 {
-        let annotation = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
-        let have = annotation.as_str().and_then(|text| text.parse::<i64>().ok());
+        let have = deployment.metadata.annotations.get(REVISION).and_then(|text| text.parse::<i64>().ok());
         if have != Some(revision) {
             let have = have.map_or_else(|| "none".to_owned(), |have| have.to_string());
             return Progress::Failed(format!(
@@ -48,18 +50,17 @@ fn of_deployment(deployment: &Value, revision: i64) -> Progress {
             ));
         }
     }
-    if count(&deployment["metadata"]["generation"]) > count(&status["observedGeneration"]) {
+    if deployment.metadata.generation > status.observed_generation {
         return Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
     }
-    let conditions = status["conditions"].as_array().map_or(&[][..], Vec::as_slice);
-    let progressing = conditions.iter().find(|condition| condition["type"] == "Progressing");
-    if progressing.is_some_and(|condition| condition["reason"] == "ProgressDeadlineExceeded") {
+    let progressing = condition(&status.conditions, "Progressing");
+    if progressing.is_some_and(|condition| condition.reason == "ProgressDeadlineExceeded") {
         return Progress::Failed(format!("deployment {name:?} exceeded its progress deadline"));
     }
-    let wanted = spec["replicas"].as_i64().unwrap_or(1);
-    let all = count(&status["replicas"]);
-    let updated = count(&status["updatedReplicas"]);
-    let available = count(&status["availableReplicas"]);
+    let wanted = deployment.replicas();
+    let all = status.replicas;
+    let updated = status.updated_replicas;
+    let available = status.available_replicas;
     let waiting =
         |message: String| Progress::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {message}..."));
     if updated < wanted {
@@ -76,7 +77,13 @@ fn of_deployment(deployment: &Value, revision: i64) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::typed;
+    use serde_json::{Value, json};
+    use steersman_domain::Kind;
+
+    fn progress(deployment: &Value, revision: i64) -> Progress {
+        super::progress(&typed::object(Kind::Deployment, deployment), revision)
+    }
 
     /// Builds an observed deployment of three replicas with these counts: total, updated,
     /// available.

@@ -1,10 +1,15 @@
 //! The progress of one workload, from its status.
 
 use super::rollout::{self, Progress as Rollout};
-use serde_json::Value;
 use steersman_application::pod::PULL_PROGRESS;
-use steersman_domain::compose::VOLUMES_KEPT;
-use steersman_domain::{Condition, Pod, PodPhase};
+use steersman_domain::{
+    Condition, DaemonSet, Deployment, Job, Kind, Object, ObjectMeta, Pod, PodPhase, ReplicaSet, StatefulSet,
+};
+
+/// The kinds that have a progress. ReplicaSets also connect pods with deployments. A CronJob is ready as soon as it
+/// exists.
+pub(super) const WORKLOAD_KINDS: [Kind; 6] =
+    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::ReplicaSet, Kind::Job, Kind::Pod];
 
 /// Container states to report immediately, besides `Pending` and `Running`.
 const PROBLEM_REASONS: [&str; 9] = [
@@ -22,68 +27,53 @@ const PROBLEM_REASONS: [&str; 9] = [
 /// Progress of a workload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
-    pub(super) desired: i64,
-    pub(super) updated: i64,
+    pub(super) desired: i32,
+    pub(super) updated: i32,
     /// Ready pods; for a job, succeeded ones.
-    pub(super) ready: i64,
+    pub(super) ready: i32,
     /// Missing condition of the workload; empty if it is ready or complete.
     pub(super) waiting_for: String,
     /// True if it cannot become ready by itself.
     pub(super) failed: bool,
 }
 
-/// Returns the display name of a workload kind, or `None` for other objects. A CronJob is ready as
-/// soon as it exists.
-pub(super) fn kind_name(object: &Value) -> Option<&'static str> {
-    Some(match crate::files::object_kind(object).1 {
-        "Deployment" => "deployment",
-        "StatefulSet" => "statefulset",
-        "DaemonSet" => "daemonset",
-        "ReplicaSet" => "replicaset",
-        "Job" => "job",
-        "Pod" => "pod",
-        _ => return None,
-    })
-}
-
 /// Returns the progress of a workload, or `None` for other objects.
-pub(super) fn of(object: &Value) -> Option<State> {
-    Some(match kind_name(object)? {
-        "deployment" => deployment(object),
-        "statefulset" => stateful_set(object),
-        "daemonset" => daemon_set(object),
-        "replicaset" => replica_set(object),
-        "job" => job(object),
-        _ => pod(object),
-    })
+pub(super) fn of(object: &Object) -> Option<State> {
+    match object {
+        Object::Deployment(workload) => Some(deployment(workload)),
+        Object::StatefulSet(workload) => Some(stateful_set(workload)),
+        Object::DaemonSet(workload) => Some(daemon_set(workload)),
+        Object::ReplicaSet(workload) => Some(replica_set(workload)),
+        Object::Job(workload) => Some(job(workload)),
+        Object::Pod(workload) => Some(pod(workload)),
+        _ => None,
+    }
 }
 
-fn count(value: &Value) -> i64 {
-    value.as_i64().unwrap_or(0)
-}
-
-fn readiness_message(ready: i64, desired: i64) -> String {
+fn readiness_message(ready: i32, desired: i32) -> String {
     if ready < desired { format!("{ready} of {desired} pods are ready") } else { String::new() }
 }
 
 /// Returns a message if the controllers have not observed the current specification.
-fn unobserved(object: &Value) -> Option<String> {
-    let behind = count(&object["metadata"]["generation"]) > count(&object["status"]["observedGeneration"]);
-    behind.then(|| "its spec has not been observed yet".to_owned())
+fn unobserved(metadata: &ObjectMeta, observed_generation: i64) -> Option<String> {
+    (metadata.generation > observed_generation).then(|| "its spec has not been observed yet".to_owned())
 }
 
-fn stateful_set(object: &Value) -> State {
-    let spec = &object["spec"];
-    let status = &object["status"];
-    let desired = spec["replicas"].as_i64().unwrap_or(1);
-    let on_delete = spec["updateStrategy"]["type"] == "OnDelete";
-    let partition = count(&spec["updateStrategy"]["rollingUpdate"]["partition"]);
+fn true_condition<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
+    conditions.iter().find(|condition| condition.kind == kind && condition.is_true())
+}
+
+fn stateful_set(set: &StatefulSet) -> State {
+    let strategy = &set.spec.update_strategy;
+    let status = &set.status;
+    let desired = set.replicas();
+    let partition = strategy.rolling_update.as_ref().and_then(|update| update.partition).unwrap_or(0);
     // Pods below the partition are not updated, and with OnDelete only after a user deletes them.
-    let to_update = if on_delete { 0 } else { (desired - partition).max(0) };
-    let is_current = status["currentRevision"] == status["updateRevision"];
-    let updated = if is_current { desired } else { count(&status["updatedReplicas"]) };
-    let ready = count(&status["readyReplicas"]);
-    let waiting_for = unobserved(object).unwrap_or_else(|| {
+    let to_update = if strategy.kind == "OnDelete" { 0 } else { (desired - partition).max(0) };
+    let is_current = status.current_revision == status.update_revision;
+    let updated = if is_current { desired } else { status.updated_replicas };
+    let ready = status.ready_replicas;
+    let waiting_for = unobserved(&set.metadata, status.observed_generation).unwrap_or_else(|| {
         if updated < to_update {
             return format!("{updated} of {to_update} pods have been updated");
         }
@@ -92,42 +82,36 @@ fn stateful_set(object: &Value) -> State {
     State { desired, updated: updated.max(desired - to_update), ready, waiting_for, failed: false }
 }
 
-fn daemon_set(object: &Value) -> State {
-    let status = &object["status"];
-    let desired = count(&status["desiredNumberScheduled"]);
-    let on_delete = object["spec"]["updateStrategy"]["type"] == "OnDelete";
-    let updated = if on_delete { desired } else { count(&status["updatedNumberScheduled"]) };
-    let ready = count(&status["numberReady"]);
-    let waiting_for = unobserved(object).unwrap_or_else(|| {
+fn daemon_set(set: &DaemonSet) -> State {
+    let status = &set.status;
+    let desired = status.desired_number_scheduled.0;
+    let updated = if set.spec.update_strategy.kind == "OnDelete" { desired } else { status.updated_number_scheduled };
+    let waiting_for = unobserved(&set.metadata, status.observed_generation).unwrap_or_else(|| {
         if updated < desired {
             return format!("{updated} of {desired} pods have been updated");
         }
-        readiness_message(count(&status["numberAvailable"]), desired)
+        readiness_message(status.number_available, desired)
     });
-    State { desired, updated, ready, waiting_for, failed: false }
+    State { desired, updated, ready: status.number_ready.0, waiting_for, failed: false }
 }
 
-fn replica_set(object: &Value) -> State {
-    let desired = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    let ready = count(&object["status"]["readyReplicas"]);
-    let waiting_for = unobserved(object).unwrap_or_else(|| readiness_message(ready, desired));
+fn replica_set(set: &ReplicaSet) -> State {
+    let desired = set.replicas();
+    let ready = set.status.ready_replicas;
+    let waiting_for =
+        unobserved(&set.metadata, set.status.observed_generation).unwrap_or_else(|| readiness_message(ready, desired));
     State { desired, updated: desired, ready, waiting_for, failed: false }
 }
 
 /// A job is ready when it is complete; a suspended one waits for nothing.
-fn job(object: &Value) -> State {
-    let spec = &object["spec"];
-    let status = &object["status"];
-    let condition = |kind: &str| {
-        let mut all = status["conditions"].as_array()?.iter();
-        all.find(|condition| condition["type"] == kind && condition["status"] == "True")
-    };
-    let desired = spec["completions"].as_i64().or_else(|| spec["parallelism"].as_i64()).unwrap_or(1);
-    let ready = count(&status["succeeded"]);
+fn job(job: &Job) -> State {
+    let condition = |kind: &str| true_condition(&job.status.conditions, kind);
+    let desired = job.spec.completions.or(job.spec.parallelism).unwrap_or(1);
+    let ready = job.status.succeeded;
     let (waiting_for, failed) = match condition("Failed") {
         Some(failed) => {
-            let message = failed["message"].as_str().filter(|message| !message.is_empty());
-            (message.or(failed["reason"].as_str()).unwrap_or("it failed").to_owned(), true)
+            let explanation = [failed.message.as_str(), &failed.reason].into_iter().find(|text| !text.is_empty());
+            (explanation.unwrap_or("it failed").to_owned(), true)
         }
         None if condition("Complete").is_some() || condition("Suspended").is_some() => (String::new(), false),
         None => (format!("{ready} of {desired} completions"), false),
@@ -135,9 +119,8 @@ fn job(object: &Value) -> State {
     State { desired, updated: desired, ready, waiting_for, failed }
 }
 
-fn deployment(object: &Value) -> State {
-    let count = |field: &str| count(&object["status"][field]);
-    let (waiting_for, failed) = match rollout::progress(object, 0) {
+fn deployment(deployment: &Deployment) -> State {
+    let (waiting_for, failed) = match rollout::of_deployment(deployment, 0) {
         Rollout::Done(_) => (String::new(), false),
         Rollout::Failed(reason) => (reason, true),
         Rollout::Waiting(message) => {
@@ -146,23 +129,21 @@ fn deployment(object: &Value) -> State {
             (short.trim_end_matches("...").to_owned(), false)
         }
     };
-    let desired = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    State { desired, updated: count("updatedReplicas"), ready: count("readyReplicas"), waiting_for, failed }
+    let status = &deployment.status;
+    let desired = deployment.replicas();
+    State { desired, updated: status.updated_replicas, ready: status.ready_replicas, waiting_for, failed }
 }
 
-fn pod(object: &Value) -> State {
-    let status = &object["status"];
-    let conditions = status["conditions"].as_array().map_or(&[][..], Vec::as_slice);
-    let is = |kind: &str| conditions.iter().any(|c| c["type"] == kind && c["status"] == "True");
-    let phase = status["phase"].as_str().unwrap_or("Pending");
-    let ready = phase == "Succeeded" || is("Ready");
-    let failed = phase == "Failed";
+fn pod(pod: &Pod) -> State {
+    let phase = pod.status.phase;
+    let ready = phase == PodPhase::Succeeded || true_condition(&pod.status.conditions, "Ready").is_some();
+    let failed = phase == PodPhase::Failed;
     let waiting_for = match (ready, failed) {
         (true, _) => String::new(),
-        (false, true) => problem(object).unwrap_or_else(|| "it failed".to_owned()),
-        (false, false) => problem(object).unwrap_or_else(|| format!("it is {phase}")),
+        (false, true) => problem(pod).unwrap_or_else(|| "it failed".to_owned()),
+        (false, false) => problem(pod).unwrap_or_else(|| format!("it is {phase:?}")),
     };
-    State { desired: 1, updated: 1, ready: i64::from(ready), waiting_for, failed }
+    State { desired: 1, updated: 1, ready: i32::from(ready), waiting_for, failed }
 }
 
 /// Returns whether the waiting state of a container has the progress of a pull.
@@ -172,57 +153,45 @@ fn is_pulling(reason: &str, message: &str) -> bool {
 
 /// Returns the problem of a pod: a container that waits for its image, does not start or keeps
 /// exiting, or no suitable node.
-pub(super) fn problem(pod: &Value) -> Option<String> {
-    let status = &pod["status"];
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    let describe = |reason: &str, message: &str| {
-        let message = if message.is_empty() { String::new() } else { format!(" ({})", message.replace('\n', " ")) };
-        Some(format!("{name}: {reason}{message}"))
-    };
-    for list in ["initContainerStatuses", "containerStatuses"] {
-        for container in status[list].as_array().into_iter().flatten() {
-            for state in [&container["state"]["waiting"], &container["state"]["terminated"]] {
-                let [reason, message] = ["reason", "message"].map(|field| state[field].as_str().unwrap_or_default());
-                if PROBLEM_REASONS.contains(&reason) {
-                    return describe(reason, message);
-                }
-                if is_pulling(reason, message) {
-                    return Some(message.to_owned());
-                }
+pub(super) fn problem(pod: &Pod) -> Option<String> {
+    let status = &pod.status;
+    for container in status.init_container_statuses.iter().chain(&status.container_statuses) {
+        let waiting = container.state.waiting.iter().map(|state| (&state.reason, &state.message));
+        let terminated = container.state.terminated.iter().map(|state| (&state.reason, &state.message));
+        for (reason, message) in waiting.chain(terminated) {
+            if PROBLEM_REASONS.contains(&reason.as_str()) {
+                return Some(describe_problem(pod, reason, message));
+            }
+            if is_pulling(reason, message) {
+                return Some(message.to_string());
             }
         }
     }
-    if status["phase"] == "Failed" {
-        let reason = status["reason"].as_str().unwrap_or("Failed");
-        return describe(reason, status["message"].as_str().unwrap_or_default());
+    if status.phase == PodPhase::Failed {
+        let reason = if status.reason.is_empty() { "Failed" } else { &status.reason };
+        return Some(describe_problem(pod, reason, &status.message));
     }
-    let conditions = status["conditions"].as_array().into_iter().flatten();
-    let unscheduled = conditions
-        .into_iter()
-        .find(|c| c["type"] == "PodScheduled" && c["status"] == "False" && c["reason"] == "Unschedulable")?;
-    describe("Unschedulable", unscheduled["message"].as_str().unwrap_or_default())
+    let unscheduled = status.conditions.iter().find(|condition| {
+        condition.kind == "PodScheduled" && condition.status == "False" && condition.reason == "Unschedulable"
+    })?;
+    Some(describe_problem(pod, "Unschedulable", &unscheduled.message))
 }
 
-/// Returns whether [`problem`] may find a problem, or the pod has a warning, without creating JSON.
-pub(super) fn may_have_problem(pod: &Pod) -> bool {
-    let status = &pod.status;
-    let mut reasons = status.init_container_statuses.iter().chain(&status.container_statuses).flat_map(|container| {
-        let waiting = &container.state.waiting;
-        let terminated = &container.state.terminated;
-        let waiting = waiting.iter().map(|waiting| (waiting.reason.as_str(), waiting.message.as_str()));
-        waiting.chain(terminated.iter().map(|terminated| (terminated.reason.as_str(), "")))
-    });
-    let unscheduled = |condition: &Condition| condition.kind == "PodScheduled" && condition.status == "False";
-    status.phase == PodPhase::Failed
-        || status.conditions.iter().any(unscheduled)
-        || status.conditions.iter().any(|condition| condition.kind == VOLUMES_KEPT)
-        || reasons.any(|(reason, message)| PROBLEM_REASONS.contains(&reason) || is_pulling(reason, message))
+fn describe_problem(pod: &Pod, reason: &str, message: &str) -> String {
+    let detail = if message.is_empty() { String::new() } else { format!(" ({})", message.replace('\n', " ")) };
+    format!("{}: {reason}{detail}", pod.metadata.name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::typed;
+    use serde_json::{Value, json};
+
+    fn of(json: &Value) -> Option<State> {
+        let kind = Kind::ALL.iter().find(|kind| json["kind"] == kind.info().kind)?;
+        super::of(&typed::object(*kind, json))
+    }
 
     #[track_caller]
     fn assert_waits_for(object: Value, want: &str) {

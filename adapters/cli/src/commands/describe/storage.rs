@@ -1,45 +1,40 @@
 //! Descriptions of volumes, claims and storage classes.
 
-use super::{Page, joined, plain};
+use super::page::{NONE, Page, joined, optional, or_none};
+use super::trees::Trees;
+use crate::typed;
 use serde_json::Value;
+use std::sync::Arc;
+use steersman_domain::views::decode_text;
+use steersman_domain::{
+    LabelSelectorRequirement, NodeSelectorTerm, ObjectMeta, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass,
+    Str,
+};
 
 /// The annotation that marks the default storage class.
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// Formats access modes as `kubectl get` does.
-fn modes(list: &Value) -> String {
-    let short = |mode: &Value| match mode.as_str() {
-        Some("ReadWriteOnce") => "RWO".to_owned(),
-        Some("ReadOnlyMany") => "ROX".to_owned(),
-        Some("ReadWriteMany") => "RWX".to_owned(),
-        Some("ReadWriteOncePod") => "RWOP".to_owned(),
-        _ => plain(mode),
-    };
-    let short: Vec<_> = list.as_array().into_iter().flatten().map(short).collect();
-    if short.is_empty() { "<none>".to_owned() } else { short.join(",") }
+/// A volume, and the place of its data.
+#[derive(Debug)]
+pub(super) struct Volume {
+    object: Arc<PersistentVolume>,
+    source: String,
 }
 
-/// Formats a phase with its details.
-fn status(object: &Value) -> String {
-    let status = &object["status"];
-    let terminating = if object["metadata"]["deletionTimestamp"].is_string() { "Terminating, " } else { "" };
-    let detail = status["message"].as_str().filter(|text| !text.is_empty()).map(|text| format!(": {text}"));
-    format!("{terminating}{}{}", plain(&status["phase"]), detail.unwrap_or_default())
+impl Volume {
+    pub(super) fn of(json: &Value) -> Self {
+        Volume { object: typed::resource(json), source: optional(source(&json["spec"])) }
+    }
+
+    /// Formats the nodes that can reach the volume, or returns `None` if all can.
+    fn node_affinity(&self) -> Option<String> {
+        let terms = &self.object.spec.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms;
+        if terms.is_empty() { None } else { Some(joined(terms.iter().map(term), ", or ")) }
+    }
 }
 
-/// Formats the requirements of a node selector term.
-fn term(term: &Value) -> String {
-    let lists = ["matchExpressions", "matchFields"];
-    let all = lists.iter().flat_map(|list| term[list].as_array().into_iter().flatten());
-    let one = |r: &Value| {
-        let operator = r["operator"].as_str().unwrap_or("In").to_lowercase();
-        let values = r["values"].as_array().map(|_| format!(" [{}]", joined(&r["values"]))).unwrap_or_default();
-        format!("{} {operator}{values}", plain(&r["key"]))
-    };
-    all.map(one).collect::<Vec<_>>().join(" and ")
-}
-
-/// Describes where the data is stored: the type of the source and its main fields.
+/// Describes where the data is stored: the type of the source and its main fields. Most types of sources have no
+/// struct, so this reads the JSON.
 fn source(spec: &Value) -> Option<String> {
     const NON_SOURCE_FIELDS: [&str; 9] = [
         "accessModes",
@@ -59,85 +54,99 @@ fn source(spec: &Value) -> Option<String> {
     })
 }
 
-pub(super) fn volume(page: &mut Page, object: &Value) {
-    let spec = &object["spec"];
-    page.field("StorageClass", plain(&spec["storageClassName"]));
-    page.field("Status", status(object));
-    let claim = &spec["claimRef"];
-    let named = || format!("{}/{}", plain(&claim["namespace"]), plain(&claim["name"]));
-    page.field("Claim", if claim.is_object() { named() } else { "<none>".to_owned() });
-    page.field("Reclaim Policy", plain(&spec["persistentVolumeReclaimPolicy"]));
-    page.field("Access Modes", modes(&spec["accessModes"]));
-    page.field("VolumeMode", plain(&spec["volumeMode"]));
-    page.field("Capacity", plain(&spec["capacity"]["storage"]));
-    let terms = spec["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
-    let terms: Vec<_> = terms.into_iter().flatten().map(term).collect();
-    page.field("Node Affinity", if terms.is_empty() { "<none>".to_owned() } else { terms.join(", or ") });
-    page.field("Source", source(spec).unwrap_or_else(|| "<none>".to_owned()));
-    if spec["mountOptions"].is_array() {
-        page.field("Mount Options", joined(&spec["mountOptions"]));
+/// Formats access modes as `kubectl get` does.
+fn modes(modes: &[Str]) -> String {
+    let short = modes.iter().map(|mode| match mode.as_str() {
+        "ReadWriteOnce" => "RWO",
+        "ReadOnlyMany" => "ROX",
+        "ReadWriteMany" => "RWX",
+        "ReadWriteOncePod" => "RWOP",
+        other => other,
+    });
+    joined(short, ",")
+}
+
+/// Formats a phase with its details.
+fn status(metadata: &ObjectMeta, phase: &str, message: &str) -> String {
+    let terminating = if metadata.is_deleting() { "Terminating, " } else { "" };
+    let detail = if message.is_empty() { String::new() } else { format!(": {message}") };
+    format!("{terminating}{}{detail}", or_none(phase))
+}
+
+/// Formats the requirements of a node selector term.
+fn term(term: &NodeSelectorTerm) -> String {
+    let requirements: Vec<_> = term.match_expressions.iter().chain(&term.match_fields).map(requirement).collect();
+    requirements.join(" and ")
+}
+
+fn requirement(requirement: &LabelSelectorRequirement) -> String {
+    let LabelSelectorRequirement { key, operator, values, .. } = requirement;
+    let operator = if operator.is_empty() { "in".to_owned() } else { operator.to_lowercase() };
+    let values = if values.is_empty() { String::new() } else { format!(" [{}]", joined(values, ", ")) };
+    format!("{key} {operator}{values}")
+}
+
+fn mount_options(page: &mut Page, options: &[Str]) {
+    if !options.is_empty() {
+        page.field("Mount Options", joined(options, ", "));
     }
 }
 
-/// Returns whether a pod mounts a claim.
-pub(super) fn uses(pod: &Value, claim: &str) -> bool {
-    let pod_name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    pod["spec"]["volumes"].as_array().into_iter().flatten().any(|volume| {
-        let ephemeral = || volume["name"].as_str().is_some_and(|name| claim == format!("{pod_name}-{name}"));
-        volume["persistentVolumeClaim"]["claimName"] == claim || volume["ephemeral"].is_object() && ephemeral()
-    })
+pub(super) fn volume(page: &mut Page, volume: &Volume) {
+    let object = &volume.object;
+    let spec = &object.spec;
+    page.field_or_none("StorageClass", &spec.storage_class_name);
+    page.field("Status", status(&object.metadata, &object.status.phase, &object.status.message));
+    match &spec.claim_ref {
+        Some(claim) => page.field("Claim", format!("{}/{}", or_none(&claim.namespace), or_none(&claim.name))),
+        None => page.field("Claim", NONE),
+    }
+    page.field_or_none("Reclaim Policy", &spec.reclaim_policy);
+    page.field("Access Modes", modes(&spec.access_modes));
+    page.field_or_none("VolumeMode", &spec.volume_mode);
+    page.field("Capacity", optional(spec.capacity.get("storage")));
+    page.field("Node Affinity", optional(volume.node_affinity()));
+    page.field("Source", &volume.source);
+    mount_options(page, &spec.mount_options());
 }
 
 /// Describes a claim. `pods` are those of its namespace; `volume` is the bound one, if it can be
 /// read.
-pub(super) fn claim(page: &mut Page, object: &Value, pods: &[Value], volume: Option<&Value>) {
-    let spec = &object["spec"];
-    let claim_status = &object["status"];
-    page.field("StorageClass", plain(&spec["storageClassName"]));
-    page.field("Status", status(object));
-    page.field("Volume", plain(&spec["volumeName"]));
-    let capacity = &claim_status["capacity"]["storage"];
-    let requested = &spec["resources"]["requests"]["storage"];
+pub(super) fn claim(page: &mut Page, claim: &PersistentVolumeClaim, pods: &[Arc<Pod>], volume: Option<&Volume>) {
+    let spec = &claim.spec;
+    page.field("StorageClass", optional(spec.storage_class_name.as_ref()));
+    page.field("Status", status(&claim.metadata, &claim.status.phase, ""));
+    page.field_or_none("Volume", &spec.volume_name);
+    let capacity = optional(claim.status.capacity.get("storage"));
+    let requested = optional(spec.resources.requests.get("storage"));
     page.field(
         "Capacity",
-        if capacity == requested {
-            plain(capacity)
-        } else {
-            format!("{} ({} requested)", plain(capacity), plain(requested))
-        },
+        if capacity == requested { capacity } else { format!("{capacity} ({requested} requested)") },
     );
-    page.field(
-        "Access Modes",
-        modes(if claim_status["accessModes"].is_array() { &claim_status["accessModes"] } else { &spec["accessModes"] }),
-    );
-    page.field("VolumeMode", plain(&spec["volumeMode"]));
+    let granted_modes = &claim.status.access_modes;
+    page.field("Access Modes", modes(if granted_modes.is_empty() { &spec.access_modes } else { granted_modes }));
+    page.field_or_none("VolumeMode", &spec.volume_mode);
     if let Some(volume) = volume {
-        let spec = &volume["spec"];
-        let terms = spec["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
-        let terms: Vec<_> = terms.into_iter().flatten().map(term).collect();
-        let nodes = if terms.is_empty() { String::new() } else { format!(", where {}", terms.join(", or ")) };
-        page.field("Data", format!("{}{nodes}", source(spec).unwrap_or_else(|| "<none>".to_owned())));
+        let nodes = volume.node_affinity().map(|terms| format!(", where {terms}")).unwrap_or_default();
+        page.field("Data", format!("{}{nodes}", volume.source));
     }
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let users: Vec<_> = pods.iter().filter(|pod| uses(pod, name)).map(|pod| plain(&pod["metadata"]["name"])).collect();
-    page.field("Used By", if users.is_empty() { "<none>".to_owned() } else { users.join(", ") });
+    let users = pods.iter().filter(|pod| pod.claims().any(|(_, name)| name == claim.metadata.name));
+    page.field("Used By", joined(users.map(|pod| &pod.metadata.name), ", "));
 }
 
 /// Describes a storage class. `volumes` has all volumes.
-pub(super) fn class(page: &mut Page, object: &Value, volumes: &[Value]) {
-    let is_default = object["metadata"]["annotations"][DEFAULT_CLASS] == "true";
+pub(super) fn class(page: &mut Page, class: &StorageClass, trees: &Trees, volumes: &[Arc<PersistentVolume>]) {
+    let is_default = class.metadata.annotations.get(DEFAULT_CLASS).is_some_and(|value| value == "true");
     page.field("IsDefaultClass", if is_default { "Yes" } else { "No" });
-    page.field("Provisioner", plain(&object["provisioner"]));
-    page.pairs("Parameters", &object["parameters"]);
-    page.field("Reclaim Policy", plain(&object["reclaimPolicy"]));
-    page.field("Binding Mode", plain(&object["volumeBindingMode"]));
-    page.field("Expansion", if object["allowVolumeExpansion"] == true { "allowed" } else { "not allowed" });
-    if object["mountOptions"].is_array() {
-        page.field("Mount Options", joined(&object["mountOptions"]));
-    }
-    page.tree("Allowed Topologies", &object["allowedTopologies"]);
-    let count =
-        volumes.iter().filter(|volume| volume["spec"]["storageClassName"] == object["metadata"]["name"]).count();
+    page.field_or_none("Provisioner", &class.provisioner);
+    page.pairs("Parameters", &class.extra.get("parameters").map(decode_text).unwrap_or_default());
+    page.field_or_none("Reclaim Policy", &class.reclaim_policy);
+    page.field_or_none("Binding Mode", &class.volume_binding_mode);
+    page.field("Expansion", if class.allow_volume_expansion == Some(true) { "allowed" } else { "not allowed" });
+    let options: Vec<Str> = class.extra.get("mountOptions").map(decode_text).unwrap_or_default();
+    mount_options(page, &options);
+    page.tree("Allowed Topologies", &trees.allowed_topologies);
+    let count = volumes.iter().filter(|volume| volume.spec.storage_class_name == class.metadata.name).count();
     page.field("Volumes", count.to_string());
 }
 
@@ -163,7 +172,7 @@ mod tests {
     #[test]
     fn volumes_show_source_and_claim() {
         let mut page = Page::default();
-        volume(&mut page, &a_volume());
+        volume(&mut page, &Volume::of(&a_volume()));
         has(
             page,
             &[
@@ -189,7 +198,8 @@ mod tests {
             pod("r", json!({"name": "v", "emptyDir": {}})),
         ];
         let mut page = Page::default();
-        claim(&mut page, &object, &pods, Some(&a_volume()));
+        let object: Arc<PersistentVolumeClaim> = typed::resource(&object);
+        claim(&mut page, &object, &pods.each_ref().map(typed::resource), Some(&Volume::of(&a_volume())));
         has(
             page,
             &[
@@ -207,7 +217,8 @@ mod tests {
         let object = json!({"metadata": {"name": "local", "annotations": {DEFAULT_CLASS: "true"}},
             "provisioner": "steersman.io/local", "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
         let mut page = Page::default();
-        class(&mut page, &object, &[a_volume(), json!({})]);
+        let volumes = [&a_volume(), &json!({})].map(typed::resource);
+        class(&mut page, &typed::resource::<StorageClass>(&object), &Trees::default(), &volumes);
         has(
             page,
             &[

@@ -3,13 +3,14 @@
 
 use super::{Workload, WorkloadArgs, workloads};
 use crate::client::{Api, ApiRequest, JSON_PATCH};
-use crate::out;
+use crate::follow::rollout::REVISION;
+use crate::{out, typed};
 use anyhow::{Context as _, bail};
 use clap::Args;
-use serde_json::{Map, Value, json};
-use steersman_domain::{Kind, PodTemplateSpec};
+use serde_json::{Value, json};
+use steersman_domain::views::{VerbatimTemplate, decode};
+use steersman_domain::{Kind, Map, Object, ObjectMeta, PodTemplateSpec, Str};
 
-const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 const TEMPLATE_HASH: &str = "pod-template-hash";
 /// Annotations that belong to the deployment itself, not to a revision.
@@ -42,28 +43,53 @@ pub struct Undo {
     to_revision: i64,
 }
 
-/// A revision number and its ReplicaSet or ControllerRevision.
-type Revision = (i64, Value);
-
-/// Returns the revisions of a deployment, oldest first.
-async fn revisions(workload: &Workload, api: &Api) -> anyhow::Result<Vec<Revision>> {
-    let plural = if workload.kind == Kind::Deployment { "replicasets" } else { "controllerrevisions" };
-    let path = format!("/apis/apps/v1/namespaces/{}/{plural}", workload.namespace);
-    Ok(owned_revisions(&workload.object, api.list(&ApiRequest::get(path)).await?))
+/// A ReplicaSet or a ControllerRevision.
+struct Revision {
+    number: i64,
+    annotations: Map<Str>,
+    /// The pod template as the server has sent it, without the template hash label.
+    template: Value,
 }
 
-fn owned_revisions(workload: &Value, sets: Vec<Value>) -> Vec<Revision> {
-    let uid = &workload["metadata"]["uid"];
-    let owned = |set: &Value| {
-        let owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-        owners.into_iter().any(|owner| owner["controller"] == true && owner["uid"] == *uid)
-    };
-    let numbered = |set: Value| {
-        let of_replica_set = || set["metadata"]["annotations"][REVISION].as_str()?.parse().ok();
-        Some((set["revision"].as_i64().or_else(of_replica_set)?, set))
-    };
-    let mut revisions: Vec<_> = sets.into_iter().filter(owned).filter_map(numbered).collect();
-    revisions.sort_by_key(|(number, _)| *number);
+impl Revision {
+    /// Decodes an object, if it is a numbered revision of a workload.
+    fn of(workload: &ObjectMeta, kind: Kind, json: &Value) -> Option<Self> {
+        let object = typed::object(kind, json);
+        let metadata = object.meta();
+        if metadata.controller()?.uid != workload.uid {
+            return None;
+        }
+        let (number, holder) = match &object {
+            Object::ControllerRevision(revision) => (revision.revision, VerbatimTemplate::of_revision(revision)),
+            _ => (metadata.annotations.get(REVISION)?.parse().ok()?, decode(json)),
+        };
+        Some(Revision { number, annotations: metadata.annotations.clone(), template: bare_template(holder) })
+    }
+}
+
+/// Returns a pod template without what a controller has added to it.
+fn bare_template(holder: VerbatimTemplate) -> Value {
+    let mut template = holder.spec.template.unwrap_or_default();
+    // A ControllerRevision has its template as a patch that replaces the present one.
+    if let Some(fields) = template.as_object_mut() {
+        fields.remove("$patch");
+    }
+    if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
+        labels.remove(TEMPLATE_HASH);
+    }
+    template
+}
+
+/// Returns the revisions of a workload, oldest first.
+async fn revisions(workload: &Workload, api: &Api) -> anyhow::Result<Vec<Revision>> {
+    let kind = if workload.object.kind() == Kind::Deployment { Kind::ReplicaSet } else { Kind::ControllerRevision };
+    let path = format!("/apis/apps/v1/namespaces/{}/{}", workload.namespace, kind.info().plural);
+    Ok(owned_revisions(workload.object.meta(), kind, &api.list(&ApiRequest::get(path)).await?))
+}
+
+fn owned_revisions(workload: &ObjectMeta, kind: Kind, objects: &[Value]) -> Vec<Revision> {
+    let mut revisions: Vec<_> = objects.iter().filter_map(|json| Revision::of(workload, kind, json)).collect();
+    revisions.sort_by_key(|revision| revision.number);
     revisions
 }
 
@@ -76,8 +102,7 @@ pub(super) async fn show(history: History) -> anyhow::Result<()> {
             out::print_escaped(&format!("{named} \n{}\n", table(&revisions)))?;
             continue;
         }
-        let template = template(&revisions, history.revision)?;
-        let text = crate::commands::describe::tree(&template, 2);
+        let text = crate::commands::describe::tree(&find(&revisions, history.revision)?.template, 2);
         out::print_escaped(&format!("{named} with revision #{}\nPod Template:\n{text}\n", history.revision))?;
     }
     Ok(())
@@ -85,26 +110,16 @@ pub(super) async fn show(history: History) -> anyhow::Result<()> {
 
 fn table(revisions: &[Revision]) -> String {
     let mut text = "REVISION  CHANGE-CAUSE\n".to_owned();
-    for (number, set) in revisions {
-        let cause = set["metadata"]["annotations"][CHANGE_CAUSE].as_str().unwrap_or("<none>");
+    for Revision { number, annotations, .. } in revisions {
+        let cause = annotations.get(CHANGE_CAUSE).map_or("<none>", Str::as_str);
         text.push_str(&format!("{number:<10}{cause}\n"));
     }
     text
 }
 
-/// Returns the pod template of a revision, without the template hash label.
-fn template(revisions: &[Revision], wanted: i64) -> anyhow::Result<Value> {
-    let found = revisions.iter().find(|(number, _)| *number == wanted);
-    let (_, set) = found.with_context(|| format!("unable to find specified revision {wanted} in history"))?;
-    // A ControllerRevision has its template as a patch that replaces the present one.
-    let mut template = set.get("data").unwrap_or(set)["spec"]["template"].clone();
-    if let Some(fields) = template.as_object_mut() {
-        fields.remove("$patch");
-    }
-    if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-        labels.remove(TEMPLATE_HASH);
-    }
-    Ok(template)
+fn find(revisions: &[Revision], wanted: i64) -> anyhow::Result<&Revision> {
+    let found = revisions.iter().find(|revision| revision.number == wanted);
+    found.with_context(|| format!("unable to find specified revision {wanted} in history"))
 }
 
 pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
@@ -116,7 +131,7 @@ pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
         let revisions = revisions(&workload, &api).await?;
         let wanted = choose(&revisions, undo.to_revision)?;
         let named = workload.resource.object_ref(&workload.name);
-        match rollback(&workload.object, &revisions, wanted)? {
+        match rollback(&workload.json, &revisions, wanted)? {
             None => {
                 out::println(format!("{named} skipped rollback (current template already matches revision {wanted})"))?
             }
@@ -135,7 +150,7 @@ fn choose(revisions: &[Revision], requested: i64) -> anyhow::Result<i64> {
         return Ok(requested);
     }
     match revisions {
-        [.., (before, _), _] => Ok(*before),
+        [.., before, _] => Ok(before.number),
         _ => bail!("no rollout history found: there is no earlier revision"),
     }
 }
@@ -143,22 +158,16 @@ fn choose(revisions: &[Revision], requested: i64) -> anyhow::Result<i64> {
 /// Returns the patch that restores the template and annotations of a revision, or `None` if the
 /// template is the same.
 fn rollback(workload: &Value, revisions: &[Revision], wanted: i64) -> anyhow::Result<Option<Value>> {
-    let target = template(revisions, wanted)?;
-    let mut current = workload["spec"]["template"].clone();
-    if let Some(labels) = current.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-        labels.remove(TEMPLATE_HASH);
-    }
-    if is_same_template(&current, &target) {
+    let target = find(revisions, wanted)?;
+    if is_same_template(&bare_template(decode(workload)), &target.template) {
         return Ok(None);
     }
-    let annotations = |object: &Value| object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    let set = revisions.iter().find(|(number, _)| *number == wanted).map_or(Value::Null, |(_, set)| set.clone());
-    let retained =
-        annotations(workload).into_iter().filter(|(name, _)| DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
-    let restored = annotations(&set).into_iter().filter(|(name, _)| !DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
-    let merged: Map<String, Value> = retained.chain(restored).collect();
+    let current = typed::metadata(workload).annotations;
+    let retained = current.iter().filter(|(name, _)| DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
+    let restored = target.annotations.iter().filter(|(name, _)| !DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
+    let merged: Map<&Str> = retained.chain(restored).map(|(name, value)| (name.clone(), value)).collect();
     Ok(Some(json!([
-        {"op": "replace", "path": "/spec/template", "value": target},
+        {"op": "replace", "path": "/spec/template", "value": target.template},
         // `add` also replaces an existing value.
         {"op": "add", "path": "/metadata/annotations", "value": merged},
     ])))
@@ -189,9 +198,8 @@ mod tests {
             "metadata": {"uid": "u", "annotations": {REVISION: "10", "y": "mine"}},
             "spec": {"template": {"metadata": {"labels": {"app": "web"}}, "spec": {"image": "c"}}}
         });
-        let sets =
-            vec![set("10", "c", "u"), set("2", "a", "u"), set("9", "b", "u"), set("11", "z", "other"), json!({})];
-        let revisions = owned_revisions(&workload, sets);
+        let sets = [set("10", "c", "u"), set("2", "a", "u"), set("9", "b", "u"), set("11", "z", "other"), json!({})];
+        let revisions = owned_revisions(&typed::metadata(&workload), Kind::ReplicaSet, &sets);
         (workload, revisions)
     }
 
@@ -202,6 +210,15 @@ mod tests {
         assert_eq!(choose(&revisions, 0).expect("one before"), 9);
         assert_eq!(choose(&revisions, 2).expect("requested"), 2);
         assert!(choose(&revisions[..1], 0).is_err());
+    }
+
+    #[test]
+    fn a_controller_revision_has_its_template_in_a_patch() {
+        let metadata = json!({"ownerReferences": [{"controller": true, "uid": "u"}]});
+        let data = json!({"spec": {"template": {"$patch": "replace", "spec": {"image": "a"}}}});
+        let json = json!({"metadata": metadata, "revision": 3, "data": data});
+        let revision = Revision::of(&typed::metadata(&web().0), Kind::ControllerRevision, &json).expect("owned");
+        assert_eq!((revision.number, revision.template), (3, json!({"spec": {"image": "a"}})));
     }
 
     #[test]

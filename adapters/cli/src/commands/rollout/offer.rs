@@ -2,9 +2,10 @@
 
 use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::local::{self, shell_quote};
-use crate::out;
+use crate::{out, typed};
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::compose::{IMAGE_ID, PROJECT_LABEL};
 use steersman_domain::ports::Image;
@@ -41,13 +42,9 @@ pub async fn offer_after_load(data_dir: &Path, loaded: &[Image]) {
     }
 }
 
-async fn pods(kubeconfig: &Path) -> anyhow::Result<Vec<Pod>> {
+async fn pods(kubeconfig: &Path) -> anyhow::Result<Vec<Arc<Pod>>> {
     let api = Api::new(&ClientFlags { kubeconfig: Some(kubeconfig.to_owned()), context: None })?;
-    let mut pods = Vec::new();
-    for pod in api.list(&ApiRequest::get("/api/v1/pods")).await? {
-        pods.push(serde_json::from_value(pod)?);
-    }
-    Ok(pods)
+    Ok(api.list(&ApiRequest::get("/api/v1/pods")).await?.iter().map(typed::resource).collect())
 }
 
 /// Returns whether a container has started with another image than a new pod would get.

@@ -6,13 +6,13 @@ use crate::client::{Api, ApiRequest, has_status};
 use crate::commands::logs::selector_of;
 use crate::diagnosis::Reporter;
 use crate::follow::rollout::{Progress, progress};
-use crate::out;
+use crate::{out, typed};
 use anyhow::bail;
 use clap::Args;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_domain::Key;
+use steersman_domain::meta::condition;
+use steersman_domain::{Key, Object, Pod};
 use tokio::time::Instant;
 
 /// The arguments of `rollout status`.
@@ -45,19 +45,19 @@ pub(super) async fn run(status: Status) -> anyhow::Result<()> {
 async fn follow(status: &Status) -> anyhow::Result<()> {
     let api = Api::new(&status.which.target.client)?;
     for workload in workloads(&status.which, &api).await? {
-        let mut object = workload.object.clone();
+        let kind = workload.object.kind();
+        let mut json = workload.json.clone();
         let list = workload.resource.path(Some(&workload.namespace), None);
         let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", workload.name));
         let mut printed = String::new();
         let mut printed_ports = BTreeSet::new();
         let mut reporter = Reporter::default();
-        let own = [Key::new(workload.kind, &workload.namespace, &workload.name)];
+        let own = [Key::new(kind, &workload.namespace, &workload.name)];
         'relist: loop {
-            if report(&api, &own, &object, status, &mut printed, &mut reporter).await? {
+            if report(&api, &own, &typed::object(kind, &json), status, &mut printed, &mut reporter).await? {
                 break;
             }
-            let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-            let mut watch = api.watch(list.clone(), revision);
+            let mut watch = api.watch(list.clone(), typed::resource_version(&json));
             loop {
                 let next = {
                     let next = watch.next();
@@ -76,7 +76,9 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                 match next {
                     Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
                     Ok((_, changed)) => {
-                        if report(&api, &own, &changed, status, &mut printed, &mut reporter).await? {
+                        if report(&api, &own, &typed::object(kind, &changed), status, &mut printed, &mut reporter)
+                            .await?
+                        {
                             break 'relist;
                         }
                     }
@@ -85,7 +87,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                     Err(error) => return Err(error),
                 }
             }
-            object = api.json(ApiRequest::get(workload.path.clone())).await?;
+            json = api.json(ApiRequest::get(workload.path.clone())).await?;
         }
     }
     Ok(())
@@ -95,7 +97,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
 async fn report(
     api: &Api,
     own: &[Key],
-    object: &Value,
+    object: &Object,
     status: &Status,
     printed: &mut String,
     reporter: &mut Reporter,
@@ -112,10 +114,10 @@ const CLOSED_PORT_DELAY: Duration = Duration::from_secs(2);
 
 /// Prints each closed port that keeps pods from becoming ready, once.
 async fn print_closed_ports(api: &Api, workload: &Workload, printed: &mut BTreeSet<String>) -> anyhow::Result<()> {
-    let Ok(selector) = selector_of(&workload.resource, &workload.object) else { return Ok(()) };
+    let Ok(selector) = selector_of(&workload.resource, &workload.json) else { return Ok(()) };
     let pods = format!("/api/v1/namespaces/{}/pods", workload.namespace);
-    for line in api.list(&ApiRequest::get(pods).query("labelSelector", selector)).await?.iter().filter_map(closed_port)
-    {
+    for pod in api.list(&ApiRequest::get(pods).query("labelSelector", selector)).await? {
+        let Some(line) = closed_port(&typed::resource::<Pod>(&pod)) else { continue };
         if printed.insert(line.clone()) {
             out::println(line)?;
         }
@@ -124,15 +126,14 @@ async fn print_closed_ports(api: &Api, workload: &Workload, printed: &mut BTreeS
 }
 
 /// Returns the port that keeps a pod from becoming ready, as named in its condition.
-fn closed_port(pod: &Value) -> Option<String> {
-    let conditions = pod["status"]["conditions"].as_array()?;
-    let ready = conditions.iter().find(|condition| condition["type"] == "Ready")?;
-    let (_, reason) = ready["message"].as_str()?.split_once("; container ")?;
-    Some(format!("pod {:?} is not ready: container {reason}", pod["metadata"]["name"].as_str()?))
+fn closed_port(pod: &Pod) -> Option<String> {
+    let ready = condition(&pod.status.conditions, "Ready")?;
+    let (_, reason) = ready.message.split_once("; container ")?;
+    Some(format!("pod {:?} is not ready: container {reason}", pod.metadata.name.as_str()))
 }
 
 /// Prints new progress. Returns whether the rollout is complete.
-fn report_progress(object: &Value, status: &Status, printed: &mut String) -> anyhow::Result<bool> {
+fn report_progress(object: &Object, status: &Status, printed: &mut String) -> anyhow::Result<bool> {
     match progress(object, status.revision) {
         Progress::Failed(reason) => bail!(reason),
         Progress::Done(message) => out::println(message).map(|()| true),
@@ -154,8 +155,8 @@ mod tests {
     #[test]
     fn a_port_that_holds_a_pod_back_is_named() {
         let pod = |message: &str| {
-            json!({"metadata": {"name": "web-1"}, "status": {"conditions": [
-            {"type": "Ready", "status": "False", "message": message}]}})
+            typed::resource::<Pod>(&json!({"metadata": {"name": "web-1"}, "status": {"conditions": [
+            {"type": "Ready", "status": "False", "message": message}]}}))
         };
         let unready = "containers with unready status: [web]";
         let port = pod(&format!("{unready}; container web: port 8080 does not accept connections"));

@@ -91,8 +91,8 @@ pub(super) async fn explain_object(
 ) -> anyhow::Result<String> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let mut text = format!("{}\n", resource.object_ref(name));
-    if let Some(conditions) = object["status"]["conditions"].as_array().filter(|list| !list.is_empty()) {
-        text.push_str(&section("Conditions", &describe::condition_table(conditions, now.now)));
+    if let Some(conditions) = describe::condition_table(object, now.now) {
+        text.push_str(&section("Conditions", &conditions));
     }
     let kind = object["kind"].as_str().unwrap_or_default();
     if matches!(kind, "Ingress" | "HTTPRoute" | "GRPCRoute" | "TLSRoute") && now.revision.is_empty() {

@@ -101,8 +101,8 @@ pub(super) async fn before_apply(
         return;
     }
     // Only a node can tell what an image that is not known here keeps in volumes.
-    let pods = services.iter().flat_map(Service::staying_pods).map(|pod| serde_json::json!(pod));
-    let warnings: BTreeSet<String> = pods.filter_map(|pod| unkept_volumes(&pod)).collect();
+    let pods = services.iter().flat_map(Service::staying_pods);
+    let warnings: BTreeSet<String> = pods.filter_map(unkept_volumes).collect();
     warnings.iter().for_each(out::eprintln);
     let has_unknown_image = compose
         .project

@@ -1,0 +1,42 @@
+//! The description of a kind without a format of its own. Its fields are not known, so they stay JSON.
+
+use super::page::{Page, plain};
+use crate::client::Resource;
+use serde_json::{Map, Value};
+
+/// Writes all fields of a kind without its own format as trees. For Secrets it shows only the
+/// sizes.
+pub(super) fn describe(page: &mut Page, resource: &Resource, object: &Value) {
+    const SHOWN: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
+    for (name, value) in object.as_object().into_iter().flatten().filter(|(name, _)| !SHOWN.contains(&name.as_str())) {
+        let mut title = name.clone();
+        if let Some(first) = title.get_mut(0..1) {
+            first.make_ascii_uppercase();
+        }
+        match value {
+            Value::Object(data) if resource.is("", "Secret") => page.tree(&title, &sizes(data)),
+            Value::Object(_) | Value::Array(_) => page.tree(&title, value),
+            other => page.field(&title, plain(other)),
+        }
+    }
+    page.tree("Status", &without_conditions(&object["status"]));
+}
+
+fn sizes(data: &Map<String, Value>) -> Value {
+    let size = |text: &str| {
+        use base64::Engine as _;
+        base64::engine::general_purpose::STANDARD.decode(text).map_or(text.len(), |bytes| bytes.len())
+    };
+    let sized = |(name, value): (&String, &Value)| {
+        (name.clone(), Value::from(format!("{} bytes", size(value.as_str().unwrap_or_default()))))
+    };
+    Value::Object(data.iter().map(sized).collect())
+}
+
+fn without_conditions(status: &Value) -> Value {
+    let mut status = status.clone();
+    if let Some(status) = status.as_object_mut() {
+        status.remove("conditions");
+    }
+    status
+}
