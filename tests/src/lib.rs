@@ -1,6 +1,6 @@
 //! Fixtures for the system tests of Steersman.
 //!
-//! - [`dependencies`], [`cycles`], [`links`], [`messages`], [`style`] and [`tree`]: the rules for
+//! - [`dependencies`], [`cycles`], [`links`], [`messages`], [`methods`], [`style`] and [`tree`]: the rules for
 //!   crates, documents and files as functions over data
 //! - [`steer`]: starts the real binary with a new data directory
 //! - [`kubectl`]: drives it like users do
@@ -33,6 +33,7 @@ pub mod links;
 pub mod load;
 pub mod manifests;
 pub mod messages;
+pub mod methods;
 pub mod netns;
 pub mod postgres;
 pub mod process;

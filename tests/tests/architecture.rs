@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::process::Command;
 use std::sync::OnceLock;
 use steersman_tests::tree::{self, File};
-use steersman_tests::{cycles, dependencies, links, messages, style, tree::root};
+use steersman_tests::{cycles, dependencies, links, messages, methods, style, tree::root};
 
 /// Returns the output of a command of cargo in the workspace.
 fn cargo(args: &[&str]) -> String {
@@ -135,4 +135,9 @@ fn statements_bind_one_value() {
 #[test]
 fn the_facade_lists_the_names_that_it_exports() {
     assert_none(&style::glob_exports(files()));
+}
+
+#[test]
+fn the_methods_of_a_type_are_near_its_definition() {
+    assert_none(&methods::scattered_methods(files()));
 }
