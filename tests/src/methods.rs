@@ -19,9 +19,6 @@ const EXCEPTIONS: [(&str, &str); 4] = [
     ("application/driver", "WriteBatch"),
 ];
 
-/// The folders that the rule does not cover.
-const EXEMPT_FOLDERS: [&str; 2] = ["tests/", "application/driver/src/node_agent"];
-
 /// The modules that may add methods to any type: earlier names, and helpers of tests.
 const EXEMPT_MODULES: [&str; 3] = ["deprecated", "testing", "tests"];
 
@@ -63,8 +60,7 @@ pub fn scattered_methods(files: &[File]) -> Vec<String> {
 
 fn is_covered(path: &str) -> bool {
     let Some(module) = path.strip_suffix(".rs") else { return false };
-    !EXEMPT_FOLDERS.iter().any(|folder| path.starts_with(folder))
-        && !module.split('/').any(|name| EXEMPT_MODULES.contains(&name))
+    !module.split('/').any(|name| EXEMPT_MODULES.contains(&name))
 }
 
 fn is_at_home(path: &str, definition: &str) -> bool {
