@@ -19,6 +19,7 @@ mod backoff;
 pub mod backups;
 #[doc(hidden)]
 pub mod certificates;
+mod cidr;
 #[doc(hidden)]
 pub mod compose;
 pub mod container_network;
@@ -71,6 +72,8 @@ pub mod volume_settings;
 
 pub use address_range::AddressRange;
 pub use backoff::Backoff;
+#[doc(hidden)]
+pub use cidr::Cidr;
 pub use docker_config::DockerConfig;
 pub use entity::Extra;
 pub use image_reference::{

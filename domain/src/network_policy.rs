@@ -1,8 +1,8 @@
 //! NetworkPolicy rules as addresses and ports. The packet filter of a host, its proxy and
 //! `steer why` all follow [`allows`].
 
-use crate::Protocol;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use crate::{Cidr, Protocol};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -55,10 +55,10 @@ impl FromIterator<RangeInclusive<Ipv4Addr>> for AddressSet {
 
 /// Returns the addresses of an IPv4 CIDR, such as `10.0.0.0/8`.
 pub fn parse_cidr(text: &str) -> Option<RangeInclusive<Ipv4Addr>> {
-    let (address, prefix) = text.trim().split_once('/')?;
-    let address = address.parse::<Ipv4Addr>().ok()?.to_bits();
-    let hosts = u32::MAX.checked_shr(prefix.parse().ok().filter(|prefix| *prefix <= 32)?).unwrap_or(0);
-    Some(Ipv4Addr::from(address & !hosts)..=Ipv4Addr::from(address | hosts))
+    match Cidr::parse_lenient(text.trim())?.range().into_inner() {
+        (IpAddr::V4(first), IpAddr::V4(last)) => Some(first..=last),
+        _ => None,
+    }
 }
 
 /// Ports of one protocol.

@@ -39,7 +39,7 @@ pub(crate) fn equal(left: &Val<'_>, right: &Val<'_>, budget: &mut Budget) -> Res
         (Val::Type(a), Val::Type(b)) => a == b,
         (Val::Quantity(a), Val::Quantity(b)) => a == b,
         (Val::Ip(a), Val::Ip(b)) => a == b,
-        (Val::Cidr(a, a_bits), Val::Cidr(b, b_bits)) => a == b && a_bits == b_bits,
+        (Val::Cidr(a), Val::Cidr(b)) => a == b,
         (Val::Opaque(a_type, a), Val::Opaque(b_type, b)) => a_type == b_type && a == b,
         _ => order(left, right) == Ok(Some(Ordering::Equal)),
     })

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
+use steersman_domain::Cidr;
 
 /// Limit for the nesting of values that expressions build: comparing and dropping them recurses.
 const MAX_VALUE_DEPTH: u8 = 64;
@@ -37,7 +38,7 @@ pub(crate) enum Val<'a> {
     /// Billionths of a unit.
     Quantity(Rc<i128>),
     Ip(IpAddr),
-    Cidr(IpAddr, u8),
+    Cidr(Cidr),
     /// A value of a library's type, held as text.
     Opaque(Opaque, Rc<str>),
 }
@@ -197,7 +198,7 @@ impl<'a> Val<'a> {
             Val::Optional(..) => "optional_type",
             Val::Quantity(_) => "kubernetes.Quantity",
             Val::Ip(_) => "net.IP",
-            Val::Cidr(..) => "net.CIDR",
+            Val::Cidr(_) => "net.CIDR",
             Val::Opaque(Opaque::Url, _) => "kubernetes.URL",
             Val::Opaque(Opaque::Semver, _) => "kubernetes.Semver",
             Val::Opaque(Opaque::Format, _) => "kubernetes.NamedFormat",

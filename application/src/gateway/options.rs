@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use steersman_domain::Str;
-use steersman_domain::network_policy::parse_cidr;
+use steersman_domain::{Cidr, Str};
 
 /// The settings beside an entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -106,17 +105,10 @@ impl AddressRanges {
 
 /// Parses an address, or a range in CIDR notation.
 pub(crate) fn parse_range(text: &str) -> Option<RangeInclusive<IpAddr>> {
-    let Some((address, prefix)) = text.split_once('/') else {
-        let address: IpAddr = text.parse().ok()?;
-        return Some(address..=address);
-    };
-    if let Some(range) = parse_cidr(text) {
-        return Some(IpAddr::V4(*range.start())..=IpAddr::V4(*range.end()));
+    match text.parse::<IpAddr>() {
+        Ok(address) => Some(address..=address),
+        Err(_) => Cidr::parse_lenient(text).map(Cidr::range),
     }
-    let bits = address.parse::<Ipv6Addr>().ok()?.to_bits();
-    let prefix = prefix.parse::<u32>().ok().filter(|prefix| *prefix <= Ipv6Addr::BITS)?;
-    let hosts = u128::MAX.checked_shr(prefix).unwrap_or(0);
-    Some(IpAddr::V6(Ipv6Addr::from_bits(bits & !hosts))..=IpAddr::V6(Ipv6Addr::from_bits(bits | hosts)))
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! The range of a cluster's containers.
 
-use crate::network_policy::parse_cidr;
-use crate::{Key, Kind, ObjectMeta};
+use crate::{Cidr, Key, Kind, ObjectMeta};
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
 /// The prefix of the range of one node.
@@ -111,8 +110,9 @@ impl FromStr for ClusterCidr {
     type Err = InvalidClusterCidr;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (network, last) = parse_cidr(text).ok_or(InvalidClusterCidr::Syntax)?.into_inner();
-        let prefix = (network.to_bits() ^ last.to_bits()).leading_zeros() as u8;
+        let cidr = Cidr::parse_lenient(text.trim()).ok_or(InvalidClusterCidr::Syntax)?;
+        let IpAddr::V4(network) = cidr.masked().address() else { return Err(InvalidClusterCidr::Syntax) };
+        let prefix = cidr.prefix();
         let range = ClusterCidr { network, prefix };
         if prefix > NODE_PREFIX {
             return Err(InvalidClusterCidr::TooSmall);
@@ -123,8 +123,8 @@ impl FromStr for ClusterCidr {
         if let Some((reserved, purpose)) = RESERVED.iter().find(|(reserved, _)| reserved.overlaps(network, prefix)) {
             return Err(InvalidClusterCidr::Reserved(reserved.to_string(), purpose));
         }
-        // The range is for life, so a slip of the pen is not corrected silently.
-        if !text.trim().starts_with(&format!("{network}/")) {
+        // The range of a cluster never changes, so a typing error is not corrected silently.
+        if cidr.has_host_bits() {
             return Err(InvalidClusterCidr::HostBits(range));
         }
         Ok(range)

@@ -1,8 +1,9 @@
 //! The clients that an address of a Service admits.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use steersman_domain::Cidr;
 use steersman_domain::network_policy::{AddressSet, parse_cidr};
 
 /// A set of addresses of both IP versions. Clones are cheap.
@@ -35,11 +36,10 @@ impl Clients {
 }
 
 fn parse_ipv6_cidr(text: &str) -> Option<RangeInclusive<u128>> {
-    let (address, prefix) = text.trim().split_once('/')?;
-    let address = address.parse::<Ipv6Addr>().ok()?.to_bits();
-    let prefix: u32 = prefix.parse().ok().filter(|prefix| *prefix <= Ipv6Addr::BITS)?;
-    let hosts = u128::MAX.checked_shr(prefix).unwrap_or(0);
-    Some((address & !hosts)..=(address | hosts))
+    match Cidr::parse_lenient(text.trim())?.range().into_inner() {
+        (IpAddr::V6(first), IpAddr::V6(last)) => Some(first.to_bits()..=last.to_bits()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use super::structural::Type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use steersman_domain::names;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use steersman_domain::{Cidr, names};
 
 /// Returns whether a text has a format.
 pub(super) fn matches(format: &str, text: &str) -> bool {
@@ -16,7 +16,7 @@ pub(super) fn matches(format: &str, text: &str) -> bool {
         "byte" => STANDARD.decode(text).is_ok(),
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
-        "cidr" => is_cidr(text),
+        "cidr" => Cidr::parse_lenient(text).is_some(),
         "mac" => is_mac(text),
         "hostname" => is_hostname(text),
         "uri" => is_uri(text),
@@ -62,14 +62,6 @@ fn is_duration(text: &str) -> bool {
         UNITS.contains(&unit.as_str()) || WORDS.iter().any(|word| unit.starts_with(word))
     };
     text == "0" || text.split(|c: char| c.is_ascii_digit()).skip(1).any(is_unit)
-}
-
-fn is_cidr(text: &str) -> bool {
-    let Some((address, length)) = text.split_once('/') else { return false };
-    match (address.parse::<IpAddr>(), length.parse::<u8>()) {
-        (Ok(address), Ok(length)) => length <= if address.is_ipv4() { 32 } else { 128 },
-        _ => false,
-    }
 }
 
 fn is_mac(text: &str) -> bool {

@@ -1,47 +1,28 @@
 //! Validation of network policies and of the kinds for service addresses.
 
 use super::field::Field;
-use crate::names;
 use crate::validate::FieldErrorKind;
+use crate::{Cidr, names};
 use serde_json::Value;
 use std::net::IpAddr;
 
 const INVALID_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 
-/// An address range.
-#[derive(Clone, Copy)]
-struct Cidr {
-    is_v4: bool,
-    /// The address, aligned to the highest bit.
-    bits: u128,
-    length: u32,
+/// Returns the range in a field. An invalid range becomes an error of that field.
+fn checked_cidr(field: &Field<'_>) -> Option<Cidr> {
+    field.name(cidr);
+    Cidr::parse_strict(field.text())
 }
 
-impl Cidr {
-    fn parse(text: &str) -> Option<Self> {
-        let (address, length) = text.split_once('/')?;
-        let length = length.parse().ok().filter(|number: &u32| number.to_string() == length)?;
-        match address.parse().ok()? {
-            IpAddr::V4(v4) if length <= 32 => Some(Cidr { is_v4: true, bits: u128::from(v4.to_bits()) << 96, length }),
-            IpAddr::V6(v6) if length <= 128 => Some(Cidr { is_v4: false, bits: v6.to_bits(), length }),
-            _ => None,
-        }
-    }
-
-    fn of(field: &Field<'_>) -> Option<Self> {
-        field.name(cidr);
-        Self::parse(field.text())
-    }
-
-    fn strictly_contains(self, other: Cidr) -> bool {
-        self.is_v4 == other.is_v4
-            && self.length < other.length
-            && (self.bits ^ other.bits).leading_zeros() >= self.length
-    }
+fn is_strict_subset(inner: Cidr, outer: Cidr) -> bool {
+    inner.prefix() > outer.prefix() && outer.contains_network(inner)
 }
 
 pub(in crate::validate) fn cidr(text: &str) -> names::CheckResult {
-    Cidr::parse(text).map(drop).ok_or_else(|| "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".into())
+    match Cidr::parse_strict(text) {
+        Some(_) => Ok(()),
+        None => Err("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".into()),
+    }
 }
 
 pub(super) fn ip(text: &str) -> names::CheckResult {
@@ -96,9 +77,9 @@ fn policy_peer(peer: &Field<'_>) {
         }
         return;
     };
-    if let Some(range) = Some(block.get("cidr")).filter(|cidr| cidr.require("")).as_ref().and_then(Cidr::of) {
+    if let Some(range) = Some(block.get("cidr")).filter(|cidr| cidr.require("")).as_ref().and_then(checked_cidr) {
         for except in block.get("except").items() {
-            if Cidr::of(&except).is_some_and(|inner| !range.strictly_contains(inner)) {
+            if checked_cidr(&except).is_some_and(|inner| !is_strict_subset(inner, range)) {
                 except.invalid("must be a strict subset of `cidr`");
             }
         }
@@ -116,9 +97,9 @@ pub(super) fn service_cidr(object: &Field<'_>, old: &Value) {
     }
     let mut families = Vec::new();
     for field in list.items() {
-        let Some(cidr) = Cidr::of(&field) else { continue };
-        families.push(cidr.is_v4);
-        if cidr.bits.trailing_zeros() < 128 - cidr.length {
+        let Some(cidr) = checked_cidr(&field) else { continue };
+        families.push(cidr.address().is_ipv4());
+        if cidr.has_host_bits() {
             field.invalid("must not have bits set beyond the prefix length");
         }
     }

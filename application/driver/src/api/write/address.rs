@@ -1,8 +1,8 @@
 //! The range of service cluster IPs, and their allocation.
 
 use std::fmt;
-use std::net::Ipv4Addr;
-use steersman_domain::AddressLedger;
+use std::net::{IpAddr, Ipv4Addr};
+use steersman_domain::{AddressLedger, Cidr};
 
 /// The first addresses of the ranges of data directories, and of their overflow.
 const FIRST_BLOCK: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
@@ -33,9 +33,12 @@ impl ServiceCidr {
 
     /// Parses `a.b.c.d/n`.
     pub fn parse(text: &str) -> Result<Self, InvalidCidr> {
-        let bad = || InvalidCidr(text.to_owned());
-        let (address, prefix) = text.split_once('/').ok_or_else(bad)?;
-        ServiceCidr::new(address.parse().map_err(|_| bad())?, prefix.parse().map_err(|_| bad())?)
+        if let Some(cidr) = Cidr::parse_lenient(text)
+            && let IpAddr::V4(address) = cidr.address()
+        {
+            return ServiceCidr::new(address, cidr.prefix());
+        }
+        Err(InvalidCidr(text.to_owned()))
     }
 
     fn size(self) -> u32 {

@@ -3,10 +3,10 @@
 use super::{Violation, is_empty, items, violation};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::Ipv6Addr;
 use std::sync::LazyLock;
 use steersman_domain::validate::FieldErrorKind::{Duplicate, Invalid, NotSupported, Required};
-use steersman_domain::{KubernetesVersion, names};
+use steersman_domain::{Cidr, KubernetesVersion, names};
 
 /// The words of each rule, and its fields, by type.
 static RULES: LazyLock<BTreeMap<&str, Vec<[Vec<&str>; 2]>>> = LazyLock::new(|| {
@@ -89,16 +89,13 @@ fn check_field(rule: &[&str], field: &str, value: &Value) -> Option<Violation> {
 
 /// Returns why programs may read a CIDR range in different ways.
 fn ambiguity(range: &str) -> Option<&'static str> {
-    let (address, length) = range.trim().split_once('/')?;
-    let bits = match address.parse::<IpAddr>().ok()? {
-        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
-        IpAddr::V6(address) if address.to_ipv4_mapped().is_some() => {
-            return Some("must not have an IPv4-mapped IPv6 address");
-        }
-        IpAddr::V6(address) => address.to_bits(),
-    };
-    let beyond_prefix = bits.checked_shl(length.parse().ok()?).unwrap_or(0);
-    (beyond_prefix != 0).then_some("must not have bits set beyond the prefix length")
+    let range = range.trim();
+    // A mapped address is refused even if the prefix length is invalid.
+    let (address, _) = range.split_once('/')?;
+    if address.parse::<Ipv6Addr>().is_ok_and(|address| address.to_ipv4_mapped().is_some()) {
+        return Some("must not have an IPv4-mapped IPv6 address");
+    }
+    Cidr::parse_lenient(range)?.has_host_bits().then_some("must not have bits set beyond the prefix length")
 }
 
 #[test]
