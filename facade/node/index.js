@@ -85,7 +85,7 @@ async function startCluster(options = {}) {
     throw new Error(message);
   }
   fs.writeFileSync(kubeconfig, content);
-  // A cluster that nobody stops must not keep the test runner alive.
+  // A cluster that is never stopped must not keep the test runner alive.
   child.unref();
   return { kubeconfig, stop, steer: (words, settings) => runSteer(kubeconfig, words, settings) };
 }

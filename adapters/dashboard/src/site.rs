@@ -1,4 +1,4 @@
-//! Request routing of the dashboard: static files for everybody, the API only for signed-in users
+//! Request routing of the dashboard: static files for every client, the API only for signed-in users
 //! and same-origin requests.
 
 use crate::cluster::{self, HEARTBEAT_INTERVAL};

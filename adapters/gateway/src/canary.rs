@@ -11,7 +11,7 @@ use steersman_application::gateway::{Allowance, Canary, Found, Route, Target, To
 pub(crate) const COOKIE_SUFFIX: &str = "|canary";
 
 /// The canary that gets a request.
-pub(crate) struct Diversion {
+pub(crate) struct CanaryTarget {
     pub(crate) route: Arc<Route<RouteState>>,
     pub(crate) target: Target,
 }
@@ -21,7 +21,7 @@ pub(crate) fn divert(
     main: &Found<RouteState>,
     canary: &Found<RouteState>,
     all: &HeaderMap,
-) -> Result<Option<Diversion>, TooCostly> {
+) -> Result<Option<CanaryTarget>, TooCostly> {
     let affinity = main.rule().cookie.as_ref().and_then(|cookie| headers::cookie(all, &cookie.name));
     let is_diverted = match (affinity, &canary.rule().canary) {
         (Some(value), _) => value.ends_with(COOKIE_SUFFIX),
@@ -38,7 +38,7 @@ pub(crate) fn divert(
         target.is_http2 |= of_main.is_http2;
         target.tls.clone_from(&of_main.tls);
     }
-    Ok(Some(Diversion { route: canary.route.clone(), target }))
+    Ok(Some(CanaryTarget { route: canary.route.clone(), target }))
 }
 
 /// Returns the only backend of the rule of an Ingress, if its Service exists.

@@ -1,7 +1,7 @@
 //! The state of a client's connection, which its requests share.
 
 use crate::gateway::Gateway;
-use crate::upstream::Spare;
+use crate::upstream::Scratch;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use std::io;
@@ -33,7 +33,7 @@ pub(crate) struct Client {
     /// For a request of the gateway itself: the namespace and the host of the request that it is about.
     pub(crate) asks_for: Option<[Str; 2]>,
     pub(crate) was_used: AtomicBool,
-    pub(crate) spare: Spare,
+    pub(crate) scratch: Scratch,
     /// The relay that follows an upgrade.
     pub(crate) tunnel: Mutex<Option<Tunnel>>,
 }
@@ -63,7 +63,7 @@ impl Client {
             asks_for: None,
             forwarded,
             was_used: AtomicBool::new(false),
-            spare: Spare::default(),
+            scratch: Scratch::default(),
             tunnel: Mutex::new(None),
         }
     }

@@ -174,7 +174,7 @@ async fn relay(
     let target = pick(&found.rule().backends).and_then(|backend| backend.target.as_ref().ok());
     let target = target.ok_or(io::ErrorKind::NotFound)?;
     let mut tried = Vec::new();
-    while let Some(exchange) = gateway.exchange(&target.service, &client.spare, client.from, &tried, None) {
+    while let Some(exchange) = gateway.exchange(&target.service, &client.scratch, client.from, &tried, None) {
         if let Ok((mut backend, _permit)) = exchange.connect().await {
             exchange.upgrade();
             if listener.protocol == Protocol::Terminate

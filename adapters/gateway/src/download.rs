@@ -1,7 +1,7 @@
 //! The body of a response. It is streamed, and its end returns the connection to its pool.
 
 use crate::failure::{Failure, with_cause};
-use crate::pool::Lent;
+use crate::pool::PooledBody;
 use crate::record::Record;
 use crate::streams::set_waiting;
 use crate::upload::{Polled, Stall};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub(crate) struct ResponseBody {
     pub(crate) text: Option<Bytes>,
-    pub(crate) lent: Option<Box<Lent>>,
+    pub(crate) pooled: Option<Box<PooledBody>>,
     silence: Option<Duration>,
     deadline: Option<Instant>,
     stall: Stall,
@@ -44,9 +44,9 @@ impl ResponseBody {
         response
     }
 
-    pub(crate) fn of_backend(lent: Box<Lent>, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
+    pub(crate) fn of_backend(pooled: Box<PooledBody>, silence: Option<Duration>, deadline: Option<Instant>) -> Self {
         let mut body = ResponseBody::default();
-        body.lent = Some(lent);
+        body.pooled = Some(pooled);
         body.silence = silence;
         body.deadline = deadline;
         body
@@ -67,12 +67,12 @@ impl Body for ResponseBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let this = self.get_mut();
         set_waiting(false);
-        let polled = match &mut this.lent {
+        let polled = match &mut this.pooled {
             None => Poll::Ready(this.text.take().map(|text| Ok(Frame::data(text)))),
             Some(_) if this.deadline.is_some_and(|end| end <= Instant::now()) => {
                 Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())))
             }
-            Some(lent) => Pin::new(&mut lent.body).poll_frame(cx).map_err(with_cause),
+            Some(pooled) => Pin::new(&mut pooled.body).poll_frame(cx).map_err(with_cause),
         };
         let frame = ready!(this.stall.limit(polled, cx, || end_of_wait(Instant::now(), this.silence, this.deadline)));
         this.has_ended |= matches!(&frame, Some(Ok(last)) if last.is_trailers()) || frame.is_none();
@@ -86,24 +86,24 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.lent {
+        match &self.pooled {
             None => self.text.is_none(),
-            Some(lent) => lent.body.is_end_stream(),
+            Some(pooled) => pooled.body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.lent {
+        match &self.pooled {
             None => SizeHint::with_exact(self.text.as_ref().map_or(0, Bytes::len) as u64),
-            Some(lent) => lent.body.size_hint(),
+            Some(pooled) => pooled.body.size_hint(),
         }
     }
 }
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        if let Some(lent) = self.lent.take() {
-            lent.release(self.has_ended);
+        if let Some(pooled) = self.pooled.take() {
+            pooled.release(self.has_ended);
         }
     }
 }

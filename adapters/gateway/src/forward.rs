@@ -51,11 +51,11 @@ async fn send(
         client: visitor.address,
         preferred: pinned.as_deref().map(|value| value.trim_end_matches(COOKIE_SUFFIX)),
         timeouts: rule.timeouts,
-        spare: &client.spare,
+        scratch: &client.scratch,
     };
     let mut response = client.gateway.send(&to, request).await?;
     headers::prepare_response(&mut response);
-    let Some(endpoint) = response.body().lent.as_ref().map(|lent| lent.exchange.endpoint()) else {
+    let Some(endpoint) = response.body().pooled.as_ref().map(|pooled| pooled.exchange.endpoint()) else {
         return Ok(response);
     };
     if let Some(record) = record {

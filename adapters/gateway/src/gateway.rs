@@ -4,7 +4,7 @@ use crate::passwords::Passwords;
 use crate::pool::Pools;
 use crate::rate_limits::Limiter;
 use crate::record::{Counters, Recorder};
-use crate::tally::{Place, Tally, counted_address};
+use crate::tally::{Tally, TallyGuard, counted_address};
 use crate::tls::Configs;
 use parking_lot::RwLock;
 use std::net::IpAddr;
@@ -125,7 +125,7 @@ impl Gateway {
 
     /// Counts a connection or a stream. One address gets a part of all, so that it cannot keep the others out. A proxy
     /// stands for many clients, and has no such limit.
-    pub(crate) fn seat(&self, client: IpAddr, is_proxy: bool) -> Option<Place<IpAddr>> {
+    pub(crate) fn seat(&self, client: IpAddr, is_proxy: bool) -> Option<TallyGuard<IpAddr>> {
         let limit = if is_proxy { usize::MAX } else { self.proxy.descriptors() / 8 };
         self.clients.enter(counted_address(client), limit)
     }

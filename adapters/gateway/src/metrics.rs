@@ -35,7 +35,7 @@ impl Gateway {
     pub fn take_reports(&self, window: Duration, samples: u32) -> Vec<MetricReport> {
         let mut reports = Vec::new();
         for route in self.table.read().routes().values() {
-            route.data.counters.marks.lock().advance(window, route.data.counters.totals());
+            route.data.counters.history.lock().advance(window, route.data.counters.totals());
             let [requests, in_flight] =
                 route.data.counters.unreported.each_ref().map(|sum| sum.swap(0, Relaxed) as f64);
             let Source { kind, namespace, name } = &route.entry.source;
@@ -76,7 +76,7 @@ impl Meter for Gateway {
             // The requests without a route have no marks.
             for ([kind, namespace, name], counters) in used.iter().filter(|([(_, kind), ..], _)| !kind.is_empty()) {
                 let totals = counters.totals();
-                let recent = counters.marks.lock().recent(totals);
+                let recent = counters.history.lock().recent(totals);
                 for class in (0..CLASSES.len()).filter(|class| totals[*class] > 0) {
                     series.put(&[*kind, *namespace, *name, ("code", CLASSES[class])], Value::Count(recent[class]));
                 }

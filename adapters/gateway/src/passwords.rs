@@ -38,7 +38,7 @@ pub(crate) struct Passwords {
 }
 
 /// A client that asks for access to a route.
-pub(crate) struct Applicant<'a> {
+pub(crate) struct Requester<'a> {
     pub(crate) address: IpAddr,
     pub(crate) route: u64,
     pub(crate) namespace: &'a Str,
@@ -68,10 +68,10 @@ impl Passwords {
         realm: &str,
         users: &BTreeMap<Str, Str>,
         headers: &HeaderMap,
-        applicant: &Applicant<'_>,
+        requester: &Requester<'_>,
     ) -> Result<Option<Response<ResponseBody>>, Failure> {
         if let Some((hash, password)) = credentials(users, headers)
-            && self.is_right(hash, password, applicant).await?
+            && self.is_right(hash, password, requester).await?
         {
             return Ok(None);
         }
@@ -82,19 +82,19 @@ impl Passwords {
         Ok(Some(response))
     }
 
-    async fn is_right(&self, hash: Str, password: Vec<u8>, applicant: &Applicant<'_>) -> Result<bool, Failure> {
+    async fn is_right(&self, hash: Str, password: Vec<u8>, requester: &Requester<'_>) -> Result<bool, Failure> {
         let key = [hash.as_bytes(), digest(&SHA256, &password).as_ref()].concat();
         if self.known.lock().contains(&key) {
             return Ok(true);
         }
-        let client = (applicant.route, counted_address(applicant.address));
+        let client = (requester.route, counted_address(requester.address));
         let of_client = self.clients.enter(client, MAX_WAITING).ok_or_else(busy)?;
         let _turn_of_client = of_client.shared.lock().await;
         // A browser sends many requests at once, and an earlier one may have had the same password.
         if self.known.lock().contains(&key) {
             return Ok(true);
         }
-        let of_namespace = self.namespaces.enter(applicant.namespace.clone(), MAX_WAITING).ok_or_else(busy)?;
+        let of_namespace = self.namespaces.enter(requester.namespace.clone(), MAX_WAITING).ok_or_else(busy)?;
         let turn = of_namespace.shared.clone().lock_owned().await;
         // The thread keeps the turn, since it goes on hashing if the client leaves.
         let hashing = tokio::task::spawn_blocking(move || {
@@ -125,9 +125,9 @@ mod tests {
         let passwords = Passwords::default();
         let namespace = Str::from("default");
         let hash = Str::from("{SHA}hHrGBv3JQH2gJO6hwwO+jzDofvc=");
-        let applicant =
-            |route, last| Applicant { address: Ipv4Addr::new(192, 0, 2, last).into(), route, namespace: &namespace };
-        let guesser = applicant(1, 1);
+        let requester =
+            |route, last| Requester { address: Ipv4Addr::new(192, 0, 2, last).into(), route, namespace: &namespace };
+        let guesser = requester(1, 1);
         // The test holds the turn of the guesser, as a slow hash would.
         let first = passwords.clients.enter((1, guesser.address), MAX_WAITING).unwrap();
         let _turn = first.shared.lock().await;
@@ -138,7 +138,7 @@ mod tests {
             assert_eq!(matches!(polled, Poll::Ready(Err(_))), number == MAX_WAITING);
             guesses.push(guess);
         }
-        for other in [applicant(2, 1), applicant(1, 2)] {
+        for other in [requester(2, 1), requester(1, 2)] {
             passwords.known.lock().clear();
             assert!(passwords.is_right(hash.clone(), b"a rather long password".to_vec(), &other).await.unwrap());
         }

@@ -152,7 +152,7 @@ impl Pool {
 }
 
 /// The body of a pod's response, with the connection that it occupies.
-pub(crate) struct Lent {
+pub(crate) struct PooledBody {
     pub(crate) body: Incoming,
     /// The version of the response. After one with HTTP/1.0, hyper would send further requests on the connection with
     /// that version, and leave out a body of unknown length.
@@ -163,7 +163,7 @@ pub(crate) struct Lent {
     pub(crate) sender: Sender,
 }
 
-impl Lent {
+impl PooledBody {
     /// Returns a connection with HTTP/1.1 to its pool, or closes it if the response is incomplete. `has_ended` says that
     /// the end of the body was read, which a body of unknown length cannot tell.
     pub(crate) fn release(self, has_ended: bool) {

@@ -4,7 +4,7 @@
 //! moves that time on by the interval of the rate, and is refused while the time is more than a burst ahead.
 
 use crate::failure::Failure;
-use crate::tally::{Place, Tally, counted_address};
+use crate::tally::{Tally, TallyGuard, counted_address};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use steersman_application::gateway::{ClusterSettings, RateLimits};
 const GENERATION_SIZE: usize = 50_000;
 
 /// A request that counts against the limit of those in flight.
-pub(crate) type InFlight = Place<(u64, IpAddr)>;
+pub(crate) type InFlight = TallyGuard<(u64, IpAddr)>;
 
 /// The requests per second and per minute.
 type Rates = [u32; 2];

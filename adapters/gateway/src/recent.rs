@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-/// The time between two marks, and their number. So the oldest mark is between two and three minutes old.
+/// The time between two samples, and their number. So the oldest sample is between two and three minutes old.
 const MARK_INTERVAL: Duration = Duration::from_secs(60);
-const MARKS: usize = 3;
+const SAMPLES: usize = 3;
 
 /// Numbers of requests by the class of their status.
 pub(crate) type Counts = [u64; 5];
 
 /// Earlier values of a route's counters.
 #[derive(Debug, Default)]
-pub(crate) struct Marks {
+pub(crate) struct CounterHistory {
     /// The newest comes first.
-    counts: [Counts; MARKS],
+    counts: [Counts; SAMPLES],
     age_of_newest: Duration,
 }
 
-impl Marks {
+impl CounterHistory {
     /// Notes that some time has passed, after which the counters have these values.
     pub(crate) fn advance(&mut self, elapsed: Duration, totals: Counts) {
         self.age_of_newest += elapsed;
@@ -30,7 +30,7 @@ impl Marks {
 
     /// Returns the requests since the oldest mark.
     pub(crate) fn recent(&self, totals: Counts) -> Counts {
-        std::array::from_fn(|class| totals[class].saturating_sub(self.counts[MARKS - 1][class]))
+        std::array::from_fn(|class| totals[class].saturating_sub(self.counts[SAMPLES - 1][class]))
     }
 }
 
@@ -40,12 +40,12 @@ mod tests {
 
     #[test]
     fn requests_are_recent_for_at_most_three_minutes() {
-        let mut marks = Marks::default();
+        let mut history = CounterHistory::default();
         let totals = [0, 2, 0, 0, 7];
         for _ in 0..36 {
-            assert_eq!(marks.recent(totals), totals);
-            marks.advance(Duration::from_secs(5), totals);
+            assert_eq!(history.recent(totals), totals);
+            history.advance(Duration::from_secs(5), totals);
         }
-        assert_eq!(marks.recent([0, 3, 0, 0, 7]), [0, 1, 0, 0, 0]);
+        assert_eq!(history.recent([0, 3, 0, 0, 7]), [0, 1, 0, 0, 0]);
     }
 }

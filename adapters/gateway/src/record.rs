@@ -1,7 +1,7 @@
 //! The record of a request, for the metrics, the autoscalers and the access log.
 
 use crate::rate_limits::InFlight;
-use crate::recent::{Counts, Marks};
+use crate::recent::{CounterHistory, Counts};
 use http::Request;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
@@ -25,7 +25,7 @@ pub(crate) struct Counters {
     pub(crate) duration: Histogram,
     /// The requests since the last report, and the sum of the samples of those in flight.
     pub(crate) unreported: [AtomicU64; 2],
-    pub(crate) marks: Mutex<Marks>,
+    pub(crate) history: Mutex<CounterHistory>,
 }
 
 impl Counters {
@@ -43,7 +43,7 @@ impl Default for Counters {
             by_class: Default::default(),
             duration,
             unreported: Default::default(),
-            marks: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A request from its head to its response: the checks, the rule, the filters and the backend.
 
 use crate::acme::CHALLENGES;
-use crate::canary::{self, Diversion};
+use crate::canary::{self, CanaryTarget};
 use crate::client::{Client, Tunnel};
 use crate::download::ResponseBody;
 use crate::failure::Failure;
@@ -100,7 +100,7 @@ pub(crate) async fn handle(
 /// Returns the relay between a client and a backend that have switched protocols.
 fn tunnel(client: OnUpgrade, response: &mut Response<ResponseBody>, in_flight: Option<InFlight>) -> Option<Tunnel> {
     let pod = response.extensions_mut().remove::<OnUpgrade>()?;
-    let exchange = response.body_mut().lent.take()?.exchange;
+    let exchange = response.body_mut().pooled.take()?.exchange;
     exchange.upgrade();
     Some(Box::pin(async move {
         let _counted = exchange;
@@ -158,7 +158,7 @@ enum Selection {
         listener: Arc<Listener>,
         found: Found<RouteState>,
         options: Arc<Options>,
-        canary: Option<Diversion>,
+        canary: Option<CanaryTarget>,
     },
 }
 

@@ -40,7 +40,7 @@ pub(crate) enum Sender {
 }
 
 /// The failure of a request.
-pub(crate) struct Unanswered {
+pub(crate) struct SendFailure {
     pub(crate) error: io::Error,
     /// True if no pod has seen the request, which then still has its body.
     pub(crate) is_unsent: bool,
@@ -48,16 +48,16 @@ pub(crate) struct Unanswered {
 
 /// Closes a connection with HTTP/1 when it is dropped. hyper would first write the rest of its buffer. If the pod does
 /// not read, that keeps the connection open without a limit, and with it the upload and the connection of the client.
-pub(crate) struct Closer(Option<AbortHandle>);
+pub(crate) struct CloseOnDrop(Option<AbortHandle>);
 
-impl Closer {
+impl CloseOnDrop {
     /// Leaves the connection open.
     fn cancel(mut self) {
         self.0.take();
     }
 }
 
-impl Drop for Closer {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         if let Some(task) = &self.0 {
             task.abort();
@@ -117,16 +117,16 @@ impl Sender {
     }
 
     /// Returns the guard for a request that may be given up. With HTTP/2 it does nothing, since hyper resets the stream.
-    pub(crate) fn closer(&self) -> Closer {
+    pub(crate) fn closer(&self) -> CloseOnDrop {
         match self {
-            Sender::Http1(_, task) => Closer(Some(task.clone())),
-            Sender::Http2(_) => Closer(None),
+            Sender::Http1(_, task) => CloseOnDrop(Some(task.clone())),
+            Sender::Http2(_) => CloseOnDrop(None),
         }
     }
 
     /// Takes the body of a request, and returns the response once its head has arrived. The request keeps its head, so
     /// that it can be repeated.
-    pub(crate) async fn send(&mut self, request: &mut Request<RequestBody>) -> Result<Response<Incoming>, Unanswered> {
+    pub(crate) async fn send(&mut self, request: &mut Request<RequestBody>) -> Result<Response<Incoming>, SendFailure> {
         let closer = self.closer();
         let result = match self {
             Sender::Http1(sender, _) => {
@@ -138,7 +138,7 @@ impl Sender {
         match result {
             Ok(mut response) => {
                 if matches!(self, Sender::Http1(..)) {
-                    check_framing(response.headers_mut()).map_err(|error| Unanswered { error, is_unsent: false })?;
+                    check_framing(response.headers_mut()).map_err(|error| SendFailure { error, is_unsent: false })?;
                 }
                 closer.cancel();
                 Ok(response)
@@ -149,7 +149,7 @@ impl Sender {
                 if let Some(unsent) = unsent {
                     *request = unsent;
                 }
-                Err(Unanswered { error: with_cause(error.into_error()), is_unsent })
+                Err(SendFailure { error: with_cause(error.into_error()), is_unsent })
             }
         }
     }

@@ -20,7 +20,7 @@ pub(crate) fn counted_address(client: IpAddr) -> IpAddr {
 pub(crate) struct Tally<K, V = ()>(Arc<Mutex<HashMap<K, (usize, V)>>>);
 
 /// A place in a tally, which is free again once this is dropped.
-pub(crate) struct Place<K: Eq + Hash, V = ()> {
+pub(crate) struct TallyGuard<K: Eq + Hash, V = ()> {
     tally: Tally<K, V>,
     key: K,
     pub(crate) shared: V,
@@ -34,18 +34,18 @@ impl<K, V> Default for Tally<K, V> {
 
 impl<K: Clone + Eq + Hash, V: Clone + Default> Tally<K, V> {
     /// Takes a place, unless the key holds `limit` of them.
-    pub(crate) fn enter(&self, key: K, limit: usize) -> Option<Place<K, V>> {
+    pub(crate) fn enter(&self, key: K, limit: usize) -> Option<TallyGuard<K, V>> {
         let mut all = self.0.lock();
         if all.get(&key).is_some_and(|(count, _)| *count >= limit) {
             return None;
         }
         let (count, shared) = all.entry(key.clone()).or_default();
         *count += 1;
-        Some(Place { tally: Tally(self.0.clone()), key, shared: shared.clone() })
+        Some(TallyGuard { tally: Tally(self.0.clone()), key, shared: shared.clone() })
     }
 }
 
-impl<K: Eq + Hash, V> Drop for Place<K, V> {
+impl<K: Eq + Hash, V> Drop for TallyGuard<K, V> {
     fn drop(&mut self) {
         let mut all = self.tally.0.lock();
         let Some((count, _)) = all.get_mut(&self.key) else { return };

@@ -4,7 +4,7 @@
 use crate::download::{ResponseBody, end_of_wait};
 use crate::failure::Failure;
 use crate::gateway::Gateway;
-use crate::pool::{Lent, Transport};
+use crate::pool::{PooledBody, Transport};
 use crate::upload::{Progress, RequestBody};
 use http::header::{HOST, UPGRADE};
 use http::uri::{Authority, Scheme};
@@ -43,7 +43,7 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
 
 /// Values that the requests of one connection reuse, to avoid allocations.
 #[derive(Default)]
-pub(crate) struct Spare {
+pub(crate) struct Scratch {
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
     service: Mutex<Option<ServiceKey>>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Destination<'a> {
     /// The pod that a cookie names.
     pub(crate) preferred: Option<&'a str>,
     pub(crate) timeouts: Timeouts,
-    pub(crate) spare: &'a Spare,
+    pub(crate) scratch: &'a Scratch,
 }
 
 /// Returns the path and the query of a URL. An empty path becomes a slash (RFC 9112, 3.2.1).
@@ -130,12 +130,12 @@ impl Gateway {
     pub(crate) fn exchange(
         &self,
         to: &ServiceRef,
-        spare: &Spare,
+        scratch: &Scratch,
         client: IpAddr,
         tried: &[EndpointHandle],
         preferred: Option<&str>,
     ) -> Option<Exchange> {
-        let mut last = spare.service.lock();
+        let mut last = scratch.service.lock();
         last.take_if(|last| *last.namespace != *to.namespace || *last.name != *to.name);
         let service = last.get_or_insert_with(|| ServiceKey::new(&*to.namespace, &*to.name));
         self.proxy.exchange(service, to.port, client, tried, preferred)
@@ -150,15 +150,15 @@ impl Gateway {
         let start = Instant::now();
         let deadline = to.timeouts.total.map(|total| start + total);
         let wait = Wait { start, silence: to.timeouts.silence, deadline, upload: request.body().progress() };
-        let mut timer = to.spare.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
+        let mut timer = to.scratch.timer.lock().take().unwrap_or_else(|| Box::pin(sleep_until(start)));
         let result = tokio::select! {
             biased;
             result = self.attempt(to, request) => result,
             failure = wait.expired(timer.as_mut()) => Err(failure),
         };
-        *to.spare.timer.lock() = Some(timer);
+        *to.scratch.timer.lock() = Some(timer);
         match result {
-            Ok(response) => Ok(response.map(|lent| ResponseBody::of_backend(lent, wait.silence, deadline))),
+            Ok(response) => Ok(response.map(|pooled| ResponseBody::of_backend(pooled, wait.silence, deadline))),
             Err(failure) => Err(wait.failure_of_upload().unwrap_or(failure)),
         }
     }
@@ -168,7 +168,7 @@ impl Gateway {
         &self,
         to: &Destination<'_>,
         request: &mut Request<RequestBody>,
-    ) -> Result<Response<Box<Lent>>, Failure> {
+    ) -> Result<Response<Box<PooledBody>>, Failure> {
         let Target { service, is_http2, tls } = to.target;
         let is_http2 = *is_http2 && !request.headers().contains_key(UPGRADE);
         let transport = Transport { is_http2, tls: tls.clone(), identity: tls.as_ref().and(to.identity).cloned() };
@@ -176,7 +176,7 @@ impl Gateway {
         let mut failure = Failure::without_pod();
         let mut tried = Vec::new();
         for attempt in 0..MAX_ATTEMPTS {
-            let Some(exchange) = self.exchange(service, to.spare, to.client, &tried, to.preferred) else { break };
+            let Some(exchange) = self.exchange(service, to.scratch, to.client, &tried, to.preferred) else { break };
             // Without a pod, the request stays as it is, and can go to another backend.
             if attempt == 0 {
                 convert(request, &transport).ok_or(Failure::new(StatusCode::BAD_REQUEST, "the host is invalid"))?;
@@ -201,7 +201,7 @@ impl Gateway {
             let unanswered = match sender.send(request).await {
                 Ok(response) => {
                     let version = response.version();
-                    return Ok(response.map(|body| Box::new(Lent { body, version, exchange, pool, sender })));
+                    return Ok(response.map(|body| Box::new(PooledBody { body, version, exchange, pool, sender })));
                 }
                 Err(unanswered) => unanswered,
             };

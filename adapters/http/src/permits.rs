@@ -13,10 +13,10 @@ const LINGER: Duration = Duration::from_millis(200);
 
 /// Counts a connection until its last clone is dropped. Requests hold one, since a WebSocket outlives its HTTP connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Permit(Arc<Place>);
+pub(crate) struct Permit(Arc<PermitState>);
 
 #[derive(Debug)]
-struct Place {
+struct PermitState {
     _held: OwnedSemaphorePermit,
     /// The share of its first user.
     share: OnceLock<Option<Share>>,
@@ -49,7 +49,7 @@ impl Permit {
 
 /// The connections that may lack a user, oldest first.
 #[derive(Default)]
-pub(crate) struct Unclaimed(VecDeque<Weak<Place>>);
+pub(crate) struct Unclaimed(VecDeque<Weak<PermitState>>);
 
 impl Unclaimed {
     /// Adds a connection. `is_crowded`: the places are running out.
@@ -59,7 +59,7 @@ impl Unclaimed {
             let surplus = if is_crowded { self.0.len().saturating_sub(KEPT_UNCLAIMED) } else { 0 };
             self.0.drain(..surplus).filter_map(|place| place.upgrade()).for_each(|place| place.refused.notify_one());
         }
-        let place = Arc::new(Place { _held: held, share: OnceLock::new(), refused: Notify::new() });
+        let place = Arc::new(PermitState { _held: held, share: OnceLock::new(), refused: Notify::new() });
         self.0.push_back(Arc::downgrade(&place));
         Permit(place)
     }

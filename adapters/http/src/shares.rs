@@ -32,11 +32,11 @@ pub(crate) struct Pool {
 #[derive(Debug, Default)]
 struct State {
     total: usize,
-    users: HashMap<Arc<str>, Held>,
+    users: HashMap<Arc<str>, UserUsage>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct UserUsage {
     count: usize,
     /// The log has named the user since it began to hold anything.
     is_reported: bool,

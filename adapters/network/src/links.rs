@@ -20,9 +20,9 @@ const UP: u32 = 0x1;
 const NO_ARP: u32 = 0x80;
 const LINK_NAME: u16 = 3;
 
-/// The way of a route.
+/// The place to which a route sends its packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum RouteTarget {
     /// Out of a device, with the source address for local sockets.
     Device(u32, Option<Ipv4Addr>),
     /// To the sockets of this namespace.
@@ -33,21 +33,21 @@ pub(crate) enum Way {
 pub(crate) struct Route {
     pub(crate) network: Ipv4Addr,
     pub(crate) prefix: u8,
-    pub(crate) way: Way,
+    pub(crate) target: RouteTarget,
     pub(crate) table: u8,
     pub(crate) metric: u32,
 }
 
 impl Route {
-    pub(crate) fn new(network: Ipv4Addr, prefix: u8, way: Way) -> Self {
-        Route { network, prefix, way, table: MAIN_TABLE, metric: 0 }
+    pub(crate) fn new(network: Ipv4Addr, prefix: u8, target: RouteTarget) -> Self {
+        Route { network, prefix, target, table: MAIN_TABLE, metric: 0 }
     }
 
     fn body(&self) -> Body {
         // Scope, type, device and source.
-        let (scope, kind, device, source) = match self.way {
-            Way::Device(device, source) => (253, 1, Some(device), source),
-            Way::Local => (254, 2, Some(LOOPBACK), None),
+        let (scope, kind, device, source) = match self.target {
+            RouteTarget::Device(device, source) => (253, 1, Some(device), source),
+            RouteTarget::Local => (254, 2, Some(LOOPBACK), None),
         };
         // `struct rtmsg`
         let body = Body(vec![INET, self.prefix, 0, 0, self.table, 3, scope, kind, 0, 0, 0, 0]);

@@ -30,7 +30,7 @@ const DIRECTORIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 pub enum Trust {
     /// All.
     Any,
-    /// Those with one of these certificates, or with one that they have signed.
+    /// The peers that have one of these certificates, or a certificate that one of these has signed.
     Only(Vec<CertificateDer<'static>>),
     /// The same, with the authorities of the system added.
     SystemAnd(Vec<CertificateDer<'static>>),
@@ -102,7 +102,7 @@ fn with_system(mut all: Vec<CertificateDer<'static>>, roots: &mut RootCertStore)
     all
 }
 
-/// Returns the reason for a failed handshake, where the error does not tell it.
+/// Returns the reason for a failed handshake, if the text of the error does not name it.
 pub fn explain(error: &Error) -> Option<String> {
     match error {
         Error::InvalidCertificate(

@@ -8,18 +8,18 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use steersman_domain::ports::{Supply, TreeSize};
 
-/// The room of a file system. Some have no fixed size, or no fixed number of inodes.
+/// The space of a file system. Some file systems have no fixed size, or no fixed number of inodes.
 #[derive(Default)]
-pub(crate) struct Room {
+pub(crate) struct FileSystemSpace {
     pub(crate) bytes: Option<Supply>,
     pub(crate) inodes: Option<Supply>,
 }
 
-/// Returns the room of the file system of a directory.
-pub(crate) fn room(directory: &Path) -> Room {
-    let Ok(system) = rustix::fs::statvfs(directory) else { return Room::default() };
+/// Returns the space of the file system of a directory.
+pub(crate) fn room(directory: &Path) -> FileSystemSpace {
+    let Ok(system) = rustix::fs::statvfs(directory) else { return FileSystemSpace::default() };
     let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);
-    Room {
+    FileSystemSpace {
         bytes: (system.f_blocks > 0).then(|| Supply::new(bytes(system.f_blocks), bytes(system.f_bavail))),
         inodes: (system.f_files > 0).then(|| Supply::new(system.f_files, system.f_favail)),
     }

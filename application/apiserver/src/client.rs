@@ -11,7 +11,7 @@ use crate::server::ApiServer;
 use crate::status::Failure;
 use crate::write::decode::decode_object;
 use crate::write::managed_fields::UpdateTracker;
-use crate::write::{Committed, Place, WriteRequest};
+use crate::write::{Committed, WriteContext, WriteRequest};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -239,9 +239,9 @@ impl WriteRequest<'_> {
         let mut shown = self.server.present(&self.address.wire, stored).await?.object.clone();
         shown.meta_mut().resource_version = Revision::default();
         let mut reviewed = if is_new {
-            self.review_create(review, shown.clone(), Place::InBatch).await??
+            self.review_create(review, shown.clone(), WriteContext::InBatch).await??
         } else {
-            self.review_update(review, shown.clone(), &UpdateTracker(None), Place::InBatch).await??
+            self.review_update(review, shown.clone(), &UpdateTracker(None), WriteContext::InBatch).await??
         };
         shown.meta_mut().resource_version = revision;
         reviewed.meta_mut().resource_version = revision;

@@ -1,4 +1,4 @@
-//! The surroundings of a project: the options of the command, its variables, and the files.
+//! The context of a project: the options of the command, its variables, and the files.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -28,7 +28,7 @@ pub use names::{
 pub use object::Object;
 pub use one_off::{ONE_OFF, one_off};
 pub use options::{EDITION, Edition, ImageCheck, Options, ServiceImage};
-use pod::{Pod, Surroundings};
+use pod::{Pod, ProjectContext};
 use relations::Relations;
 use report::Report;
 pub use report::{Problem, Refusal};
@@ -92,7 +92,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
 
     let mut objects = shared::claims(project, &mut report);
     let file_objects = shared::file_objects(project, files, &mut report);
-    let surroundings = Surroundings {
+    let context = ProjectContext {
         project,
         options,
         relations: Relations::of(project),
@@ -103,7 +103,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
 
     let mut pods = Vec::new();
     for key in project.in_order_of_dependencies() {
-        let mut pod = Pod::new(&surroundings, key);
+        let mut pod = Pod::new(&context, key);
         report.append(&mut pod.report);
         translation.host_path = translation.host_path.take().or_else(|| pod.host_path.clone());
         translation.uses_node |= pod.is_pinned;

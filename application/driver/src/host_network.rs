@@ -11,7 +11,7 @@ use steersman_domain::ports::Meter;
 /// process at once.
 #[async_trait::async_trait]
 pub trait HostNetwork: Send + Sync {
-    /// Returns the part that the agents tell about their pods.
+    /// Returns the port by which the agents drain the traffic of their pods.
     fn traffic(&self) -> Arc<dyn TrafficDrain>;
 
     /// Returns its metrics.

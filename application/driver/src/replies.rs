@@ -36,7 +36,7 @@ pub(crate) fn once(bytes: Bytes) -> Box<dyn StreamReceiver> {
 
 /// Returns a stream that keeps a permit until its output is dropped.
 pub(crate) fn holding(stream: PodStream, permit: OwnedSemaphorePermit) -> PodStream {
-    PodStream { input: stream.input, output: Box::new(Holding { output: stream.output, _permit: permit }) }
+    PodStream { input: stream.input, output: Box::new(PermitReceiver { output: stream.output, _permit: permit }) }
 }
 
 /// Reverses [`json`] and [`later`].
@@ -63,13 +63,13 @@ impl StreamSender for NoInput {
     async fn send(&mut self, _: StreamInput) {}
 }
 
-struct Holding {
+struct PermitReceiver {
     output: Box<dyn StreamReceiver>,
     _permit: OwnedSemaphorePermit,
 }
 
 #[async_trait::async_trait]
-impl StreamReceiver for Holding {
+impl StreamReceiver for PermitReceiver {
     async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
         self.output.next().await
     }

@@ -1,7 +1,7 @@
 //! The files that a backup of some objects has, and the data that it leaves out.
 
 use super::binds::{self, Outside, STAND_IN};
-use crate::claims::companions::Companions;
+use crate::claims::consistency_groups::ConsistencyGroups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub fn is_skipped(claim: &PersistentVolumeClaim) -> bool {
 pub enum Extent {
     /// None.
     Objects,
-    /// Those of the volumes that nodes have provisioned.
+    /// The files of the volumes that nodes have provisioned.
     Volumes,
     /// Those, and the writable bind mounts of Compose projects.
     VolumesAndBinds,
@@ -139,7 +139,7 @@ impl Contents {
         let mut all = contents.volumes(objects, extent);
         let pods: Vec<&Pod> = objects.iter().filter_map(Pod::from_object).map(|pod| &**pod).collect();
         let volumes = all.iter().filter_map(Item::volume).map(|volume| &**volume);
-        let mut companions = Companions::of(volumes, pods.iter().copied());
+        let mut consistency_groups = ConsistencyGroups::of(volumes, pods.iter().copied());
         let by_claim: BTreeMap<&str, &Item> = all.iter().filter_map(|item| Some((claim_of(item)?, item))).collect();
         let mut binds = BTreeMap::new();
         for pod in &pods {
@@ -148,7 +148,7 @@ impl Contents {
                 let claims = pod.claims().map(|(_, claim)| format!("{}/{claim}", pod.metadata.namespace));
                 let volumes = claims.filter_map(|claim| by_claim.get(claim.as_str()).copied());
                 let together = volumes.filter(|item| item.node == pod.spec.node_name).chain(&own);
-                companions.join(&together.map(|item| item.name.clone()).collect::<Vec<_>>());
+                consistency_groups.join(&together.map(|item| item.name.clone()).collect::<Vec<_>>());
             }
             binds.extend(own.into_iter().map(|item| (item.name.clone(), item)));
             contents.add_local_images(pod);
@@ -157,7 +157,7 @@ impl Contents {
         contents.unrequested_binds.sort();
         contents.unrequested_binds.dedup();
         all.extend(binds.into_values());
-        contents.groups = in_turns(companions.divide(all, |item| &item.name));
+        contents.groups = in_turns(consistency_groups.divide(all, |item| &item.name));
         contents
     }
 

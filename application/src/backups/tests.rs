@@ -2,8 +2,8 @@
 
 use super::contents::{Contents, Extent, Item, SKIP};
 use super::restore::cluster::{ClusterPlan, Files};
+use super::restore::locate::{self, Answer, Location};
 use super::restore::objects;
-use super::restore::whereabouts::{self, Answer, Whereabouts};
 use super::selection::expired;
 use super::timetable::Timetable;
 use serde_json::{Value, json};
@@ -169,9 +169,9 @@ fn search(states: [Option<PlaceState>; 3]) -> String {
         let standby = copies.standby_node().map_or("-", |node| node);
         format!("on {}, generation {}, standby {standby}", volume.made_by().expect("a node"), copies.generation)
     };
-    match whereabouts::find(&volume(), &answers, hours(0)) {
-        Whereabouts::Moved(volume) => format!("moved {}", describe(&volume)),
-        Whereabouts::Standby(volume) => format!("lost {}", describe(&volume)),
+    match locate::find(&volume(), &answers, hours(0)) {
+        Location::Moved(volume) => format!("moved {}", describe(&volume)),
+        Location::Standby(volume) => format!("lost {}", describe(&volume)),
         other => format!("{other:?}"),
     }
 }
@@ -208,8 +208,8 @@ fn a_standby_that_was_lost_with_the_server_is_made_again() {
         let node = serde_json::from_value::<Node>(json!({"metadata": {"name": name}})).expect("a node");
         Answer { node: Arc::new(node), state: Some(PlaceState { has_files, ..PlaceState::default() }) }
     };
-    let found = whereabouts::find(&guarded, &[answer("a", true), answer("b", false)], hours(0));
-    let Whereabouts::Unprotected(corrected) = found else { panic!("{found:?}") };
+    let found = locate::find(&guarded, &[answer("a", true), answer("b", false)], hours(0));
+    let Location::Unprotected(corrected) = found else { panic!("{found:?}") };
     assert_eq!(Copies::of(&corrected).and_then(|copies| copies.standby).expect("it stays wanted").taken_at, None);
 }
 

@@ -1,5 +1,5 @@
-//! The record of a volume's last backup. Whoever saves the files writes it, so that the diagnosis of lost data can name
-//! the backup without access to the place where backups are kept.
+//! The record of a volume's last backup. Each backup of the files writes the record, so that the diagnosis of lost data
+//! can name the backup without access to the place where backups are kept.
 
 use serde::{Deserialize, Serialize};
 use steersman_domain::{PersistentVolume, Time};

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 /// The characters that need no escape in a path, besides the unreserved ones.
 const ALLOWED_IN_PATH: &[u8] = b"/!$'()*,:@;=&+";
-/// Those that need no escape in the value of a parameter.
+/// The characters that need no escape in the value of a parameter.
 const ALLOWED_IN_VALUE: &[u8] = b"/!$'()*,:@=";
 
 /// A byte of a canonical path.

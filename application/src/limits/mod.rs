@@ -56,19 +56,19 @@ impl TooLarge {
 
     /// Returns the first limit that an object exceeds.
     pub fn of(object: &Object) -> Option<TooLarge> {
-        Excesses::of(object).0.into_iter().next()
+        ExceededLimits::of(object).0.into_iter().next()
     }
 
     /// Returns the first limit that a pod exceeds.
     pub fn of_pod(pod: &Pod) -> Option<TooLarge> {
-        let mut excesses = Excesses::default();
+        let mut excesses = ExceededLimits::default();
         excesses.check_pod("", &pod.metadata, &pod.spec);
         excesses.0.into_iter().next()
     }
 
     /// Returns the limit that the ports of a Service exceed, with its `externalIPs`. No host serves such a Service.
     pub fn of_ports(service: &Service) -> Option<TooLarge> {
-        let mut excesses = Excesses::default();
+        let mut excesses = ExceededLimits::default();
         excesses.check_service(service);
         excesses.0.into_iter().find(|excess| *excess.limit == PORTS)
     }
@@ -76,11 +76,11 @@ impl TooLarge {
     /// Returns the error of an object that is new, or that replaces `old`. A stored object that is past a limit may
     /// change as long as it does not get further past it.
     pub fn refusal(new: &Object, old: Option<&Object>) -> Option<FieldError> {
-        let excesses = Excesses::of(new).0;
+        let excesses = ExceededLimits::of(new).0;
         if excesses.is_empty() {
             return None;
         }
-        let stored = old.map(Excesses::of).unwrap_or_default().0;
+        let stored = old.map(ExceededLimits::of).unwrap_or_default().0;
         let excess = excesses.into_iter().find(|excess| !stored.iter().any(|stored| stored.covers(excess)))?;
         Some(FieldError::new(FieldErrorKind::Forbidden, excess.path.as_str(), excess.detail()))
     }
@@ -103,11 +103,11 @@ impl fmt::Display for TooLarge {
 
 /// The limits that one object exceeds. Collecting them allocates nothing as long as there are none.
 #[derive(Default)]
-struct Excesses(Vec<TooLarge>);
+struct ExceededLimits(Vec<TooLarge>);
 
-impl Excesses {
+impl ExceededLimits {
     fn of(object: &Object) -> Self {
-        let mut this = Excesses::default();
+        let mut this = ExceededLimits::default();
         match object {
             Object::Pod(pod) => {
                 this.check_pod("", &pod.metadata, &pod.spec);

@@ -1,6 +1,6 @@
 //! The limits of pods, and of the workloads that copy a template for each of their pods.
 
-use super::{Excesses, Limit, PULL_SECRETS};
+use super::{ExceededLimits, Limit, PULL_SECRETS};
 use serde::Serialize;
 use std::io;
 use steersman_domain::certificates::CERTIFICATE_SOURCE;
@@ -52,7 +52,7 @@ pub(crate) fn per_pass(template: &PodTemplateSpec) -> usize {
     (BYTES_PER_PASS / json_bytes(template)).max(1)
 }
 
-impl Excesses {
+impl ExceededLimits {
     /// Checks a pod, or the template at `prefix`.
     pub(super) fn check_pod(&mut self, prefix: &str, meta: &ObjectMeta, spec: &PodSpec) {
         self.check_metadata(prefix, meta);

@@ -24,7 +24,7 @@ pub enum Capability {
     Usage,
     /// The driver grows file systems.
     Expand,
-    /// The driver tells one writer on a node from several.
+    /// The driver distinguishes one writer on a node from several.
     MultiWriter,
     /// The driver applies the `fsGroup` of a pod itself.
     MountGroup,

@@ -122,7 +122,7 @@ pub enum ImageAudience {
     Unknown,
     /// All: the pull needed no account of a pod.
     All,
-    /// Those with this pull secret, written `NAMESPACE/NAME`.
+    /// The pods with this pull secret, written `NAMESPACE/NAME`.
     Secret(Str),
 }
 

@@ -33,7 +33,7 @@ class Cluster:
         if kubernetes_version is not None:
             command.append(f"--kubernetes-version={kubernetes_version}")
 
-        # The log is a file, since a pipe that nobody reads would block the cluster.
+        # The log is a file, since a pipe without a reader would block the cluster.
         with tempfile.TemporaryFile() as log:
             self._child = subprocess.Popen(
                 command,

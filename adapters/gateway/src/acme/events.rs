@@ -1,7 +1,7 @@
 //! The Events about attempts. Repeated results for one Secret are one Event with a count.
 
 use super::error::Error;
-use super::record::{Record, Wanted, digest};
+use super::record::{DesiredCertificate, Record, digest};
 use super::secrets::write_options;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client, Part};
@@ -21,7 +21,7 @@ fn listed(names: &[Str]) -> String {
 /// Records the result of an attempt for the object that has asked for it.
 pub(super) async fn report(
     client: &dyn Client,
-    wanted: &Wanted,
+    wanted: &DesiredCertificate,
     record: &Record,
     error: Option<&Error>,
     now: Time,

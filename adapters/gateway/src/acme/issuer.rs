@@ -4,7 +4,7 @@ use super::attempt::{Attempt, Context};
 use super::error::Error;
 use super::network::Network;
 use super::periods::{HOUR, SETTLE};
-use super::record::{Record, Wanted};
+use super::record::{DesiredCertificate, Record};
 use super::secrets::{Secrets, record_key};
 use super::{AcmeSettings, events};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ struct Demand<'a> {
 /// The next attempt for a Secret.
 struct Task {
     secret: Key,
-    wanted: Wanted,
+    wanted: DesiredCertificate,
     due: Time,
 }
 
@@ -155,7 +155,7 @@ impl Issuer {
         let now = self.context.clock.now();
         let mut tasks = Vec::new();
         for (secret, Demand { names, first }) in demands {
-            let wanted = Wanted::new(&names, first.source.clone(), first.created);
+            let wanted = DesiredCertificate::new(&names, first.source.clone(), first.created);
             let due = self.records.get(&secret).map_or(first.settled, |record| record.due(&wanted).max(first.settled));
             tasks.push(Task { secret, wanted, due });
         }
@@ -178,7 +178,7 @@ impl Issuer {
     }
 
     /// Makes an attempt for a Secret, unless it waits for a name that still has no address.
-    pub(super) async fn attempt(&mut self, secret: &Key, wanted: &Wanted) {
+    pub(super) async fn attempt(&mut self, secret: &Key, wanted: &DesiredCertificate) {
         let context = &self.context;
         self.last_namespace = secret.namespace.clone();
         if let Some(record) = self.records.get_mut(secret)

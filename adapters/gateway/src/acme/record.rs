@@ -23,7 +23,7 @@ const MAX_CHARGES: usize = 1000;
 
 /// The certificate that objects want in one Secret.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(super) struct DesiredCertificate {
     /// The names, sorted.
     pub(super) names: Vec<Str>,
     /// An object that asks for it.
@@ -32,13 +32,13 @@ pub(super) struct Wanted {
     pub(super) created: i64,
 }
 
-impl Wanted {
+impl DesiredCertificate {
     /// Leaves out the names that a wildcard among them covers, since Let's Encrypt refuses such an order.
     pub(super) fn new(all: &BTreeSet<Str>, source: Source, created: i64) -> Self {
         let wildcards: Vec<&Str> = all.iter().filter(|name| name.starts_with('*')).collect();
         let mut names = Vec::from_iter(all.iter().cloned());
         names.retain(|name| !wildcards.iter().any(|wildcard| **wildcard != *name && hosts::certifies(wildcard, name)));
-        Wanted { names, source, created }
+        DesiredCertificate { names, source, created }
     }
 
     fn digest(&self) -> Str {
@@ -117,12 +117,12 @@ impl Record {
 
     /// Returns whether the last attempt has failed for another request. A user who corrects a name, or creates the
     /// object again, does not wait for those failures.
-    fn has_failed_for_other(&self, wanted: &Wanted) -> bool {
+    fn has_failed_for_other(&self, wanted: &DesiredCertificate) -> bool {
         self.has_failed && (self.created != wanted.created || self.names != wanted.digest())
     }
 
     /// Returns the time of the next attempt or lookup.
-    pub(super) fn due(&self, wanted: &Wanted) -> Time {
+    pub(super) fn due(&self, wanted: &DesiredCertificate) -> Time {
         if self.has_failed_for_other(wanted) {
             Time::default()
         } else if self.unresolved.is_some() {
@@ -133,7 +133,7 @@ impl Record {
     }
 
     /// Returns the name that must have an address for an attempt at this time.
-    pub(super) fn awaited_name(&self, wanted: &Wanted, now: Time) -> Option<Str> {
+    pub(super) fn awaited_name(&self, wanted: &DesiredCertificate, now: Time) -> Option<Str> {
         if now < self.next && !self.has_failed_for_other(wanted) { self.unresolved.clone() } else { None }
     }
 
@@ -146,7 +146,7 @@ impl Record {
     }
 
     /// Prepares for an attempt.
-    pub(super) fn begin(&mut self, wanted: &Wanted, now: Time) {
+    pub(super) fn begin(&mut self, wanted: &DesiredCertificate, now: Time) {
         // The delays after certificates grow only while something asks for the next one at once.
         let was_idle = !self.has_failed && now >= self.next.after(delay(self.streak.saturating_sub(1)).min(HOUR));
         if was_idle || self.has_failed_for_other(wanted) {

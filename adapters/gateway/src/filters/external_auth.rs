@@ -40,7 +40,7 @@ async fn ask(
         client: context.visitor.address,
         preferred: None,
         timeouts: SIDE_TIMEOUTS,
-        spare: &client.spare,
+        scratch: &client.scratch,
     };
     client.gateway.send(&to, &mut question).await
 }

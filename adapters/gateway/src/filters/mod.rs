@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::download::ResponseBody;
 use crate::failure::Failure;
 use crate::gateway::RouteState;
-use crate::passwords::Applicant;
+use crate::passwords::Requester;
 use crate::upload::{RequestBody, copy_of};
 use crate::upstream::{Destination, chance};
 use crate::visitor::Visitor;
@@ -124,8 +124,8 @@ pub(crate) async fn apply(
         Filter::BasicAuth(realm, users) => {
             let route = &context.found.route;
             let namespace = &route.entry.source.namespace;
-            let applicant = Applicant { address: context.visitor.address, route: route.data.id, namespace };
-            return Box::pin(client.gateway.passwords.check(realm, users, request.headers(), &applicant)).await;
+            let requester = Requester { address: context.visitor.address, route: route.data.id, namespace };
+            return Box::pin(client.gateway.passwords.check(realm, users, request.headers(), &requester)).await;
         }
         Filter::ExternalAuth(auth) => return Box::pin(external_auth::check(auth, request, context)).await,
         Filter::Redirect(redirect) => return redirect::changed(redirect, context).map(Some),
@@ -179,7 +179,7 @@ fn mirror(target: &Target, request: &mut Request<RequestBody>, context: &Context
             client,
             preferred: None,
             timeouts: SIDE_TIMEOUTS,
-            spare: &Default::default(),
+            scratch: &Default::default(),
         };
         if let Ok(mut response) = gateway.send(&to, &mut copy).await {
             while let Some(Ok(_)) = response.body_mut().frame().await {}

@@ -1,7 +1,7 @@
 //! The clients that still use the old authority during its replacement. Their credentials are in files that no server
 //! knows, so only their requests show them.
 
-use crate::auth::pki::rotation::{Issue, Standing};
+use crate::auth::pki::rotation::{CredentialStatus, Issue};
 use crate::service::ApiService;
 use http::StatusCode;
 use http::request::Parts;
@@ -50,14 +50,14 @@ impl ApiService {
         else {
             return Ok(());
         };
-        let standing = authority.standing(issue);
-        if standing == Standing::Retired {
+        let status = authority.status_of(issue);
+        if status == CredentialStatus::Retired {
             let message = "the authority of this certificate was retired: get a new kubeconfig";
             return Err(Failure::new(StatusCode::UNAUTHORIZED, "Unauthorized", message));
         }
         // Nodes and servers report their certificates themselves.
         if authority.stage() != Stage::Single && user.node().is_none() && !user.is_server() {
-            self.note_client(parts, user, authority.generation(), standing == Standing::Outdated);
+            self.note_client(parts, user, authority.generation(), status == CredentialStatus::Outdated);
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ struct Keys {
     older: SigningKey,
     /// All that verify, the current one first.
     public: Vec<Value>,
-    /// Those among them that belong to the CA that does not issue, during a replacement.
+    /// The public keys of the CA that does not issue, during a replacement.
     of_other: Vec<Value>,
     /// Verified tokens by their hash.
     verified: Mutex<HashMap<[u8; 32], Arc<Verified>>>,

@@ -28,7 +28,7 @@ impl RemoteClient {
 
     /// Gives this node a new registration, so that all copies of its old certificate are refused.
     /// `install` stores and [shows](RemoteClient::show) the new certificate. The old one stays valid
-    /// until then, so a crash in between locks nobody out.
+    /// until then, so a crash in between does not lock the client out.
     ///
     /// # Errors
     /// As [`RemoteClient::renew`], and `Unavailable` with the message of `install`.

@@ -10,7 +10,7 @@ use steersman_domain::meter::Counter;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of the diagnoses so far.
-pub(super) struct Known {
+pub(super) struct MonitorState {
     pub(super) tracker: Tracker,
     /// The time of the last state of the cluster that could be read.
     pub(super) as_of: Option<Time>,
@@ -21,7 +21,7 @@ pub(super) struct Known {
 pub(crate) struct Monitor {
     pub(super) settings: FindingsSettings,
     pub(super) failed_deliveries: Counter,
-    known: Mutex<Known>,
+    known: Mutex<MonitorState>,
     /// The earliest time of the next diagnosis, on the monotonic clock. It is locked during a diagnosis.
     pub(super) due: Arc<tokio::sync::Mutex<Duration>>,
 }
@@ -30,11 +30,11 @@ impl Monitor {
     pub(crate) fn new(mut settings: FindingsSettings) -> Self {
         settings.interval = settings.interval.max(MIN_INTERVAL);
         let tracker = Tracker::new(settings.interval.saturating_mul(2));
-        let known = Mutex::new(Known { tracker, as_of: None, updated: None });
+        let known = Mutex::new(MonitorState { tracker, as_of: None, updated: None });
         Monitor { settings, failed_deliveries: Counter::default(), known, due: Arc::default() }
     }
 
-    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
+    pub(super) fn known(&self) -> MutexGuard<'_, MonitorState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Count {
     pub(crate) failures: u64,
 }
 
-/// The counts of one route by node. `None` stands for a node that has served the route, and does not tell when.
+/// The counts of one route by node. `None` stands for a node that has served the route, and does not report when.
 pub(crate) type ByNode = BTreeMap<String, Option<Count>>;
 
 /// The counts of all routes, by `KIND/NAMESPACE/NAME`.

@@ -35,7 +35,7 @@ struct PodState {
     down_until: Option<Instant>,
     /// Addresses on this node at which the pod serves Services.
     addresses: BTreeSet<SocketAddrV4>,
-    /// Those of them that a Service has declared as HTTP.
+    /// The addresses that a Service has declared as HTTP.
     http_addresses: BTreeSet<SocketAddrV4>,
 }
 

@@ -3,7 +3,7 @@
 
 use super::Ranges;
 use crate::host_routes::HostRoute;
-use crate::links::{Route, Way};
+use crate::links::{Route, RouteTarget};
 use crate::netlink::Netlink;
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +21,7 @@ pub(super) struct HostRanges {
 }
 
 fn route(range: Ipv4Addr, device: u32, metric: u32) -> Route {
-    Route { metric, ..Route::new(range, 24, Way::Device(device, Some(Ipv4Addr::LOCALHOST))) }
+    Route { metric, ..Route::new(range, 24, RouteTarget::Device(device, Some(Ipv4Addr::LOCALHOST))) }
 }
 
 /// Removes all routes to a /24 by the router's device, also those of an earlier process. Metric 0 matches any.

@@ -40,7 +40,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 struct Link {
     nodes: Vec<String>,
     frames: mpsc::Sender<Bytes>,
-    /// Those that wait for a response, in the order of their requests.
+    /// The callers that wait for a response, in the order of their requests.
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
 

@@ -22,7 +22,7 @@ mod traffic;
 mod tun;
 
 use crate::host_routes::{self, DEVICE_PREFIX, HostRoute};
-use crate::links::{LOOPBACK, Route, Way};
+use crate::links::{LOOPBACK, Route, RouteTarget};
 use crate::netlink::Netlink;
 use crate::pod_sockets::{Wanted, socket_in};
 pub use holder::{Held, Holder, SOCKET};
@@ -121,8 +121,10 @@ fn connect_host(routing: &Netlink, namespace: &OwnedFd, name: &str) -> io::Resul
     };
     host.carry_loopback(device)?;
     routing.carry_loopback(peer)?;
-    routing
-        .add_route(&Route { table: rules::HOST, ..Route::new(Ipv4Addr::UNSPECIFIED, 0, Way::Device(peer, None)) })?;
+    routing.add_route(&Route {
+        table: rules::HOST,
+        ..Route::new(Ipv4Addr::UNSPECIFIED, 0, RouteTarget::Device(peer, None))
+    })?;
     routing.add_rule(rules::HOST)?;
     Ok(Some((host, device)))
 }
@@ -139,14 +141,14 @@ impl State {
 
     fn loopback_route(&self, device: u32, network: Ipv4Addr, prefix: u8) -> Route {
         let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
-        let way = Way::Device(device, Some(Ipv4Addr::LOCALHOST));
-        Route { network, prefix, way, table: LOCAL_TABLE, metric: if is_own { 0 } else { device } }
+        let target = RouteTarget::Device(device, Some(Ipv4Addr::LOCALHOST));
+        Route { network, prefix, target, table: LOCAL_TABLE, metric: if is_own { 0 } else { device } }
     }
 
     /// Updates the router's routes to other hosts. After an error, the next call makes the changes that are left.
     fn route_mesh_to(&mut self, ranges: &Ranges) -> io::Result<()> {
-        let way = Way::Device(self.mesh_device, None);
-        let wanted: BTreeSet<Route> = ranges.others.keys().map(|range| Route::new(*range, 24, way)).collect();
+        let target = RouteTarget::Device(self.mesh_device, None);
+        let wanted: BTreeSet<Route> = ranges.others.keys().map(|range| Route::new(*range, 24, target)).collect();
         for route in &self.routes - &wanted {
             let _replaced = self.routing.remove_route(&route);
             self.routes.remove(&route);
@@ -179,10 +181,10 @@ impl Router {
     pub fn open_for(cluster_cidr: ClusterCidr, holder: Holder, block: u16) -> io::Result<Self> {
         let namespace = holder.get(Held::Namespace)?;
         let routing = Netlink::from(holder.get(Held::Routing)?);
-        let everything = |way| Route::new(Ipv4Addr::UNSPECIFIED, 0, way);
+        let everything = |target| Route::new(Ipv4Addr::UNSPECIFIED, 0, target);
         routing.add_address(LOOPBACK, OWN_ADDRESS, 32)?;
-        routing.add_route(&everything(Way::Device(routing.start_device("out", 4096, None)?, None)))?;
-        routing.add_route(&Route { table: rules::LOCAL, ..everything(Way::Local) })?;
+        routing.add_route(&everything(RouteTarget::Device(routing.start_device("out", 4096, None)?, None)))?;
+        routing.add_route(&Route { table: rules::LOCAL, ..everything(RouteTarget::Local) })?;
         routing.add_rule(rules::LOCAL)?;
         let listener = Socket::from(holder.get(Held::Tcp)?);
         listener.listen(4096)?;
@@ -272,7 +274,7 @@ impl Router {
         let name = pod_device(pod);
         let [device, peer] = pair([&inside, &state.routing], ["eth0", &name], &self.namespace)?;
         inside.configure_pod(device, pod)?;
-        state.routing.add_route(&Route::new(pod, 32, Way::Device(peer, None)))
+        state.routing.add_route(&Route::new(pod, 32, RouteTarget::Device(peer, None)))
     }
 
     /// Leads the address of Docker's resolver out of a connected pod, to the cluster's DNS. A listener in the pod would
@@ -280,7 +282,7 @@ impl Router {
     pub async fn route_docker_resolver(&self, pod: Ipv4Addr) -> io::Result<()> {
         let inside = Netlink::from(socket_in(pod, Wanted::Routing).await?);
         let device = inside.index_of("eth0").ok_or_else(|| io::Error::other("the pod has no device eth0"))?;
-        let route = Route::new(*DOCKER_RESOLVER.ip(), 32, Way::Device(device, Some(pod)));
+        let route = Route::new(*DOCKER_RESOLVER.ip(), 32, RouteTarget::Device(device, Some(pod)));
         inside.add_route(&Route { table: LOCAL_TABLE, ..route })
     }
 

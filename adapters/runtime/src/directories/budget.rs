@@ -9,7 +9,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use steersman_system::available_memory;
 
-/// The memory that is assumed if the system does not tell.
+/// The memory that is assumed if the system reports no amount.
 const DEFAULT_MEMORY: u64 = 4 << 30;
 /// A task that keeps less never fails, so that one large volume does not stop the small ones.
 const FREE_BYTES: u64 = 4 << 20;

@@ -46,7 +46,7 @@ struct DockerEntry {
 
 /// Keeps the content of a load in the store, and makes room for more. An archive can be read only once, so a load
 /// repeats only the step that lacks space.
-struct Room<'a> {
+struct LoadReservation<'a> {
     disk: &'a Disk,
     collection_threshold: u8,
     protected: Option<FileLock>,
@@ -56,7 +56,7 @@ struct Room<'a> {
     layers: Vec<String>,
 }
 
-impl Room<'_> {
+impl LoadReservation<'_> {
     /// Runs a step, and if it lacks space, once more after the removal of unused images.
     fn retry(&mut self, step: impl Fn() -> Result<(), ImageError>) -> Result<(), ImageError> {
         let shortage = match step() {
@@ -81,8 +81,13 @@ pub(super) fn load(
     archive: impl Read,
     name: Option<&ImageReference>,
 ) -> Result<Vec<Image>, ImageError> {
-    let mut room =
-        Room { disk, collection_threshold, protected: Some(disk.protect()?), blobs: Vec::new(), layers: Vec::new() };
+    let mut room = LoadReservation {
+        disk,
+        collection_threshold,
+        protected: Some(disk.protect()?),
+        blobs: Vec::new(),
+        layers: Vec::new(),
+    };
     let loaded = add_images(&mut room, archive, name);
     drop(room);
     sweep(disk, Duration::ZERO)?;
@@ -91,7 +96,7 @@ pub(super) fn load(
 }
 
 fn add_images(
-    room: &mut Room<'_>,
+    room: &mut LoadReservation<'_>,
     archive: impl Read,
     name: Option<&ImageReference>,
 ) -> Result<Vec<Image>, ImageError> {
@@ -158,7 +163,7 @@ fn normalize(path: &Path) -> PathBuf {
 }
 
 /// Stores every file as a blob, and returns them by path. The paths never reach the file system.
-fn add_blobs(room: &mut Room<'_>, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
+fn add_blobs(room: &mut LoadReservation<'_>, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
     let disk = room.disk;
     let mut files = BTreeMap::new();
     let mut links = Vec::new();

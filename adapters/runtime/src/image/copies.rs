@@ -5,7 +5,7 @@ use super::collection::{make_room, sweep, with_obstacle};
 use super::compression::BUFFER_BYTES;
 use super::digest::Hashed;
 use super::disk::{BLOBS, Disk, Record};
-use super::download::{MAX_QUEUED_CHUNKS, Turn, blocking};
+use super::download::{LayerLock, MAX_QUEUED_CHUNKS, blocking};
 use super::lock::FileLock;
 use super::manifest::{Descriptor, Manifest, check_digests, printable};
 use super::settings::ImageSettings;
@@ -133,7 +133,7 @@ impl<'a> Transfer<'a> {
         let total_bytes = missing.iter().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
         let mut before = PullProgress { done_bytes: 0, total_bytes };
         for blob in missing {
-            let turn = Turn::take(self.disk.clone(), protected.clone(), blob.clone()).await?;
+            let turn = LayerLock::take(self.disk.clone(), protected.clone(), blob.clone()).await?;
             // The replicas of a set copy the same image at the same time.
             if !self.disk.path(BLOBS, &blob.digest).exists() {
                 self.fetch_blob(&turn, blob, before).await?;
@@ -143,7 +143,12 @@ impl<'a> Transfer<'a> {
         Ok(protected)
     }
 
-    async fn fetch_blob(&self, turn: &Arc<Turn>, blob: &Descriptor, before: PullProgress) -> Result<(), ImageError> {
+    async fn fetch_blob(
+        &self,
+        turn: &Arc<LayerLock>,
+        blob: &Descriptor,
+        before: PullProgress,
+    ) -> Result<(), ImageError> {
         check_space(&self.disk.root, blob.size).map_err(|error| self.disk.failed(error))?;
         let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let (written, received) = tokio::join!(turn.clone().write(false, chunks), self.receive(blob, sender, before));

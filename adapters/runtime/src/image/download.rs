@@ -32,14 +32,14 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// The exclusive right to fetch a layer. Work on other threads outlives a dropped pull, so it shares
 /// this value.
-pub(super) struct Turn {
+pub(super) struct LayerLock {
     disk: Arc<Disk>,
     layer: Descriptor,
     pub(super) partial: PathBuf,
     _locks: (File, Arc<FileLock>),
 }
 
-impl Turn {
+impl LayerLock {
     /// Waits until no other pull or copy fetches the layer. `protected` is the lock of the store.
     pub(super) async fn take(
         disk: Arc<Disk>,
@@ -54,7 +54,7 @@ impl Turn {
                 TryLockError::Error(error) => return Err(disk.failed(error)),
             }
         }
-        Ok(Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) }))
+        Ok(Arc::new(LayerLock { disk, layer, partial, _locks: (lock, protected) }))
     }
 
     /// Writes chunks to the partial file until their sender is dropped. Returns the file with its hash.
@@ -78,7 +78,7 @@ pub(super) async fn fetch_layer(
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<(), ImageError> {
     let blob = disk.path(BLOBS, &layer.digest);
-    let turn = Turn::take(disk, protected, layer).await?;
+    let turn = LayerLock::take(disk, protected, layer).await?;
     let unpack = || {
         let turn = turn.clone();
         let diff_id = diff_id.clone();
@@ -109,12 +109,12 @@ pub(super) async fn fetch_layer(
 
 /// Completes the partial file with one connection, and verifies it.
 async fn download(
-    turn: &Arc<Turn>,
+    turn: &Arc<LayerLock>,
     repository: &Repository,
     offset: u64,
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<(), ImageError> {
-    let Turn { disk, layer, partial, .. } = &**turn;
+    let LayerLock { disk, layer, partial, .. } = &**turn;
     check_space(&disk.root, layer.size.saturating_sub(offset)).map_err(|error| disk.failed(error))?;
     let (mut body, is_continued) = repository.blob(&layer.digest, offset).await?;
     let (sender, chunks) = tokio::sync::mpsc::channel(MAX_QUEUED_CHUNKS);
@@ -148,7 +148,7 @@ async fn download(
     }
 }
 
-fn write(turn: &Turn, is_continued: bool, mut chunks: Receiver<Bytes>) -> io::Result<Hashed<File>> {
+fn write(turn: &LayerLock, is_continued: bool, mut chunks: Receiver<Bytes>) -> io::Result<Hashed<File>> {
     let file = File::options().read(true).write(true).create(true).truncate(!is_continued).open(&turn.partial)?;
     let mut file = Hashed::new(file);
     io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut file), &mut io::sink())?;

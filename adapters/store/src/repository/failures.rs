@@ -17,7 +17,7 @@ pub(super) enum Subject {
     Object(Key),
     /// All objects of a controller, whose next attempt may have another name.
     Controller(Uid),
-    /// Those of failed writes, which are taken back.
+    /// The objects of failed writes, which are taken back.
     Leftovers,
 }
 

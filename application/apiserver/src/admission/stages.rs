@@ -8,7 +8,7 @@ use serde_json::Value;
 impl Review {
     /// Runs the mutating policies, then the mutating webhooks. Returns the object if it has changed.
     ///
-    /// Those that ask for it run a second time if the object has changed after their turn.
+    /// A policy or a webhook that asks for reinvocation runs a second time if the object has changed after its call.
     pub(crate) async fn mutate(&self, object: &Value, old: &Value) -> Result<Option<Value>, Failure> {
         let policies = &self.mutating.policies;
         let webhooks = &self.mutating.webhooks;

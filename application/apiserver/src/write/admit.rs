@@ -24,9 +24,9 @@ pub(crate) type Reviewed = Result<Result<Object, ApiError>, Failure>;
 
 type Written = Result<Arc<Stored>, ApiError>;
 
-/// The place of a reviewed write.
+/// Whether a reviewed write stands alone, or is part of a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum WriteContext {
     Alone,
     /// Its dry run may fail for the lack of an earlier write of the batch. The write itself then decides.
     InBatch,
@@ -95,10 +95,10 @@ fn is_repeated(old: &Stored, delete: &DeleteOptions) -> bool {
 }
 
 /// Returns the object for the validating stage.
-fn completed(written: &Object, trial: Committed, place: Place) -> Reviewed {
+fn completed(written: &Object, trial: Committed, place: WriteContext) -> Reviewed {
     match trial {
         Ok(Ok(trial)) => Ok(Ok(outcome(written, &trial))),
-        _ if place == Place::InBatch => Ok(Ok(written.clone())),
+        _ if place == WriteContext::InBatch => Ok(Ok(written.clone())),
         failed => Ok(failed?.map(|trial| trial.object.clone())),
     }
 }
@@ -126,7 +126,7 @@ impl WriteRequest<'_> {
         }
         let request = Request { name: &object.meta().name, ..self.request(Operation::Create) };
         if let Some(mut review) = self.start_review(request).await? {
-            let reviewed = Box::pin(self.review_create(&mut review, object, Place::Alone)).await;
+            let reviewed = Box::pin(self.review_create(&mut review, object, WriteContext::Alone)).await;
             self.warnings.extend(review.take_warnings());
             object = match reviewed? {
                 Ok(object) => object,
@@ -157,7 +157,7 @@ impl WriteRequest<'_> {
         self.address.wire.is(&CUSTOM_RESOURCE_DEFINITION) && self.api().kubernetes_version().minor() >= 37
     }
 
-    pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: Place) -> Reviewed {
+    pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: WriteContext) -> Reviewed {
         convert(&mut object);
         review.add_defaults(&mut object).await?;
         let mut shown = encode(self.address, &object);
@@ -209,7 +209,7 @@ impl WriteRequest<'_> {
         let is_unconditional = object.meta().resource_version == Revision::default();
         let mut attempts = 1..MAX_REVIEWS;
         loop {
-            let reviewed = Box::pin(self.review_update(&review, object.clone(), tracker, Place::Alone)).await;
+            let reviewed = Box::pin(self.review_update(&review, object.clone(), tracker, WriteContext::Alone)).await;
             self.warnings.extend(review.take_warnings());
             let result = match reviewed? {
                 Ok(object) => Box::pin(self.update_admitted(object, self.options, tracker)).await?,
@@ -227,7 +227,7 @@ impl WriteRequest<'_> {
         review: &Review,
         mut object: Object,
         tracker: &dyn FieldTracker,
-        place: Place,
+        place: WriteContext,
     ) -> Reviewed {
         let address = self.address;
         let key = object.key();

@@ -15,7 +15,7 @@ pub mod scale;
 use crate::access::user::Identity;
 use crate::address::Address;
 use crate::server::ApiServer;
-pub(crate) use admit::Place;
+pub(crate) use admit::WriteContext;
 pub use certificates::{CertificateFacts, CertificateSigner, StubError};
 pub use commit::{Committed, MODIFIED};
 use std::sync::Arc;

@@ -67,7 +67,7 @@ const LOCAL_PATHS: &[&str] = &[
     "configs.*.file",
 ];
 
-/// The surroundings of a document.
+/// The context of a document.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Scope {
     /// The start of relative paths.

@@ -23,7 +23,7 @@ pub(crate) fn tree(node: &mut Node, variables: &Variables, budget: &mut Budget) 
     Ok(())
 }
 
-/// The surroundings of a text with variables.
+/// The context of a text with variables.
 pub(crate) struct Interpolation<'a> {
     /// The first of these that has a variable gives its value.
     pub(crate) sources: &'a [&'a Variables],

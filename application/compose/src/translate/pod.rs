@@ -23,7 +23,7 @@ use steersman_domain::{Container, PodSpec, ServiceSpec, Shared};
 use volumes::Volumes;
 
 /// All that the pods of a project are made from.
-pub(super) struct Surroundings<'a> {
+pub(super) struct ProjectContext<'a> {
     pub(super) project: &'a Project,
     pub(super) options: &'a Options,
     pub(super) relations: Relations<'a>,
@@ -43,7 +43,7 @@ pub(super) enum Kind {
 
 /// The parts of a service's objects that depend on no other service's pod.
 pub(super) struct Pod<'a> {
-    surroundings: &'a Surroundings<'a>,
+    context: &'a ProjectContext<'a>,
     pub(super) project: &'a Project,
     pub(super) options: &'a Options,
     /// The name of the service in the file.
@@ -79,8 +79,8 @@ pub(super) struct Pod<'a> {
 
 impl<'a> Pod<'a> {
     /// Translates the service with this key.
-    pub(super) fn new(surroundings: &'a Surroundings<'a>, key: &'a str) -> Self {
-        let Surroundings { project, options, .. } = *surroundings;
+    pub(super) fn new(context: &'a ProjectContext<'a>, key: &'a str) -> Self {
+        let ProjectContext { project, options, .. } = *context;
         let service = &project.services[key];
         let name = names::object_name(key);
         let mut report = Report::default();
@@ -88,7 +88,7 @@ impl<'a> Pod<'a> {
         annotations.extend(other_keys::annotations(&service.annotations, service.keys.of("annotations"), &mut report));
         let image = names::image_name(project, key).into();
         let mut pod = Pod {
-            surroundings,
+            context,
             project,
             options,
             key,
@@ -129,7 +129,7 @@ impl<'a> Pod<'a> {
     }
 
     pub(super) fn kind(&self) -> Kind {
-        let is_awaited = self.surroundings.relations.awaited.contains(self.key);
+        let is_awaited = self.context.relations.awaited.contains(self.key);
         if is_awaited || self.service.deploy.mode.as_deref().is_some_and(|mode| mode.ends_with("-job")) {
             Kind::Job
         } else if self.is_exclusive {

@@ -23,8 +23,8 @@ pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
 const CHECKSUM: &str = "steersman.io/checksum";
 
-/// A workload as those that depend on it see it.
-struct Earlier {
+/// What the dependents of a workload need to know about it.
+struct DependencyTarget {
     /// Such as `deployment/cache`.
     reference: String,
     has_pods: bool,
@@ -34,7 +34,7 @@ struct Earlier {
 /// Returns the objects of all services. The pods are in the order of their dependencies.
 pub(super) fn objects(mut pods: Vec<Pod<'_>>, report: &mut Report) -> Vec<Object> {
     pin_sharers_of_claims(&mut pods);
-    let mut earlier: BTreeMap<&str, Earlier> = BTreeMap::new();
+    let mut earlier: BTreeMap<&str, DependencyTarget> = BTreeMap::new();
     let mut objects = Vec::new();
     for mut pod in pods {
         if pod.is_pinned
@@ -50,7 +50,7 @@ pub(super) fn objects(mut pods: Vec<Pod<'_>>, report: &mut Report) -> Vec<Object
         let restart = restart(&pod, report);
         let template = Shared::new(template(&mut pod, restart));
         let workload = workload(&pod, &template, restart, report);
-        let seen = Earlier {
+        let seen = DependencyTarget {
             reference: format!("{}/{}", workload.kind().to_ascii_lowercase(), pod.name),
             has_pods: pod.replicas() != Some(0),
             template: template_text(&template),
@@ -79,7 +79,7 @@ fn pin_sharers_of_claims(pods: &mut [Pod<'_>]) {
     }
 }
 
-fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, Earlier>, report: &mut Report) {
+fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, DependencyTarget>, report: &mut Report) {
     let service = pod.service;
     let mut awaited = Vec::new();
     for (key, dependency) in &service.depends_on {

@@ -109,7 +109,7 @@ pub struct Api {
     used: Arc<UsageHistory>,
     /// Runtime of pods with neither runtime nor image, if it is not the default one.
     pub(crate) imageless_runtime: OnceLock<Str>,
-    /// Tells the images that name functions, if their pods get the runtime `task` in place of the default one.
+    /// Recognises the images that name functions, if their pods get the runtime `task` in place of the default one.
     pub(crate) is_function: Option<admission::runtime::IsFunction>,
     /// Default tolerations, normal and in compatibility mode; shared by all pods.
     tolerations: [[Shared<Toleration>; 2]; 2],

@@ -30,7 +30,7 @@ const BASE_BUDGET: Duration = Duration::from_secs(30 * 60);
 /// Further time for the copy: far more than any disk or network needs, but none for holes.
 const BYTES_PER_SECOND: u64 = 256 * 1024;
 const ENTRIES_PER_SECOND: u64 = 100;
-/// The time for a group whose node does not tell its size.
+/// The time for a group whose node does not report its size.
 const UNMEASURED_BUDGET: Duration = Duration::from_secs(12 * 3600);
 
 /// The writing of a backup.

@@ -17,7 +17,7 @@ const MAX_WRITES: u32 = 5;
 pub struct StateWithObjects {
     /// Their text, with Secrets in plain text.
     pub text: SavedState,
-    /// Those of the kinds that decide the contents of a backup.
+    /// The objects of the kinds that decide the contents of a backup.
     pub objects: Vec<Object>,
 }
 

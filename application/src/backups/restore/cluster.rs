@@ -10,9 +10,9 @@ use steersman_domain::backups::{FillStage, RepositoryBackup};
 pub enum Files {
     /// None.
     Untouched,
-    /// Those that their nodes have lost.
+    /// The files that their nodes have lost.
     Missing,
-    /// Those of all volumes, and the bind mounts that are lost. A bind mount may be a user's working directory.
+    /// The files of all volumes, and the bind mounts that are lost. A bind mount may be a user's working directory.
     Replaced,
 }
 

@@ -4,14 +4,14 @@
 //!
 //! - [`request`], [`plan`]: a claim, a bind mount or a namespace, into the running cluster.
 //! - [`cluster`]: the files of a whole cluster, whose server is stopped.
-//! - [`whereabouts`]: whether one of its volumes needs those files, once the nodes can be asked.
+//! - [`locate`]: whether one of its volumes needs those files, once the nodes can be asked.
 
 mod claims;
 pub mod cluster;
+pub mod locate;
 pub mod objects;
 pub mod plan;
 pub mod request;
-pub mod whereabouts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -32,18 +32,18 @@ pub(in crate::backups) struct Objects {
 /// The order in which objects are created. A workload finds its configuration, and an operator all that it once made,
 /// such as the Secret with the password of the restored database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Turn {
+enum RestorePhase {
     Configuration,
     Workloads,
     CustomResources,
 }
 
-fn turn(key: &Key) -> Turn {
+fn phase(key: &Key) -> RestorePhase {
     if key.is_dynamic() {
         return match builtin::of(key) {
-            Some(kind) if *kind == builtin::REPLICATION_CONTROLLER => Turn::Workloads,
-            Some(_) => Turn::Configuration,
-            None => Turn::CustomResources,
+            Some(kind) if *kind == builtin::REPLICATION_CONTROLLER => RestorePhase::Workloads,
+            Some(_) => RestorePhase::Configuration,
+            None => RestorePhase::CustomResources,
         };
     }
     match key.kind {
@@ -53,8 +53,8 @@ fn turn(key: &Key) -> Turn {
         | Kind::StatefulSet
         | Kind::CronJob
         | Kind::Job
-        | Kind::Pod => Turn::Workloads,
-        _ => Turn::Configuration,
+        | Kind::Pod => RestorePhase::Workloads,
+        _ => RestorePhase::Configuration,
     }
 }
 
@@ -165,7 +165,7 @@ fn shared_paths(object: &Object) -> Vec<String> {
         let spec = content.pointer_mut("/spec/template/spec").map(serde_json::Value::take).unwrap_or_default();
         return written_by(&serde_json::from_value(spec).unwrap_or_default()).into_iter().map(|it| it.path).collect();
     }
-    if turn(&object.key()) != Turn::Workloads {
+    if phase(&object.key()) != RestorePhase::Workloads {
         return Vec::new();
     }
     let written = object.pod_spec().map(|(_, spec)| written_by(spec)).unwrap_or_default();
@@ -189,7 +189,7 @@ fn stop(workload: &mut Object) -> Option<&'static str> {
 pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
     let awaited = awaited_jobs(saved);
     let mut wanted: Vec<&Object> = saved.iter().filter(|object| is_wanted(object, saved, &awaited)).collect();
-    wanted.sort_by_key(|object| turn(&object.key()));
+    wanted.sort_by_key(|object| phase(&object.key()));
     let mut planned = Objects { objects: Vec::new(), warnings: Vec::new() };
     for former in wanted {
         let mut object = new_object(former, namespace);

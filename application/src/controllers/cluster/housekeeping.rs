@@ -1,12 +1,12 @@
 //! Housekeeping: deletes old events, and decides up to which revision the store is compacted.
 //! `driver::housekeeping` performs the compaction.
 
-mod portions;
+mod batches;
 
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
-use portions::InPortions;
+use batches::BatchedHousekeeping;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::healing::{HEALING_EVENT, MAX_HEALING_EVENTS};
@@ -48,7 +48,7 @@ impl Housekeeping {
     /// Returns a controller that spreads the deletions of each search over as many passes as they need.
     #[doc(hidden)]
     pub fn in_portions(self) -> Box<dyn Reconciler> {
-        Box::new(InPortions::new(self))
+        Box::new(BatchedHousekeeping::new(self))
     }
 
     fn events_key() -> Key {

@@ -3,7 +3,7 @@
 
 use super::class::unsupported_parameters;
 use super::gateway_status::{self, Findings, GatewayFindings};
-use super::listeners::{Checked, Surroundings};
+use super::listeners::{Checked, ListenerContext};
 use super::view::{Parsed, View};
 use crate::gateway::{Entry, KeyPair, Listener, Problem, Source};
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ pub(super) fn reconcile(view: &mut View<'_>) {
 }
 
 fn reconcile_gateway(view: &mut View<'_>, gateway: &Owner<'_>) {
-    let listeners = view.check_listeners(&Surroundings { gateway, owner: gateway, senior: Vec::new() });
+    let listeners = view.check_listeners(&ListenerContext { gateway, owner: gateway, senior: Vec::new() });
     let invalid_listener = first_invalid(&listeners);
     // A listener that only lacks its certificate keeps its port, so that the Gateway keeps its addresses meanwhile.
     let accepted_listeners = listeners.iter().filter(|checked| checked.rejection.is_none());
@@ -81,7 +81,7 @@ fn reconcile_set(view: &mut View<'_>, gateway: &Owner<'_>, set: &Owner<'_>) {
     let older_sets = sets.iter().filter(|other| other.seniority() < set.seniority());
     let mut senior: Vec<_> = older_sets.flat_map(|older| &older.spec.listeners).collect();
     senior.extend(&gateway.spec.listeners);
-    let listeners = view.check_listeners(&Surroundings { gateway, owner: set, senior });
+    let listeners = view.check_listeners(&ListenerContext { gateway, owner: set, senior });
 
     let rejection = if !view.admits_listeners_of(gateway, &set.source) {
         let message = format!("allowedListeners of {} does not admit this namespace", gateway.source);

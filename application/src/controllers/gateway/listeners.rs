@@ -43,7 +43,7 @@ impl Checked {
 }
 
 /// The objects among which a listener is checked.
-pub(super) struct Surroundings<'a> {
+pub(super) struct ListenerContext<'a> {
     pub(super) gateway: &'a Parsed<'a, GatewaySpec>,
     /// The object that has the listener: the Gateway, or one of its ListenerSets.
     pub(super) owner: &'a Parsed<'a, GatewaySpec>,
@@ -51,7 +51,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) senior: Vec<&'a ListenerSpec>,
 }
 
-impl Surroundings<'_> {
+impl ListenerContext<'_> {
     /// Returns the first conflict of a listener with a senior listener, or with another listener of its owner.
     fn conflict(&self, spec: &ListenerSpec) -> Option<Problem> {
         let siblings = self.owner.spec.listeners.iter().filter(|other| other.name != spec.name);
@@ -133,7 +133,7 @@ impl View<'_> {
     ///
     /// Each listener gets a copy of its certificates, and of the Gateway's certificate for backends. Once the entry has
     /// no room for them, the further listeners with certificates are rejected.
-    pub(super) fn check_listeners(&mut self, around: &Surroundings<'_>) -> Vec<Checked> {
+    pub(super) fn check_listeners(&mut self, around: &ListenerContext<'_>) -> Vec<Checked> {
         let identity = self.identity_of(around.gateway).unwrap_or_default();
         let mut budget = Budget::new(MAX_CERTIFICATE_BYTES);
         let mut listeners = Vec::new();
@@ -150,7 +150,7 @@ impl View<'_> {
         listeners
     }
 
-    fn check_listener(&mut self, around: &Surroundings<'_>, spec: &ListenerSpec, budget: &mut Budget) -> Checked {
+    fn check_listener(&mut self, around: &ListenerContext<'_>, spec: &ListenerSpec, budget: &mut Budget) -> Checked {
         let gateway = around.gateway;
         let listener = Listener {
             id: format!("{}/{}", around.owner.source, spec.name.text()).into(),
@@ -185,7 +185,7 @@ impl View<'_> {
 
     fn add_certificates(
         &mut self,
-        around: &Surroundings<'_>,
+        around: &ListenerContext<'_>,
         references: &[Reference],
         checked: &mut Checked,
         budget: &mut Budget,

@@ -64,7 +64,7 @@ impl Readers {
         if is_reconciled(key) {
             keys.insert(key.clone());
         }
-        // If someone edits or deletes the Secret with an entry, the source of the entry restores it.
+        // If a client edits or deletes the Secret with an entry, the source of the entry restores it.
         let entry_source = source_of_entry(after).or_else(|| source_of_entry(before));
         if let Some(source) = &entry_source {
             keys.insert(source.key());

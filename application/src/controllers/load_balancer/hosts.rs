@@ -52,7 +52,7 @@ pub(super) type KnownAddresses = BTreeMap<IpAddr, BTreeSet<IpAddr>>;
 
 /// The addresses of the hosts, by what they can serve.
 pub(super) struct Hosts {
-    /// Those of all nodes, also of nodes that do not answer now.
+    /// The addresses of all nodes, also of nodes that do not answer now.
     pub(super) known: KnownAddresses,
     pub(super) answering: Vec<IpAddr>,
     pub(super) filtering: Vec<IpAddr>,

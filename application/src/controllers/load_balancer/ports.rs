@@ -1,7 +1,7 @@
 //! The owners of the ports of the hosts.
 //!
-//! Whoever has port 80 gets the requests for the host names of all namespaces, so a tenant must not take a port from the
-//! gateway. But any tenant can start the gateway by creating an Ingress, so the gateway must not take a port from an
+//! The Service on port 80 gets the requests for the host names of all namespaces, so a tenant must not take a port from
+//! the gateway. But any tenant can start the gateway by creating an Ingress, so the gateway must not take a port from an
 //! ingress controller of the administrator either. The namespace of a Service tells the two apart.
 
 use super::hosts::KnownAddresses;

@@ -30,9 +30,9 @@ pub(crate) struct Dependents {
 }
 
 /// The services of a namespace on which pods depend.
-struct Needed<'a> {
+struct RequiredServices<'a> {
     by_any: BTreeSet<&'a str>,
-    /// Those that have to wait for a terminating pod.
+    /// The services that have to wait for a terminating pod.
     by_stopping: BTreeSet<&'a str>,
 }
 
@@ -60,7 +60,7 @@ impl Reconciler for Dependents {
         let pods: Vec<&Pod> =
             snapshot.in_namespace::<Pod>(namespace).map(Arc::as_ref).filter(|pod| is_placed(pod)).collect();
         let stopping: Vec<&Pod> = pods.iter().copied().filter(|pod| is_stopping(pod, snapshot)).collect();
-        let needed = Needed { by_any: needed_by(&pods), by_stopping: needed_by(&stopping) };
+        let needed = RequiredServices { by_any: needed_by(&pods), by_stopping: needed_by(&stopping) };
         if needed.by_any.is_empty() {
             self.namespaces.remove(namespace);
         } else {
@@ -112,7 +112,7 @@ fn service_of(metadata: &ObjectMeta) -> &str {
     metadata.labels.get(SERVICE_LABEL).map_or("", Str::as_str)
 }
 
-fn mark_pod(pod: &Pod, needed: &Needed<'_>, now: Time) -> Option<Write> {
+fn mark_pod(pod: &Pod, needed: &RequiredServices<'_>, now: Time) -> Option<Write> {
     let service = service_of(&pod.metadata);
     let is_needed = needed.by_any.contains(service);
     if !is_needed && !is_marked(pod) {
@@ -130,7 +130,7 @@ fn mark_pod(pod: &Pod, needed: &Needed<'_>, now: Time) -> Option<Write> {
 }
 
 /// The Services of projects from earlier releases get no finalizer, since a script may expect them to vanish at once.
-fn mark_service(service: &Service, needed: &Needed<'_>, now: Time, outcome: &mut Outcome) {
+fn mark_service(service: &Service, needed: &RequiredServices<'_>, now: Time, outcome: &mut Outcome) {
     let metadata = &service.metadata;
     let name = service_of(metadata);
     let has_finalizer = metadata.has_finalizer(FINALIZER);

@@ -1,7 +1,7 @@
-//! The ways of a request behind its rule: into the gateway of each node, and from there to each pod.
+//! The paths of a request behind its rule: into the gateway of each node, and from there to each pod.
 
 use super::path::{Paths, Peer};
-use super::ways::{Attempt, MAX_ENDPOINTS, Ways};
+use super::reachability::{Attempt, MAX_ENDPOINTS, Reachability};
 use super::{Finding, peer_of, usable};
 use crate::gateway::{NO_GATEWAY, SERVICE_LABEL, ServiceRef};
 use crate::network::attachment::{Attachment, is_simulated};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use steersman_domain::{Endpoint, Node, Protocol, Service, Str};
 
-/// The most nodes whose ways are examined. Each is asked for its trials, and anyone who may read a route can ask.
+/// The most nodes whose paths are examined. Each is asked for its trials, and anyone who may read a route can ask.
 const MAX_NODES: usize = 20;
 
 /// The listener and the backends that a request passes.
@@ -26,7 +26,7 @@ pub struct Passage {
     /// The places at which a host may listen for that port, the most likely first. 0.0.0.0 stands for its address.
     pub(crate) listeners: Vec<SocketAddrV4>,
     pub(crate) backends: BTreeSet<ServiceRef>,
-    /// True if the request fails before it takes any way, so that trials would tell nothing.
+    /// True if the request fails before it takes any path, so that trials would tell nothing.
     pub(crate) has_failed: bool,
 }
 
@@ -38,7 +38,7 @@ struct Target<'a> {
 }
 
 /// Returns the endpoints of some backends. The first endpoints of each backend on each node come first, since the
-/// ways to the further ones there are the least likely to differ.
+/// paths to the further ones there are the least likely to differ.
 fn targets<'a>(snapshot: &'a Snapshot, backends: impl IntoIterator<Item = &'a ServiceRef>) -> Vec<Target<'a>> {
     let mut ranked = Vec::new();
     for backend in backends {
@@ -60,7 +60,7 @@ fn gateway_nodes(snapshot: &Snapshot) -> impl Iterator<Item = &Node> {
     nodes.filter(|node| node.is_ready() && !is_simulated(node) && !node.metadata.labels.contains_key(NO_GATEWAY))
 }
 
-/// Returns the first denial by a NetworkPolicy on the ways from the gateways to a backend.
+/// Returns the first denial by a NetworkPolicy on the paths from the gateways to a backend.
 ///
 /// The snapshot needs what [`Passage::ways`] needs.
 pub fn denied_to_gateway(snapshot: &Snapshot, policies: &Policies, backend: &ServiceRef) -> Option<Finding> {
@@ -84,26 +84,28 @@ impl Passage {
         self.backends.iter().map(|backend| &backend.namespace).collect()
     }
 
-    /// Derives which ways are closed, and plans the trials of the others.
+    /// Derives which paths are closed, and plans the trials of the others.
     ///
     /// The snapshot needs the nodes, the runtime classes and the namespaces. Of the backends' namespaces, it needs the
     /// pods, NetworkPolicies, Services and EndpointSlices.
-    pub fn ways(&self, snapshot: &Snapshot) -> Ways {
-        let mut ways = Ways::default();
+    pub fn ways(&self, snapshot: &Snapshot) -> Reachability {
+        let mut reachability = Reachability::default();
         let mut nodes: Vec<(&Node, Ipv4Addr)> =
             gateway_nodes(snapshot).filter_map(|node| Some((node, self.address_of(node)?))).collect();
         let mut targets = targets(snapshot, &self.backends);
         if nodes.is_empty() {
-            ways.untried.push("all ways: no ready node that runs real pods serves the listener".into());
+            reachability.untried.push("all ways: no ready node that runs real pods serves the listener".into());
         } else if nodes.len() > MAX_NODES {
-            ways.untried.push(format!(
+            reachability.untried.push(format!(
                 "the ways from {} further nodes, which were not derived either",
                 nodes.len() - MAX_NODES
             ));
         }
         if targets.len() > MAX_ENDPOINTS {
             let further = targets.len() - MAX_ENDPOINTS;
-            ways.untried.push(format!("the ways to {further} further endpoints, which were not derived either"));
+            reachability
+                .untried
+                .push(format!("the ways to {further} further endpoints, which were not derived either"));
         }
         nodes.truncate(MAX_NODES);
         targets.truncate(MAX_ENDPOINTS);
@@ -111,17 +113,18 @@ impl Passage {
         for (node, address) in nodes {
             let paths = Paths { snapshot, policies: &policies, source: Peer::gateway(node), protocol: Protocol::Tcp };
             if !self.has_failed {
-                ways.plan(&node.metadata.name, &paths.source.name, self.attempt_at(address));
+                reachability.plan(&node.metadata.name, &paths.source.name, self.attempt_at(address));
                 if let Some(external) = external_address(node) {
-                    ways.untried
+                    reachability
+                        .untried
                         .push(format!("the way from {external} through the NAT of node {}", node.metadata.name));
                 }
             }
             for target in &targets {
-                self.follow(&paths, &node.metadata.name, target, &mut ways);
+                self.follow(&paths, &node.metadata.name, target, &mut reachability);
             }
         }
-        ways
+        reachability
     }
 
     /// Returns the address on which a node listens, if it serves the listener.
@@ -142,14 +145,14 @@ impl Passage {
         Attempt::new(Trial::ToListener(addresses), "its listener".into()).expected_at(self.port)
     }
 
-    /// Examines the way from the gateway of one node to one endpoint.
-    fn follow(&self, paths: &Paths<'_>, node: &Str, target: &Target<'_>, ways: &mut Ways) {
+    /// Examines the path from the gateway of one node to one endpoint.
+    fn follow(&self, paths: &Paths<'_>, node: &Str, target: &Target<'_>, reachability: &mut Reachability) {
         let address = target.endpoint.addresses.first().cloned().unwrap_or_default();
         let peer = peer_of(paths.snapshot, target.endpoint).ok();
-        // Whoever writes an EndpointSlice chooses its addresses. Trials must not tell them what listens elsewhere.
+        // The author of an EndpointSlice chooses its addresses, and must not learn from trials what listens elsewhere.
         let pod = peer.as_ref().and_then(|peer| peer.pod).filter(|pod| pod.status.pod_ip == address);
         let (Some(peer), Some(pod)) = (&peer, pod) else {
-            return note_once(ways, format!("the ways to {address}: it is no pod of the backend's namespace"));
+            return note_once(reachability, format!("the ways to {address}: it is no pod of the backend's namespace"));
         };
         let mut finding = paths.filtered(peer, target.port);
         if !finding.works {
@@ -157,22 +160,22 @@ impl Passage {
                 let peer = format!("podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}");
                 finding.message.push_str(&format!("; a rule with the peer `{peer}` admits it"));
             }
-            ways.derived.push(finding);
+            reachability.derived.push(finding);
         } else if peer.attachment == Attachment::Simulated {
-            note_once(ways, format!("the ways to {}: it is simulated", peer.name));
+            note_once(reachability, format!("the ways to {}: it is simulated", peer.name));
         } else if !self.has_failed {
             // A proxy knows an endpoint without a reference by its address.
             let known_as = target.endpoint.target_ref.as_ref().map_or(pod.status.pod_ip.as_str(), |to| to.uid.as_str());
             let trial = Trial::FromGateway { service: target.service.clone(), pod: known_as.into() };
             let attempt = Attempt::to_endpoint(trial, peer, target.port, paths.shares_host(peer));
-            ways.plan(node, &paths.source.name, attempt);
+            reachability.plan(node, &paths.source.name, attempt);
         }
     }
 }
 
-/// Notes an untried way, unless the way from an earlier node had the same reason.
-fn note_once(ways: &mut Ways, note: String) {
-    if !ways.untried.contains(&note) {
-        ways.untried.push(note);
+/// Notes an untried path, unless the path from an earlier node had the same reason.
+fn note_once(reachability: &mut Reachability, note: String) {
+    if !reachability.untried.contains(&note) {
+        reachability.untried.push(note);
     }
 }

@@ -3,20 +3,20 @@
 
 mod gateway;
 mod path;
+mod reachability;
 #[cfg(test)]
 mod tests;
 mod trials;
-mod ways;
 
 use super::policy::Policies;
 use crate::gateway::{SERVICE_LABEL, ServiceRef};
 use crate::snapshot::Snapshot;
 pub use gateway::{Passage, denied_to_gateway};
 use path::{Paths, Peer};
+pub use reachability::{Reachability, Reachability as Ways};
 use serde::Serialize;
 use steersman_domain::network_policy::CLUSTER_DNS;
 use steersman_domain::{DNS_SERVICE, Endpoint, EndpointSlice, Key, Kind, Pod, Protocol, Service, Str};
-pub use ways::Ways;
 
 /// A connection to explain.
 #[derive(Clone, Debug)]
@@ -65,16 +65,16 @@ pub fn explain(snapshot: &Snapshot, connection: &Connection) -> Vec<Finding> {
     ways(snapshot, connection).derived
 }
 
-/// Returns the findings of [`explain`], with the trials of the ways that they leave open.
-pub fn ways(snapshot: &Snapshot, connection: &Connection) -> Ways {
-    let mut ways = Ways::default();
-    if let Err(obstacle) = follow(snapshot, connection, &mut ways) {
-        ways.derived.push(obstacle);
+/// Returns the findings of [`explain`], with the trials of the paths that they leave open.
+pub fn ways(snapshot: &Snapshot, connection: &Connection) -> Reachability {
+    let mut reachability = Reachability::default();
+    if let Err(obstacle) = follow(snapshot, connection, &mut reachability) {
+        reachability.derived.push(obstacle);
     }
-    ways
+    reachability
 }
 
-fn follow(snapshot: &Snapshot, connection: &Connection, ways: &mut Ways) -> Result<(), Finding> {
+fn follow(snapshot: &Snapshot, connection: &Connection, reachability: &mut Reachability) -> Result<(), Finding> {
     let Connection { from, to, protocol, port } = connection;
     let source = Peer::pod(snapshot, from)?;
     let policies = Policies::resolved(snapshot);
@@ -82,8 +82,8 @@ fn follow(snapshot: &Snapshot, connection: &Connection, ways: &mut Ways) -> Resu
     if to.kind == Kind::Pod {
         let peer = Peer::pod(snapshot, to)?;
         let destination = Destination { finding: paths.direct(&peer, *port), peer, port: *port };
-        ways.derived.push(destination.finding.clone());
-        trials::plan(&paths, None, &[destination], ways);
+        reachability.derived.push(destination.finding.clone());
+        trials::plan(&paths, None, &[destination], reachability);
         return Ok(());
     }
     let missing = || Finding::stop("NotFound", format!("service {}/{} does not exist", to.namespace, to.name));
@@ -92,13 +92,13 @@ fn follow(snapshot: &Snapshot, connection: &Connection, ways: &mut Ways) -> Resu
     for destination in through_service(&paths, service, *port)? {
         match destination {
             Ok(destination) => {
-                ways.derived.push(destination.finding.clone());
+                reachability.derived.push(destination.finding.clone());
                 destinations.push(destination);
             }
-            Err(obstacle) => ways.derived.push(obstacle),
+            Err(obstacle) => reachability.derived.push(obstacle),
         }
     }
-    trials::plan(&paths, trials::Front::of(service, *port), &destinations, ways);
+    trials::plan(&paths, trials::Frontend::of(service, *port), &destinations, reachability);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The way from a pod to one endpoint: the route, and the policies of both ends.
+//! The path from a pod to one endpoint: the route, and the policies of both ends.
 
 use super::Finding;
 use crate::controllers::nodes::pod_ranges::{assigned_range, provisional_range};

@@ -165,13 +165,13 @@ impl Fixture {
         fixture
     }
 
-    fn ways_to_service(&self, from: &str, protocol: Protocol) -> Ways {
+    fn ways_to_service(&self, from: &str, protocol: Protocol) -> Reachability {
         let to = Key::new(Kind::Service, "d", "s");
         ways(&self.0, &Connection { from: Key::new(Kind::Pod, "d", from), to, protocol, port: 80 })
     }
 
-    /// Returns the ways to the Service from the gateways of all nodes.
-    fn ways_of_gateways(&self) -> Ways {
+    /// Returns the paths to the Service from the gateways of all nodes.
+    fn ways_of_gateways(&self) -> Reachability {
         let passage = Passage {
             hosts: (0..3).map(|index| [192, 0, 2, index].into()).collect(),
             port: 80,
@@ -183,14 +183,14 @@ impl Fixture {
     }
 }
 
-fn targets_of(ways: &Ways) -> Vec<String> {
+fn targets_of(reachability: &Reachability) -> Vec<String> {
     let target = |trial: Trial| match trial {
         Trial::FromContainer { to, .. } => to.to_string(),
         Trial::FromHost(to) => format!("host to {to}"),
         Trial::ToListener(addresses) => addresses[0].to_string(),
         Trial::FromGateway { pod, .. } => pod.to_string(),
     };
-    ways.trials().into_iter().flat_map(|(_, trials)| trials).map(target).collect()
+    reachability.trials().into_iter().flat_map(|(_, trials)| trials).map(target).collect()
 }
 
 #[test]
@@ -217,22 +217,26 @@ fn a_container_reaches_the_loopback_of_its_host_only_through_the_service() {
         let endpoints = json!([{"addresses": ["127.0.0.1"], "targetRef": reference}]);
         fixture
             .put(Kind::EndpointSlice, json!({"metadata": metadata, "ports": [{"port": 81}], "endpoints": endpoints}));
-        let ways = fixture.ways_to_service("old-container", Protocol::Tcp);
-        assert_eq!(targets_of(&ways), ["127.64.0.9:80"]);
-        assert!(ways.untried[0].starts_with(&format!("the way from the Service to {name}:")), "{ways:?}");
+        let reachability = fixture.ways_to_service("old-container", Protocol::Tcp);
+        assert_eq!(targets_of(&reachability), ["127.64.0.9:80"]);
+        assert!(
+            reachability.untried[0].starts_with(&format!("the way from the Service to {name}:")),
+            "{reachability:?}"
+        );
     }
 }
 
 #[test]
 fn outcomes_become_findings_and_a_silent_node_leaves_its_ways_untried() {
-    let mut ways = Fixture::with_service().ways_of_gateways();
+    let mut reachability = Fixture::with_service().ways_of_gateways();
     let connected = |address: &str| Outcome::Connected(address.parse().unwrap());
-    ways.record(
+    reachability.record(
         "a",
         Ok(vec![connected("192.0.2.0:10080"), connected("10.216.0.1:8080"), Outcome::Failed("timed out".into())]),
     );
-    ways.record("b", Err("it is too old".into()));
-    let tried: Vec<(bool, &str)> = ways.tried.iter().map(|finding| (finding.works, finding.message.as_str())).collect();
+    reachability.record("b", Err("it is too old".into()));
+    let tried: Vec<(bool, &str)> =
+        reachability.tried.iter().map(|finding| (finding.works, finding.message.as_str())).collect();
     let failure = "the gateway of node a cannot connect to pod d/b-container on port 8080: timed out; the way leads \
         through node b at 192.0.2.1:6450";
     let success = "the gateway of node a connects to its listener (192.0.2.0:10080), pod d/a-container on port 8080 \
@@ -240,7 +244,7 @@ fn outcomes_become_findings_and_a_silent_node_leaves_its_ways_untried() {
     assert_eq!(tried, [(false, failure), (true, success)]);
     let untried =
         ["port 80: something must forward it to 192.0.2.0:10080", "the ways from the gateway of node b: it is too old"];
-    assert_eq!(ways.untried, untried);
+    assert_eq!(reachability.untried, untried);
 }
 
 #[test]
@@ -253,14 +257,14 @@ fn a_policy_closes_the_ways_from_the_gateways_of_other_hosts() {
         (json!([]), &[]),
     ] {
         fixture.policy(json!({"podSelector": selector, "ingress": [{"from": from}]}));
-        let ways = fixture.ways_of_gateways();
-        assert_eq!(ways.derived.len(), closed.len(), "{from}");
-        for (finding, node) in ways.derived.iter().zip(closed) {
+        let reachability = fixture.ways_of_gateways();
+        assert_eq!(reachability.derived.len(), closed.len(), "{from}");
+        for (finding, node) in reachability.derived.iter().zip(closed) {
             let start = format!("no ingress rule of NetworkPolicy d/p allows the gateway of node {node} to reach");
             assert!(finding.message.starts_with(&start), "{finding:?}");
             assert_eq!(finding.message.contains("steersman.io/gateway"), *node == "a", "{finding:?}");
         }
-        assert_eq!(targets_of(&ways).len(), 9 - closed.len());
+        assert_eq!(targets_of(&reachability).len(), 9 - closed.len());
     }
 }
 
@@ -271,9 +275,9 @@ fn an_endpoint_that_is_no_pod_is_not_tried_from_the_gateway() {
     let pod = json!({"kind": "Pod", "namespace": "d", "name": "a-container"});
     let endpoints = json!([{"addresses": ["198.51.100.1"]}, {"addresses": ["198.51.100.2"], "targetRef": pod}]);
     fixture.put(Kind::EndpointSlice, json!({"metadata": metadata, "ports": [{"port": 22}], "endpoints": endpoints}));
-    let ways = fixture.ways_of_gateways();
-    assert_eq!(targets_of(&ways), ["192.0.2.0:80", "192.0.2.1:80", "192.0.2.2:80"]);
-    assert_eq!(ways.untried.len(), 2);
+    let reachability = fixture.ways_of_gateways();
+    assert_eq!(targets_of(&reachability), ["192.0.2.0:80", "192.0.2.1:80", "192.0.2.2:80"]);
+    assert_eq!(reachability.untried.len(), 2);
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Plans the trials of a pod's connection. A way that the objects show to be closed is not tried.
+//! Plans the trials of a pod's connection. A path that the objects show to be closed is not tried.
 
 use super::Destination;
 use super::path::{Paths, Peer};
-use super::ways::{Attempt, MAX_ENDPOINTS, Ways};
+use super::reachability::{Attempt, MAX_ENDPOINTS, Reachability};
 use crate::network::attachment::Attachment;
 use crate::network::trial::Trial;
 use std::net::SocketAddrV4;
@@ -10,19 +10,24 @@ use steersman_domain::container_network::is_private_to_host;
 use steersman_domain::{Protocol, Service};
 
 /// The port of a Service with a cluster IP, which stands before the destinations.
-pub(super) struct Front {
+pub(super) struct Frontend {
     name: String,
     address: SocketAddrV4,
 }
 
-impl Front {
-    pub(super) fn of(service: &Service, port: u16) -> Option<Front> {
+impl Frontend {
+    pub(super) fn of(service: &Service, port: u16) -> Option<Frontend> {
         let name = format!("service {}/{} on port {port}", service.metadata.namespace, service.metadata.name);
-        Some(Front { name, address: SocketAddrV4::new(service.spec.cluster_ip.parse().ok()?, port) })
+        Some(Frontend { name, address: SocketAddrV4::new(service.spec.cluster_ip.parse().ok()?, port) })
     }
 }
 
-pub(super) fn plan(paths: &Paths<'_>, front: Option<Front>, destinations: &[Destination<'_>], ways: &mut Ways) {
+pub(super) fn plan(
+    paths: &Paths<'_>,
+    frontend: Option<Frontend>,
+    destinations: &[Destination<'_>],
+    reachability: &mut Reachability,
+) {
     let source = &paths.source;
     let open: Vec<&Destination<'_>> = destinations.iter().filter(|destination| destination.finding.works).collect();
     let Some(pod) = source.pod else { return };
@@ -30,18 +35,18 @@ pub(super) fn plan(paths: &Paths<'_>, front: Option<Front>, destinations: &[Dest
         return;
     }
     if paths.protocol != Protocol::Tcp {
-        return ways.untried.push("all ways: only TCP shows a connection without data".into());
+        return reachability.untried.push("all ways: only TCP shows a connection without data".into());
     }
     if source.attachment == Attachment::Simulated {
-        return ways.untried.push(format!("all ways: {} is simulated", source.name));
+        return reachability.untried.push(format!("all ways: {} is simulated", source.name));
     }
     let node = &pod.spec.node_name;
-    let has_front = front.is_some();
+    let has_front = frontend.is_some();
     // A Service chooses any of its endpoints, so its trial would fail by chance if some are closed.
-    if let Some(Front { name, address }) = front
+    if let Some(Frontend { name, address }) = frontend
         && open.len() == destinations.len()
     {
-        ways.plan(node, &source.name, Attempt::new(trial(source, address), name));
+        reachability.plan(node, &source.name, Attempt::new(trial(source, address), name));
         // A router lets a connection to a Service succeed only if an endpoint has accepted it.
         let is_conclusive = source.attachment == Attachment::Container && source.is_routed();
         // The DNS and the gateway are what accepts the connections to their Services.
@@ -53,16 +58,18 @@ pub(super) fn plan(paths: &Paths<'_>, front: Option<Front>, destinations: &[Dest
     }
     for Destination { peer, port, .. } in open.iter().take(MAX_ENDPOINTS).copied() {
         if peer.attachment == Attachment::Simulated {
-            ways.untried.push(format!("the way to {}: it is simulated", peer.name));
+            reachability.untried.push(format!("the way to {}: it is simulated", peer.name));
         } else if has_front && !has_route_like_a_service(paths, peer) {
-            ways.untried.push(format!("the way from the Service to {}: the client has no route of its own", peer.name));
+            reachability
+                .untried
+                .push(format!("the way from the Service to {}: the client has no route of its own", peer.name));
         } else {
             let trial = trial(source, SocketAddrV4::new(peer.own_address, *port));
-            ways.plan(node, &source.name, Attempt::to_endpoint(trial, peer, *port, paths.shares_host(peer)));
+            reachability.plan(node, &source.name, Attempt::to_endpoint(trial, peer, *port, paths.shares_host(peer)));
         }
     }
     if open.len() > MAX_ENDPOINTS {
-        ways.untried.push(format!("the ways to {} further endpoints", open.len() - MAX_ENDPOINTS));
+        reachability.untried.push(format!("the ways to {} further endpoints", open.len() - MAX_ENDPOINTS));
     }
 }
 
@@ -74,7 +81,7 @@ fn trial(source: &Peer<'_>, to: SocketAddrV4) -> Trial {
     }
 }
 
-/// Returns whether a connection to the address of an endpoint takes the way that its Service takes.
+/// Returns whether a connection to the address of an endpoint takes the path that its Service takes.
 fn has_route_like_a_service(paths: &Paths<'_>, to: &Peer<'_>) -> bool {
     let from = &paths.source;
     match (from.attachment, to.attachment) {

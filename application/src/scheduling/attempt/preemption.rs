@@ -249,7 +249,7 @@ impl Attempt<'_> {
         let reason = match victims.len() {
             0 => format!("uses the room of terminating pods on {node}"),
             count => {
-                // Those who read this pod's Events may have no access to other namespaces.
+                // A reader of this pod's Events may have no access to other namespaces.
                 let own = || victims.iter().filter(|key| key.namespace == self.pod.metadata.namespace);
                 let mut named: Vec<String> =
                     own().take(MAX_NAMED_VICTIMS).map(|key| format!("{}/{}", key.namespace, key.name)).collect();

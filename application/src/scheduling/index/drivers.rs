@@ -8,16 +8,16 @@ use steersman_domain::{Key, Map, Object, StorageClass, Str};
 
 /// The largest new volume of a class on some nodes.
 #[derive(Clone, Debug)]
-struct Room {
+struct ClassCapacity {
     nodes: Selector,
     bytes: i64,
 }
 
-impl Room {
+impl ClassCapacity {
     fn of(capacity: &StorageCapacity) -> Option<Self> {
         let nodes = Selector::from_labels(capacity.node_topology.as_ref()?).ok()?;
         let size = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref())?;
-        Some(Room { nodes, bytes: size.value() })
+        Some(ClassCapacity { nodes, bytes: size.value() })
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Drivers {
     /// The drivers that publish their capacity.
     with_capacity: BTreeSet<Str>,
     /// By the name of the class, and the key of the object.
-    rooms: BTreeMap<Str, BTreeMap<Key, Room>>,
+    rooms: BTreeMap<Str, BTreeMap<Key, ClassCapacity>>,
 }
 
 impl Drivers {
@@ -59,7 +59,7 @@ impl Drivers {
         } else if let Some(capacity) = StorageCapacity::of(object) {
             let rooms = self.rooms.entry(capacity.class.clone()).or_default();
             rooms.remove(&object.key());
-            if exists && let Some(room) = Room::of(&capacity) {
+            if exists && let Some(room) = ClassCapacity::of(&capacity) {
                 rooms.insert(object.key(), room);
             }
             if rooms.is_empty() {

@@ -31,7 +31,7 @@ const MAX_PODS: i64 = 1024;
 
 /// The free resources of a node.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct NodeHeadroom {
     node: u32,
     cpu: i64,
     memory: i64,
@@ -43,7 +43,7 @@ struct Room {
 
 /// A group of similar pods.
 #[derive(Debug)]
-struct Typical {
+struct PodClass {
     shape: Shape,
     /// The room that one pod takes.
     size: i64,
@@ -55,10 +55,10 @@ struct Typical {
     per: [i64; 3],
 }
 
-impl Typical {
+impl PodClass {
     fn new(shape: &Shape, size: i64, frequency: i64) -> Self {
         let per = [shape.cpu, shape.memory, shape.gpus.total()].map(|amount| (ONE * ONE - 1) / amount.max(1) + 1);
-        Typical { shape: shape.clone(), size, demand: (size * frequency) >> BITS, regret: 0, per }
+        PodClass { shape: shape.clone(), size, demand: (size * frequency) >> BITS, regret: 0, per }
     }
 
     fn has_gpus(&self) -> bool {
@@ -66,7 +66,7 @@ impl Typical {
     }
 
     /// Returns how many such pods fit: as a fraction, and whole.
-    fn places(&self, room: &Room) -> (i64, i64) {
+    fn places(&self, room: &NodeHeadroom) -> (i64, i64) {
         let mut pods = (room.cpu * self.per[0]).min(room.memory * self.per[1]).min(room.pods * ONE * ONE);
         // Too little cpu for one pod with GPUs still counts in part: GPUs that are hard to use then attract the pods that can.
         if pods < ONE * ONE && !self.has_gpus() || self.shape.excludes(room.node) {
@@ -87,7 +87,7 @@ impl Typical {
 /// A model of the next pods, learned from the mix.
 #[derive(Debug)]
 pub(super) struct LookAhead {
-    typical: Vec<Typical>,
+    typical: Vec<PodClass>,
     /// The worth of a device by its free thousandths.
     worth: Vec<i64>,
     /// The mean requests of cpu and memory.
@@ -103,7 +103,7 @@ impl LookAhead {
         let (with, without): (Vec<_>, Vec<_>) = mix.iter().partition(|(shape, _)| shape.gpus.total() > 0);
         // Beside GPUs, the other pods need no detail.
         let detail = if with.is_empty() { TYPICAL } else { TYPICAL / 4 };
-        let rooms: Vec<Room> = nodes.iter().filter(|it| it.node.is_some()).map(|it| learned.room(it)).collect();
+        let rooms: Vec<NodeHeadroom> = nodes.iter().filter(|it| it.node.is_some()).map(|it| learned.room(it)).collect();
         for (shapes, detail) in [(with, TYPICAL), (without, detail)] {
             let mut typical = learned.merge(shapes, detail);
             add_regrets(&mut typical, &rooms);
@@ -118,7 +118,7 @@ impl LookAhead {
     }
 
     /// Merges neighbours in the order of cpu per GPU, or per memory. Large pods are merged only with their like.
-    fn merge(&self, mut shapes: Vec<(&Shape, i64)>, detail: i64) -> Vec<Typical> {
+    fn merge(&self, mut shapes: Vec<(&Shape, i64)>, detail: i64) -> Vec<PodClass> {
         let size = |shape: &Shape| self.size(shape.gpus.total(), shape.cpu, shape.memory);
         let class = |shape: &Shape| match shape.gpus.total() {
             0 => (size(shape) / (2 * UNIT)).max(1).ilog2(),
@@ -141,7 +141,7 @@ impl LookAhead {
                 let is_large = |shape: &Shape| class(shape) > 0 && shape.gpus.total() == 0;
                 let chosen = group.iter().max_by_key(|(it, count)| if is_large(it) { size(it) } else { *count });
                 let frequency = group.iter().map(|(_, count)| count).sum::<i64>() * ONE / total;
-                typical.extend(chosen.map(|(shape, _)| Typical::new(shape, size(shape), frequency)));
+                typical.extend(chosen.map(|(shape, _)| PodClass::new(shape, size(shape), frequency)));
             }
         }
         typical
@@ -151,10 +151,10 @@ impl LookAhead {
         usize::try_from(free).ok().and_then(|free| self.worth.get(free)).copied().unwrap_or(0)
     }
 
-    fn room(&self, node: &NodeInfo) -> Room {
+    fn room(&self, node: &NodeInfo) -> NodeHeadroom {
         let free = node.free();
         let idle = node.gpus().idle().min(MAX_PODS);
-        Room {
+        NodeHeadroom {
             node: node.index,
             cpu: bounded(free.cpu),
             memory: bounded(free.memory >> 20),
@@ -164,8 +164,8 @@ impl LookAhead {
         }
     }
 
-    fn usable(&self, room: &Room) -> i64 {
-        let of = |typical: &Typical| {
+    fn usable(&self, room: &NodeHeadroom) -> i64 {
+        let of = |typical: &PodClass| {
             let (fraction, whole) = typical.places(room);
             ((fraction * typical.demand) >> BITS) + whole * typical.regret
         };
@@ -182,7 +182,7 @@ impl Packer for LookAhead {
         let devices = node.gpus().choices(pod.gpus).filter(|_| pod.gpus.milli > 0);
         let device = devices.min_by_key(|(_, free)| (cost(*free), *free));
         let free = device.map_or(0, |(_, free)| free);
-        let after = Room {
+        let after = NodeHeadroom {
             cpu: bounded(before.cpu - cpu),
             memory: bounded(before.memory - memory),
             pods: bounded(before.pods - 1),
@@ -202,7 +202,7 @@ impl Packer for LookAhead {
 
 /// Sets the regrets: the fourth power of the part of its places that a typical pod will ask for, if the free room is
 /// filled by the present mix. It is negligible until places become scarce.
-fn add_regrets(typical: &mut [Typical], rooms: &[Room]) {
+fn add_regrets(typical: &mut [PodClass], rooms: &[NodeHeadroom]) {
     let mut places = vec![0; typical.len()];
     let mut free = 0;
     for room in rooms {
@@ -211,7 +211,7 @@ fn add_regrets(typical: &mut [Typical], rooms: &[Room]) {
             *places += whole;
             free += if typical.has_gpus() { 0 } else { (fraction * typical.demand) >> BITS };
         }
-        free += if typical.first().is_some_and(Typical::has_gpus) { room.gpus * UNIT } else { 0 };
+        free += if typical.first().is_some_and(PodClass::has_gpus) { room.gpus * UNIT } else { 0 };
     }
     let demand = typical.iter().map(|it| it.demand).sum::<i64>().max(1);
     for (typical, places) in typical.iter_mut().zip(places) {

@@ -58,13 +58,13 @@ impl Entry {
 
 /// A node that another server holds.
 #[derive(Debug)]
-struct Taken {
+struct NodeConflict {
     node: Str,
     entry: Entry,
 }
 
-impl From<Taken> for StartError {
-    fn from(taken: Taken) -> Self {
+impl From<NodeConflict> for StartError {
+    fn from(taken: NodeConflict) -> Self {
         let message = format!(
             "the running server {} has a node of this name, and both would run its pods: stop that server, or give \
                 this one a server name and node names of its own",
@@ -96,9 +96,11 @@ impl Holder {
     }
 
     /// Returns those of its nodes whose entries name another start.
-    fn taken(&self, record: &ConfigMap) -> Vec<Taken> {
-        let entries =
-            self.nodes.iter().filter_map(|node| Some(Taken { node: node.clone(), entry: Entry::read(record, node)? }));
+    fn taken(&self, record: &ConfigMap) -> Vec<NodeConflict> {
+        let entries = self
+            .nodes
+            .iter()
+            .filter_map(|node| Some(NodeConflict { node: node.clone(), entry: Entry::read(record, node)? }));
         entries.filter(|taken| taken.entry.start != self.own.start).collect()
     }
 
@@ -109,7 +111,7 @@ impl Holder {
     }
 
     /// Takes all nodes, unless a running server holds one of them. `ended` is a start that is known to have ended.
-    async fn claim(&self, ended: Option<&str>) -> Result<Result<(), Taken>, ApiError> {
+    async fn claim(&self, ended: Option<&str>) -> Result<Result<(), NodeConflict>, ApiError> {
         let mut silent: Vec<String> = Vec::new();
         // A further round follows only after a holder has stopped or was silent.
         loop {
@@ -134,7 +136,7 @@ impl Holder {
             match self.handle.wait_for((NAMESPACE, NAME), ANSWER_TIMEOUT, has_changed).await {
                 Ok(record) => {
                     if let Some(entry) = current(record.as_deref()) {
-                        return Ok(Err(Taken { node: asked.node, entry }));
+                        return Ok(Err(NodeConflict { node: asked.node, entry }));
                     }
                 }
                 Err(WaitError::Timeout(_)) => silent.push(asked.entry.start),
@@ -144,7 +146,7 @@ impl Holder {
     }
 
     /// Answers questions, and restores entries that were deleted. Returns once another server has taken a node.
-    async fn answer(&self) -> Taken {
+    async fn answer(&self) -> NodeConflict {
         let query = Query::namespace(NAMESPACE).field(&format!("metadata.name={NAME}"));
         let mut changes = self.handle.watch::<ConfigMap>(&query).expect("the selector is valid");
         let confirm = |record: &mut ConfigMap| {
@@ -169,7 +171,7 @@ impl Holder {
 
     /// Holds the nodes until the task is dropped. If they are lost, their pods are killed and the server is not live.
     async fn hold(self, stop_nodes: watch::Sender<Stop>, supervisor: Supervisor) {
-        let Taken { node, entry } = self.answer().await;
+        let NodeConflict { node, entry } = self.answer().await;
         tracing::error!(%node, server = entry.server, "another server has taken a node while this one did not \
             respond: the nodes of this server stop until it is restarted");
         let _problem = supervisor.report("another server has taken a node of this one");

@@ -7,7 +7,7 @@ mod explain;
 mod own_thread;
 mod servers;
 
-use crate::handle::Troubles;
+use crate::handle::ServerHealth;
 use crate::history::HistoryLimits;
 use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, Handle, Healing, Scheduling};
@@ -209,10 +209,10 @@ impl Core {
 
     /// Returns the handle of the host program. `server` names this server in findings.
     pub(crate) fn handle(&self, server: Str, board: Option<Switchboard>) -> Handle {
-        let troubles =
-            Troubles { server, supervisor: self.supervisor.clone(), repositories: self.repositories.clone() };
+        let health =
+            ServerHealth { server, supervisor: self.supervisor.clone(), repositories: self.repositories.clone() };
         let handle = Handle::new(self.host_client(), self.clock.clone(), board);
-        handle.with_reader(Arc::new(ServerReader::new(self.server.clone()))).with_troubles(troubles)
+        handle.with_reader(Arc::new(ServerReader::new(self.server.clone()))).with_health(health)
     }
 
     /// Returns the task that looks after the repositories of the host program, if there are any. It ends the life of a

@@ -12,13 +12,13 @@ use steersman_store::WriteThroughStore;
 
 /// The sources of the troubles of a server, which it may be unable to write to any object.
 #[derive(Clone)]
-pub(crate) struct Troubles {
+pub(crate) struct ServerHealth {
     pub(crate) server: Str,
     pub(crate) supervisor: Supervisor,
     pub(crate) repositories: Option<Arc<WriteThroughStore>>,
 }
 
-impl Troubles {
+impl ServerHealth {
     fn findings(&self) -> Vec<Finding> {
         let problems = self.supervisor.problems();
         let mut findings = Vec::new();
@@ -36,12 +36,12 @@ impl Handle {
         Handle { reader: Some(reader), ..self }
     }
 
-    pub(crate) fn with_troubles(self, troubles: Troubles) -> Self {
-        Handle { troubles: Some(troubles), ..self }
+    pub(crate) fn with_health(self, health: ServerHealth) -> Self {
+        Handle { health: Some(health), ..self }
     }
 
     fn server_findings(&self) -> Vec<Finding> {
-        self.troubles.as_ref().map(Troubles::findings).unwrap_or_default()
+        self.health.as_ref().map(ServerHealth::findings).unwrap_or_default()
     }
 
     /// Returns the error of a wait, which begins with the troubles of the server.

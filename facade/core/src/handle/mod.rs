@@ -12,7 +12,7 @@ mod timeout;
 mod waits;
 mod watch;
 
-pub(crate) use diagnosis::Troubles;
+pub(crate) use diagnosis::ServerHealth;
 pub use manifest::ApplyError;
 pub(crate) use manifest::with_defaults;
 pub use query::Query;
@@ -63,7 +63,7 @@ pub struct Handle {
     /// Also reads history and logs for a diagnosis, which the client cannot.
     reader: Option<Arc<dyn steersman_diagnosis::Reader + Send>>,
     /// `None` for a cluster in another process.
-    troubles: Option<Troubles>,
+    health: Option<ServerHealth>,
 }
 
 impl std::fmt::Debug for Handle {
@@ -92,7 +92,7 @@ pub(crate) fn options() -> WriteOptions {
 
 impl Handle {
     pub(crate) fn new(client: Arc<dyn Client>, clock: Arc<dyn Clock>, board: Option<Switchboard>) -> Self {
-        Handle { client, clock, board, reader: None, troubles: None }
+        Handle { client, clock, board, reader: None, health: None }
     }
 
     /// Creates a handle on a cluster in another process, through any client of its API. It cannot

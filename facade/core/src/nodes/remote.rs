@@ -245,7 +245,7 @@ impl JoinedNode {
     }
 
     /// Waits until the cluster has revoked the certificate of this node and all its pods have ended.
-    /// Returns an error that says how to join again. The pods also end if nobody waits.
+    /// Returns an error that says how to join again. The pods also end if this method is never called.
     pub async fn revoked(&mut self) -> JoinError {
         let reason = self.path.revoked().await;
         self.node.ended().await;

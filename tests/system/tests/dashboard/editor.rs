@@ -54,7 +54,7 @@ pub(crate) async fn check_edits(page: &mut Page, k: &Kubectl) {
     let spec = || k.json(&["get", "widgets.example.com/gadget"])["spec"].take();
     assert_eq!(spec()["size"], 1);
 
-    // Someone else is faster. Both changes end up in the object.
+    // Another client writes first. Both changes end up in the object.
     k.ok(&["patch", "widgets.example.com/gadget", "--type=merge", r#"--patch={"spec":{"colour":"blue"}}"#]);
     page.click("Save").await;
     page.wait_text("Conflict: the object has changed on the server").await;

@@ -33,7 +33,7 @@ async fn every_kind_is_found_read_and_edited() {
     shell::check_screen(&mut page).await;
     shell::check_shell(&mut page, &k).await;
 
-    // A read-only session reads YAML, and is told why it gets no more.
+    // A read-only session reads YAML, and the page says why it gets no more.
     let mut viewer = browser.page(1280, 860).await;
     viewer.open(k.with_program(binary()).ok(&["dashboard", "--view"]).trim()).await;
     viewer.wait_text("Live").await;

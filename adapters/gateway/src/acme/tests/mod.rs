@@ -7,7 +7,7 @@ mod waits;
 mod world;
 
 use super::issuer::Issuer;
-use super::record::Wanted;
+use super::record::DesiredCertificate;
 use super::secrets::value;
 use std::collections::BTreeSet;
 use steersman_application::gateway::Source;
@@ -20,8 +20,8 @@ fn ingress(namespace: &str) -> Source {
 }
 
 /// Returns a request for names that are separated by spaces.
-fn wanted(namespace: &str, names: &str) -> Wanted {
-    Wanted::new(&BTreeSet::from_iter(names.split(' ').map(Str::from)), ingress(namespace), 0)
+fn wanted(namespace: &str, names: &str) -> DesiredCertificate {
+    DesiredCertificate::new(&BTreeSet::from_iter(names.split(' ').map(Str::from)), ingress(namespace), 0)
 }
 
 fn secret_key(namespace: &str) -> Key {

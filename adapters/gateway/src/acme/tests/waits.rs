@@ -6,7 +6,7 @@ use super::{ingress, secret_key, wanted};
 use crate::acme::AcmeSettings;
 use crate::acme::limits::{Action, Limits};
 use crate::acme::periods::{DAY, HOUR, THREE_HOURS};
-use crate::acme::record::{Record, Wanted};
+use crate::acme::record::{DesiredCertificate, Record};
 use crate::acme::secrets::record_key;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,8 +58,11 @@ async fn failed_orders_back_off_to_one_a_day_and_failed_writes_to_one_an_hour() 
 async fn only_the_delay_of_a_failure_ends_with_a_change_of_names_or_a_new_object() {
     let world = World::new();
     let mut issuer = world.issuer().await;
-    let requests =
-        [wanted("shop", "a.test"), wanted("shop", "b.test"), Wanted { created: 1, ..wanted("shop", "a.test") }];
+    let requests = [
+        wanted("shop", "a.test"),
+        wanted("shop", "b.test"),
+        DesiredCertificate { created: 1, ..wanted("shop", "a.test") },
+    ];
     let waits = |record: &Record| requests.each_ref().map(|wanted| record.due(wanted) > world.now());
     world.state().authority.refusals.insert("new", refusal(400, "rejectedIdentifier", None));
     world.attempt(&mut issuer, "a.test").await;

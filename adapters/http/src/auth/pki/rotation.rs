@@ -122,9 +122,9 @@ impl Issue {
     }
 }
 
-/// The future of a credential during a replacement.
+/// The status of a credential while the certificate authority is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum CredentialStatus {
     /// The credential is ready for the next stage.
     Current,
     /// The credential works now. The next stage ends it, or the file that has it lacks the new authority.
@@ -204,15 +204,17 @@ impl Authority {
         names_issuer(certificate, self.certificate())
     }
 
-    /// Returns the standing of the verified certificate of a client.
-    pub(crate) fn standing(&self, issue: &Issue) -> Standing {
+    /// Returns the status of the verified certificate of a client.
+    pub(crate) fn status_of(&self, issue: &Issue) -> CredentialStatus {
         let current = self.current();
         match (current.subjects.iter().position(|subject| *subject == issue.issuer), &current.keys) {
-            (Some(_), KeySet::Trusting { since, .. }) if issue.at < *since => Standing::Outdated,
-            (Some(1..), KeySet::Issuing { .. }) => Standing::Outdated,
+            (Some(_), KeySet::Trusting { since, .. }) if issue.at < *since => CredentialStatus::Outdated,
+            (Some(1..), KeySet::Issuing { .. }) => CredentialStatus::Outdated,
             // The connection is older than the retirement.
-            (None, _) if self.generations().any(|former| former.subjects.contains(&issue.issuer)) => Standing::Retired,
-            _ => Standing::Current,
+            (None, _) if self.generations().any(|former| former.subjects.contains(&issue.issuer)) => {
+                CredentialStatus::Retired
+            }
+            _ => CredentialStatus::Current,
         }
     }
 

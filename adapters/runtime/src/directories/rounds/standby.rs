@@ -9,8 +9,8 @@
 //! damaged how the files differed from the table. The table was then read from them, and the next round mends them
 //! ```
 //!
-//! The standby shows the moment of `table` if `data` exists and `next` does not. Whoever changes any of these holds a
-//! lock on the directory.
+//! The standby shows the moment of `table` if `data` exists and `next` does not. Every change of these files
+//! holds a lock on the directory.
 
 use super::apply::apply;
 use super::compare::first_difference;

@@ -95,7 +95,7 @@ impl Pod<'_> {
         let ends_with_pod = self.has_several_replicas() || self.service.build.is_some();
         let source = if owner == self.key && is_one_off(self.service) {
             volumes::empty_directory()
-        } else if ends_with_pod && !self.surroundings.relations.lenders.contains(owner) {
+        } else if ends_with_pod && !self.context.relations.lenders.contains(owner) {
             let message =
                 format!("each new pod has only the image's files in {target}: to keep yours, name the volume");
             self.report.warn(place, message);
@@ -131,7 +131,7 @@ impl Pod<'_> {
             }
             Backing::Nfs { server, path } => volumes::nfs(server, path),
             Backing::Memory => {
-                if self.surroundings.relations.volume_users.get(key).is_some_and(|users| users.len() > 1) {
+                if self.context.relations.volume_users.get(key).is_some_and(|users| users.len() > 1) {
                     let message = "services cannot share a volume in memory: remove `driver_opts`";
                     self.report.refuse(volume.keys.of("driver_opts"), message);
                 }
@@ -185,7 +185,7 @@ impl Pod<'_> {
     fn add_file(&mut self, kind: FileKind, written: &FileMount) {
         let entry = &kind.entries(self.project)[&written.source];
         let object_name = names::shared_name(&written.source, &entry.name, entry.external, &entry.keys);
-        if let Some(manifest) = self.surroundings.files.get(&(kind.object_kind(), object_name.as_str())) {
+        if let Some(manifest) = self.context.files.get(&(kind.object_kind(), object_name.as_str())) {
             self.inputs += manifest;
         }
         let mut default_mode = written.mode.and_then(|mode| i32::try_from(mode & 0o777).ok());

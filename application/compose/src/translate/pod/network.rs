@@ -86,7 +86,7 @@ impl Pod<'_> {
             written.push(format!("{}.{domain}", service.hostname.as_deref().unwrap_or(key)));
         }
         written.extend(service.networks.values().flat_map(|attachment| attachment.aliases.clone()));
-        let linked_as = self.surroundings.relations.aliases.get(key).into_iter().flatten();
+        let linked_as = self.context.relations.aliases.get(key).into_iter().flatten();
         written.extend(linked_as.map(|alias| (*alias).to_owned()));
 
         let mut names = BTreeSet::new();

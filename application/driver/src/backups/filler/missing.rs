@@ -3,7 +3,7 @@
 use super::StepError;
 use crate::backups::nodes::{Source as _, VolumeRequest};
 use crate::backups::server::Server;
-use steersman_application::backups::restore::whereabouts::Answer;
+use steersman_application::backups::restore::locate::Answer;
 use steersman_domain::backups::{Place, PlaceState, StandbyMoment};
 use steersman_domain::ports::RuntimeError;
 use steersman_domain::volume_copies::{Copies, RESTORING};
@@ -52,7 +52,8 @@ pub(super) async fn ask_all(server: &Server, volume: &PersistentVolume) -> Resul
     Ok(answers)
 }
 
-/// A node of an earlier release does not tell. If the record has a standby there, that has gone on until now.
+/// Derives the state on a node of an earlier release, which does not report it. If the record has a standby on that
+/// node, the standby counts as current.
 async fn of_earlier_release(
     server: &Server,
     node: &Str,

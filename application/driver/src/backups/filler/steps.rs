@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::backups::binds;
 use steersman_application::backups::health::{RESTORE_FAILED, RESTORE_SKIPPED, RESTORED};
-use steersman_application::backups::restore::whereabouts::{self, Whereabouts};
+use steersman_application::backups::restore::locate::{self, Location};
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions, only};
 use steersman_domain::backups::{ArchiveReader, Bind, Fill, FillStage, Place, Swap};
@@ -45,7 +45,7 @@ enum Next {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pods {
     All,
-    /// Those on another node than the files.
+    /// The pods on another node than the files.
     Elsewhere,
 }
 
@@ -162,31 +162,31 @@ impl Steps<'_> {
     async fn unless_present(&self, volume: &PersistentVolume) -> Result<Next, StepError> {
         let node = self.node(volume);
         let found = match &self.fill.bind {
-            Some(_) if has_files(self.server(), node, &self.place(), volume).await? => Whereabouts::Recorded,
-            Some(_) => Whereabouts::Backup,
-            None => whereabouts::find(volume, &ask_all(self.server(), volume).await?, self.fill.time),
+            Some(_) if has_files(self.server(), node, &self.place(), volume).await? => Location::Recorded,
+            Some(_) => Location::Backup,
+            None => locate::find(volume, &ask_all(self.server(), volume).await?, self.fill.time),
         };
         let reason = match found {
-            Whereabouts::Backup => return Ok(Next::Stage(FillStage::Staged)),
-            Whereabouts::Recorded => {
+            Location::Backup => return Ok(Next::Stage(FillStage::Staged)),
+            Location::Recorded => {
                 // An interrupted correction of the record may have left them.
                 self.replace_pods(volume, Pods::Elsewhere).await?;
                 format!("node {node} has its files, which may be newer")
             }
-            Whereabouts::Unprotected(unprotected) => {
+            Location::Unprotected(unprotected) => {
                 self.correct_record(&unprotected).await?;
                 format!("node {node} has its files, which may be newer; its standby is made again")
             }
-            Whereabouts::Moved(moved) => {
+            Location::Moved(moved) => {
                 self.correct_record(&moved).await?;
                 format!("it has moved after the backup, and node {} has its files", self.node(&moved))
             }
-            Whereabouts::Standby(lost) => {
+            Location::Standby(lost) => {
                 self.record_standby(&lost).await?;
                 let holder = Copies::of(&lost).and_then(|copies| copies.standby).unwrap_or_default().node;
                 format!("its standby on node {holder} is newer than the backup: promote it")
             }
-            Whereabouts::Unknown(node) => {
+            Location::Unknown(node) => {
                 let problem = format!("node {node} may have newer files: start that node, or delete it if it is lost");
                 return Err(ApiError::Unavailable(problem).into());
             }

@@ -57,7 +57,7 @@ pub(super) struct Migration<'a> {
 
 /// The place of a migration among those of its resource. The least one runs.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
+pub(super) struct QueuePosition {
     is_waiting: bool,
     created: Option<Time>,
     name: Str,
@@ -71,9 +71,13 @@ impl<'a> Migration<'a> {
         Some(Migration { object, resource: content.spec.resource, status })
     }
 
-    pub(super) fn turn(&self) -> Turn {
+    pub(super) fn turn(&self) -> QueuePosition {
         let meta = self.object.meta();
-        Turn { is_waiting: !self.status.is_running(), created: meta.creation_timestamp, name: meta.name.clone() }
+        QueuePosition {
+            is_waiting: !self.status.is_running(),
+            created: meta.creation_timestamp,
+            name: meta.name.clone(),
+        }
     }
 
     /// Returns the write of a status, unless the migration has it.

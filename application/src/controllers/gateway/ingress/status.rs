@@ -50,7 +50,7 @@ pub(super) fn is_from_another_controller(view: &mut View<'_>, ingress: &Parsed<'
     if stored.load_balancer.ingress.as_array().is_none_or(Vec::is_empty) {
         return false;
     }
-    // This controller has written the addresses if it serves the Ingress and nobody else has written the status.
+    // This controller has written the addresses if it serves the Ingress and no other manager has written the status.
     // Such addresses may be outdated, but they are no sign of another controller.
     if view.published_secret().is_some() && !has_foreign_status_manager(ingress.meta) {
         return false;

@@ -52,10 +52,10 @@ fn is_heartbeat(key: &Key) -> bool {
 }
 
 /// A client that notes its successful writes.
-pub(super) struct NotingClient(pub(super) Arc<dyn Client>, pub(super) Arc<Acknowledged>);
+pub(super) struct RecordingClient(pub(super) Arc<dyn Client>, pub(super) Arc<Acknowledged>);
 
 #[async_trait::async_trait]
-impl Client for NotingClient {
+impl Client for RecordingClient {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.0.get(key).await
     }

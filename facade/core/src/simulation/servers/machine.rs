@@ -1,7 +1,7 @@
 //! The start of one simulated server, with the data on its disk.
 
 use super::SimulatedServers;
-use super::acknowledged::NotingClient;
+use super::acknowledged::RecordingClient;
 use super::clock::SkewedClock;
 use super::heartbeats::LeaderLink;
 use super::network::Link;
@@ -167,7 +167,7 @@ impl SimulatedServers {
 
     /// Starts the nodes of a server, and returns the handle that reaches their functions.
     fn start_nodes(&self, number: usize, core: &Core, spawner: Arc<dyn Spawner>) -> Handle {
-        let client = Arc::new(NotingClient(core.host_client(), self.acknowledged.clone()));
+        let client = Arc::new(RecordingClient(core.host_client(), self.acknowledged.clone()));
         let options = &self.options;
         let nodes = usize::from(if options.simulated_nodes > 0 { options.simulated_nodes } else { options.nodes });
         if nodes == 0 {

@@ -202,7 +202,7 @@ impl Start {
 /// The settings of the last start that a new command does not set itself.
 #[derive(Debug, Default)]
 pub(super) struct Remembered {
-    /// Those that apply again.
+    /// The settings that apply again.
     pub(super) kept: Flags,
     /// The others.
     dropped: Flags,
@@ -248,7 +248,7 @@ impl Remembered {
         remembered
     }
 
-    /// Returns the lines that tell the user about them.
+    /// Returns the lines that show the remembered settings to the user.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if !self.kept.is_empty() {

@@ -25,9 +25,9 @@ pub(crate) fn open(data_dir: &Path, settings: ImageSettings) -> anyhow::Result<L
 /// A store that is looked for at each use, since most commands build nothing and need no node.
 #[derive(Debug)]
 pub(crate) enum NodeStore {
-    /// That of the cluster which this process runs.
+    /// The store of the cluster which this process runs.
     Own { data_dir: PathBuf, settings: Box<ImageSettings> },
-    /// That of the cluster which the flags select.
+    /// The store of the cluster which the flags select.
     OfCluster(ClientFlags),
 }
 

@@ -59,20 +59,20 @@ fn no_stage_is_skipped_or_undone_and_each_can_be_repeated() {
 
 #[test]
 fn a_client_is_outdated_until_it_has_a_certificate_of_the_present_stage() {
-    use Standing::{Current, Outdated, Retired};
+    use CredentialStatus::{Current, Outdated, Retired};
     let clock = Arc::new(ManualClock::default());
     let authority = Authority::generate().expect("created").with_clock(clock.clone());
     let mut issues = vec![issue(&authority)];
-    let expected: [&[Standing]; 3] =
+    let expected: [&[CredentialStatus]; 3] =
         [&[Outdated, Current], &[Outdated, Outdated, Current], &[Retired, Retired, Current, Current]];
     for (stage, expected) in STAGES.into_iter().zip(expected) {
         clock.set(10);
         enter(&authority, stage);
         issues.push(issue(&authority));
-        assert_eq!(issues.iter().map(|issue| authority.standing(issue)).collect::<Vec<_>>(), expected);
+        assert_eq!(issues.iter().map(|issue| authority.status_of(issue)).collect::<Vec<_>>(), expected);
     }
     let foreign = issue(&Authority::generate().expect("created"));
-    assert_eq!(Authority::generate().expect("created").standing(&foreign), Current, "TLS decides about others");
+    assert_eq!(Authority::generate().expect("created").status_of(&foreign), Current, "TLS decides about others");
 }
 
 #[test]

@@ -10,25 +10,25 @@
 //! | any other, by UDP or as `ping` | continues on a socket of the host (`udp`) |
 //!
 //! Services have loopback addresses on the host, so they take the same way as the internet. In the
-//! other direction, the host gets sockets that were created in the namespace (`guests`).
+//! other direction, the host gets sockets that were created in the namespace (`socket_server`).
 //!
 //! A routed pod has only those sockets here: the node's router creates its `eth0`.
 
 mod device;
-mod guests;
 mod namespace;
 mod peers;
 mod poller;
+mod socket_server;
 mod tcp;
 mod udp;
 
 use crate::process::record::Isolation;
 use device::{Device, Flow, MAX_FRAME_BYTES};
-use guests::Guests;
 pub(super) use namespace::open_tun;
 use peers::Peers;
 use poller::{Poller, Source};
 use smoltcp::wire::{Icmpv4DstUnreachable, IpProtocol};
+use socket_server::SocketServer;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -49,7 +49,7 @@ const MAX_PACKETS_PER_TURN: usize = 256;
 pub(super) struct Network {
     namespace: OwnedFd,
     poller: Poller,
-    guests: Guests,
+    socket_server: SocketServer,
     /// `None` if the pod is routed.
     tap: Option<Tap>,
 }
@@ -87,7 +87,7 @@ impl Network {
             device,
         });
         tap.iter().try_for_each(|tap| poller.add(&tap.device, Source::Device))?;
-        Ok(Network { guests: Guests::new(listener, &poller)?, namespace, poller, tap })
+        Ok(Network { socket_server: SocketServer::new(listener, &poller)?, namespace, poller, tap })
     }
 
     pub(super) fn namespace(&self) -> BorrowedFd<'_> {
@@ -114,9 +114,9 @@ impl Network {
     pub(super) fn handle_events(&mut self) {
         for (source, flags) in self.poller.ready() {
             match (source, &mut self.tap) {
-                (Source::Listener, _) => self.guests.accept(&self.poller),
-                (Source::Guest(id), tap) => {
-                    self.guests.respond(id, self.namespace.as_fd(), tap.as_ref().map(|tap| &tap.device))
+                (Source::Listener, _) => self.socket_server.accept(&self.poller),
+                (Source::SocketClient(id), tap) => {
+                    self.socket_server.respond(id, self.namespace.as_fd(), tap.as_ref().map(|tap| &tap.device))
                 }
                 (_, None) => {}
                 (Source::Device, Some(tap)) => tap.forward_packets(&self.poller),

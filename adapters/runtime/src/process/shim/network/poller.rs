@@ -15,7 +15,7 @@ const MAX_EVENTS: usize = 64;
 pub(super) enum Source {
     Device,
     Listener,
-    Guest(u32),
+    SocketClient(u32),
     Peer(Ipv4Addr),
     /// Reports changes of both directions, unlike the others, which report that they are readable.
     Tcp(u32),
@@ -27,7 +27,7 @@ impl Source {
         let (kind, id) = match self {
             Source::Device => (0_u64, 0),
             Source::Listener => (1, 0),
-            Source::Guest(id) => (2, id),
+            Source::SocketClient(id) => (2, id),
             Source::Peer(ip) => (3, ip.to_bits()),
             Source::Tcp(id) => (4, id),
             Source::Udp(id) => (5, id),
@@ -39,7 +39,7 @@ impl Source {
         match (data >> 32, data as u32) {
             (0, _) => Source::Device,
             (1, _) => Source::Listener,
-            (2, id) => Source::Guest(id),
+            (2, id) => Source::SocketClient(id),
             (3, ip) => Source::Peer(ip.into()),
             (4, id) => Source::Tcp(id),
             (_, id) => Source::Udp(id),

@@ -20,10 +20,10 @@ pub struct Answer {
 
 /// The place of the newest files.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Whereabouts {
-    /// They are where the record expects them.
+pub enum Location {
+    /// The files are where the record expects them.
     Recorded,
-    /// So they are, but the standby is lost. The volume is given as it must be recorded.
+    /// The files are in place, but the standby is lost. The volume is given as it must be recorded.
     Unprotected(Box<PersistentVolume>),
     /// A later move or promotion has made them the directory of a node. The volume is given as it must be recorded.
     Moved(Box<PersistentVolume>),
@@ -42,30 +42,28 @@ struct Search<'a> {
 }
 
 /// Decides from the answers of all nodes. `backup` is the time of the copy in the backup.
-pub fn find(volume: &PersistentVolume, answers: &[Answer], backup: Time) -> Whereabouts {
+pub fn find(volume: &PersistentVolume, answers: &[Answer], backup: Time) -> Location {
     let search = Search { volume, record: Copies::of(volume).unwrap_or_default(), answers };
     let mut silent = answers.iter().filter(|answer| answer.state.is_none()).map(|answer| &answer.node);
     // A restored node counts as ready until it has had the time to connect.
     if let Some(node) = silent.clone().find(|node| node.is_ready()) {
-        return Whereabouts::Unknown(node.metadata.name.clone());
+        return Location::Unknown(node.metadata.name.clone());
     }
     if let Some(moved) = search.later_directory() {
-        return Whereabouts::Moved(Box::new(moved));
+        return Location::Moved(Box::new(moved));
     }
     match search.own_state() {
-        None => return Whereabouts::Unknown(volume.made_by().cloned().unwrap_or_default()),
+        None => return Location::Unknown(volume.made_by().cloned().unwrap_or_default()),
         Some(own) if own.has_files => {
-            return search
-                .without_lost_standby()
-                .map_or(Whereabouts::Recorded, |it| Whereabouts::Unprotected(it.into()));
+            return search.without_lost_standby().map_or(Location::Recorded, |it| Location::Unprotected(it.into()));
         }
         Some(_) => {}
     }
     let standbys = || search.record.standby.iter().chain(&search.record.previous);
     if let Some(node) = silent.find(|node| standbys().any(|standby| standby.node == node.metadata.name)) {
-        return Whereabouts::Unknown(node.metadata.name.clone());
+        return Location::Unknown(node.metadata.name.clone());
     }
-    search.later_standby(backup).map_or(Whereabouts::Backup, |volume| Whereabouts::Standby(Box::new(volume)))
+    search.later_standby(backup).map_or(Location::Backup, |volume| Location::Standby(Box::new(volume)))
 }
 
 impl Search<'_> {

@@ -9,24 +9,24 @@ use steersman_domain::Key;
 use steersman_domain::ports::Change;
 
 /// The deletions of a pass while they keep up with new events.
-const MIN_PORTION: usize = 1000;
-/// The passes for one search. If the deletions fall behind, the next search finds more, and its portions are larger.
+const MIN_BATCH_SIZE: usize = 1000;
+/// The passes for one search. If the deletions fall behind, the next search finds more, and its batches are larger.
 const MAX_PASSES: usize = 32;
 
-pub(super) struct InPortions {
+pub(super) struct BatchedHousekeeping {
     housekeeping: Housekeeping,
     /// Each of these has a precondition, so it may be late.
     deletions: std::vec::IntoIter<Write>,
-    portion: usize,
+    batch_size: usize,
 }
 
-impl InPortions {
+impl BatchedHousekeeping {
     pub(super) fn new(housekeeping: Housekeeping) -> Self {
-        InPortions { housekeeping, deletions: Vec::new().into_iter(), portion: MIN_PORTION }
+        BatchedHousekeeping { housekeeping, deletions: Vec::new().into_iter(), batch_size: MIN_BATCH_SIZE }
     }
 }
 
-impl Reconciler for InPortions {
+impl Reconciler for BatchedHousekeeping {
     fn name(&self) -> &'static str {
         self.housekeeping.name()
     }
@@ -43,11 +43,11 @@ impl Reconciler for InPortions {
         let mut outcome = Outcome::default();
         if self.deletions.as_slice().is_empty() {
             outcome = self.housekeeping.reconcile(snapshot, key, now);
-            self.portion = outcome.writes.len().div_ceil(MAX_PASSES).max(MIN_PORTION);
+            self.batch_size = outcome.writes.len().div_ceil(MAX_PASSES).max(MIN_BATCH_SIZE);
             self.deletions = std::mem::take(&mut outcome.writes).into_iter();
         }
         // A key is reconciled again after its writes.
-        outcome.writes.extend(self.deletions.by_ref().take(self.portion));
+        outcome.writes.extend(self.deletions.by_ref().take(self.batch_size));
         outcome
     }
 }

@@ -1,4 +1,4 @@
-//! The ways of a connection or a request, and their basis: derived from the objects, tried by a node, or neither.
+//! The paths of a connection or a request, and their basis: derived from the objects, tried by a node, or neither.
 
 use super::Finding;
 use super::path::Peer;
@@ -10,15 +10,15 @@ use steersman_domain::Str;
 /// The most endpoints that are tried from one client. With the other trials of a node, they stay below its limit.
 pub(super) const MAX_ENDPOINTS: usize = 16;
 
-/// The findings about the ways from some clients, and the trials that are still to be made.
+/// The findings about the paths from some clients, and the trials that are still to be made.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Ways {
+pub struct Reachability {
     /// The result that follows from the objects.
     pub derived: Vec<Finding>,
     /// The results of trials.
     pub tried: Vec<Finding>,
-    /// The ways that seem open and that no node has tried, each with the reason.
+    /// The paths that seem open and that no node has tried, each with the reason.
     pub untried: Vec<String>,
     planned: BTreeMap<Str, Planned>,
 }
@@ -47,7 +47,7 @@ impl Attempt {
         Attempt { trial, server, expected_port: None, hint: String::new() }
     }
 
-    /// Creates the trial of the way to an endpoint, which may be on another host.
+    /// Creates the trial of the path to an endpoint, which may be on another host.
     pub(super) fn to_endpoint(trial: Trial, to: &Peer<'_>, port: u16, shares_host: bool) -> Self {
         let mut attempt = Attempt::new(trial, format!("{} on port {port}", to.name));
         if let Some(node) = to.node
@@ -64,7 +64,7 @@ impl Attempt {
     }
 }
 
-impl Ways {
+impl Reachability {
     pub(super) fn plan(&mut self, node: &Str, client: &str, attempt: Attempt) {
         let planned = Planned { client: client.to_owned(), attempts: Vec::new() };
         self.planned.entry(node.clone()).or_insert(planned).attempts.push(attempt);

@@ -20,7 +20,7 @@ const SOCKET_BATCH: usize = 16;
 const VERIFIED_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Guests {
+pub(super) struct SocketServer {
     listener: UnixListener,
     connections: slab::Slab<UnixStream>,
     spare_sockets: Vec<OwnedFd>,
@@ -28,11 +28,11 @@ pub(super) struct Guests {
     verified: Option<(Pid, Instant)>,
 }
 
-impl Guests {
+impl SocketServer {
     pub(super) fn new(listener: UnixListener, poller: &Poller) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         poller.add(&listener, Source::Listener)?;
-        Ok(Guests { listener, connections: slab::Slab::new(), spare_sockets: Vec::new(), verified: None })
+        Ok(SocketServer { listener, connections: slab::Slab::new(), spare_sockets: Vec::new(), verified: None })
     }
 
     /// Accepts one connection. The next is another event, so that a flood cannot occupy the shim.
@@ -42,7 +42,7 @@ impl Guests {
             return;
         }
         let entry = self.connections.vacant_entry();
-        let source = Source::Guest(entry.key() as u32);
+        let source = Source::SocketClient(entry.key() as u32);
         if connection.set_nonblocking(true).and_then(|()| poller.add(&connection, source)).is_ok() {
             entry.insert(connection);
         }

@@ -5,12 +5,12 @@ use steersman_domain::{PersistentVolume, Pod, Str};
 
 /// The groups of local volumes. Two volumes of a node are in one group if a chain of pods joins them.
 #[derive(Clone, Debug, Default)]
-pub struct Companions {
+pub struct ConsistencyGroups {
     /// For each volume that shares a pod, the name of one volume that stands for its group.
     groups: BTreeMap<Str, Str>,
 }
 
-impl Companions {
+impl ConsistencyGroups {
     /// Finds the groups. Pods that have ended do not count.
     pub fn of<'a>(
         volumes: impl IntoIterator<Item = &'a PersistentVolume>,
@@ -22,7 +22,7 @@ impl Companions {
                 by_claim.entry((claim.namespace.clone(), claim.name.clone())).or_default().push(volume);
             }
         }
-        let mut companions = Companions::default();
+        let mut groups = ConsistencyGroups::default();
         for pod in pods.into_iter().filter(|pod| !pod.is_terminal() && pod.claims().count() > 1) {
             let mut by_node = BTreeMap::<&Str, Vec<Str>>::new();
             for (_, claim) in pod.claims() {
@@ -33,10 +33,10 @@ impl Companions {
                 }
             }
             for names in by_node.values() {
-                companions.join(names);
+                groups.join(names);
             }
         }
-        companions
+        groups
     }
 
     fn group_of(&self, volume: &Str) -> Str {
@@ -92,7 +92,7 @@ mod tests {
     fn volumes_of_one_node_are_joined_through_the_pods_that_share_them() {
         let volumes = [volume("a", "1"), volume("b", "1"), volume("c", "1"), volume("d", "1"), volume("e", "2")];
         let pods = [["b", "d"], ["a", "d"], ["c", "e"]].map(pod);
-        let groups = Companions::of(&volumes, &pods).divide(volumes.to_vec(), |volume| &volume.metadata.name);
+        let groups = ConsistencyGroups::of(&volumes, &pods).divide(volumes.to_vec(), |volume| &volume.metadata.name);
         let names: Vec<String> =
             groups.iter().map(|group| group.iter().map(|volume| volume.metadata.name.as_str()).collect()).collect();
         assert_eq!(names, ["abd", "c", "e"]);
