@@ -24,14 +24,14 @@ pub(crate) struct OwnAddresses {
     internal: BTreeSet<IpAddr>,
     /// The `ExternalIP` of its nodes, with the `InternalIP` to which NAT translates it.
     translated: BTreeMap<IpAddr, IpAddr>,
-    /// Those in the annotations of its nodes.
+    /// The further addresses that the annotations of its nodes name.
     further: BTreeSet<IpAddr>,
-    /// Those of its devices. They are read only while a Service has `externalIPs`.
+    /// The addresses of its network devices. They are read only while a Service has `externalIPs`.
     pub(crate) of_devices: BTreeSet<IpAddr>,
 }
 
 impl OwnAddresses {
-    /// Takes the addresses of the nodes. Returns whether they have changed.
+    /// Takes the addresses of the nodes. Returns whether any address has changed.
     pub(crate) fn set_nodes(&mut self, nodes: &BTreeMap<Str, Arc<Node>>, local: &LocalNodeNames) -> bool {
         let mut internal = BTreeSet::new();
         let mut translated = BTreeMap::new();
@@ -78,7 +78,7 @@ pub(crate) fn exposure(
 ) -> Exposure {
     let (mut hosts, routed): (BTreeMap<IpAddr, Claim>, _) =
         claims(service).into_iter().partition(|(address, claim)| own.serves(*address, *claim));
-    // The clients of an external address arrive at the internal one.
+    // NAT delivers the connections for an external address to the internal address, so this host listens there.
     for (external, internal) in &own.translated {
         if let Some(&claim) = routed.get(external) {
             let strongest = hosts.entry(*internal).or_insert(claim);
@@ -87,7 +87,8 @@ pub(crate) fn exposure(
     }
     let is_handled = service.metadata.labels.contains_key(SERVICE_LABEL);
     let is_web = is_handled && service.spec.ports.iter().all(|port| matches!(port.port, 80 | 443));
-    // Names below `localhost` lead there.
+    // Browsers resolve names such as `shop.localhost` to 127.0.0.1, so the web ports of the gateway listen there too.
+    // Any other Service does so only on a node whose own address is on loopback.
     let on_localhost = if is_web { hosts.values().min() } else { hosts.get(&IpAddr::V4(NODE_LOOPBACK)) }.copied();
     let mut aliases = Vec::new();
     if let Some(claim) = on_localhost {
@@ -147,8 +148,8 @@ fn still_serves(endpoint: &Endpoint) -> bool {
     conditions.terminating == Some(true) && (conditions.serving != Some(false) || conditions.ready == Some(true))
 }
 
-/// Returns the ports of the endpoints on the network of this host. Such a pod cannot start while the proxy has its
-/// port, so it need not be ready.
+/// Returns the ports of the endpoints on the network of this host. The pod of such an endpoint cannot start while the
+/// proxy has its port, so endpoints that are not ready count too.
 fn ports_of_host_pods(
     slices: &[&Arc<EndpointSlice>],
     own: &OwnAddresses,
@@ -156,18 +157,22 @@ fn ports_of_host_pods(
 ) -> Vec<(Protocol, u16)> {
     let mut ports = Vec::new();
     for slice in slices {
-        let addresses = slice.endpoints.iter().filter(|endpoint| local.has(endpoint)).flat_map(|it| &it.addresses);
-        if addresses.filter_map(|address| address.parse::<IpAddr>().ok()).any(|address| own.internal.contains(&address))
-        {
-            let numbered =
-                slice.ports.iter().filter_map(|it| Some((transport(it.protocol)?, u16::try_from(it.port?).ok()?)));
-            ports.extend(numbered);
+        if slice.endpoints.iter().any(|endpoint| local.has(endpoint) && has_host_address(endpoint, own)) {
+            let numbered = slice.ports.iter();
+            ports
+                .extend(numbered.filter_map(|port| Some((transport(port.protocol)?, u16::try_from(port.port?).ok()?))));
         }
     }
     ports
 }
 
-/// Returns whether this process may not bind port 80. The socket of the test never listens, so it disturbs no other.
+fn has_host_address(endpoint: &Endpoint, own: &OwnAddresses) -> bool {
+    let mut addresses = endpoint.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok());
+    addresses.any(|address| own.internal.contains(&address))
+}
+
+/// Returns whether this process may not bind port 80. The trial socket never listens, so it takes no connection
+/// from another program.
 fn lacks_privilege_for_http() -> bool {
     let bound = TcpSocket::new_v4().and_then(|socket| {
         socket.set_reuseaddr(true)?;

@@ -24,7 +24,7 @@ pub fn rotate_in_place(path: &Path, max_bytes: u64) -> io::Result<()> {
         Ok(backup) => io::copy(&mut log, backup).map(drop),
         Err(error) => Err(error.kind().into()),
     };
-    // The backup is still open, since closing it may take long enough for further lines.
+    // The log is truncated before the backup is closed. Closing can be slow, and lines written meanwhile would be lost.
     if copied.is_ok() || bytes / 2 >= max_bytes {
         log.set_len(0)?;
     }

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_core::domain::ledger::Resources;
 use steersman_core::domain::meta::condition;
-use steersman_core::domain::{DaemonSet, Deployment, Job, Node, Pod, PodDisruptionBudget, ReplicaSet, StatefulSet};
+use steersman_core::domain::{
+    DaemonSet, Deployment, Job, Node, ObjectMeta, Pod, PodDisruptionBudget, ReplicaSet, StatefulSet,
+};
 
 /// Maximum points of the timeline.
 const MAX_POINTS: usize = 1000;
@@ -171,41 +173,25 @@ fn permille(number: i64) -> f64 {
     thousandth(u64::try_from(number).unwrap_or(0))
 }
 
+fn seconds_between(from: Duration, to: Duration) -> f64 {
+    thousandth(stats::millis(to.saturating_sub(from)))
+}
+
 impl Report {
     pub(crate) fn of(script: &Script, result: &SimulationResult) -> Report {
         let counts = result.stats.counts();
-        let since = |at: Duration| thousandth(stats::millis(at.saturating_sub(result.start)));
-        let after =
-            |from: Duration, to: Option<Duration>| to.map(|to| thousandth(stats::millis(to.saturating_sub(from))));
-        let end = result.start.saturating_add(result.span);
-        let use_of = |(name, used): (&String, &stats::Usage)| {
-            let mean = if used.capacity_seconds > 0.0 { used.used_seconds / used.capacity_seconds } else { 0.0 };
-            (name.clone(), Utilisation { mean, peak: used.peak, peak_at: since(used.peak_at) })
-        };
-        let failures = counts.failures.iter().map(|failure| Failure {
-            node: failure.node.clone(),
-            at: since(failure.at),
-            pods: failure.pods,
-            noticed_after: after(failure.at, failure.detected),
-            ready_before: failure.ready_before,
-            ready_least: failure.ready_min,
-            // If no pod was missing, there was no recovery time.
-            recovered_after: after(
-                failure.at,
-                failure.recovered.or((failure.ready_min == failure.ready_before).then_some(failure.at)),
-            ),
-        });
+        let start = result.start;
+        let end = start.saturating_add(result.span);
         let undrained_pods = undrained_pods(script, result);
         let undrained = undrained_pods.len();
         let workloads = workloads(result);
-        let is_short = |it: &Workload| it.done < it.wanted && !matches!(it.kind, "DaemonSet" | "Job");
         Report {
-            fits: counts.waiting() == 0 && undrained == 0 && !workloads.iter().any(is_short),
+            fits: counts.waiting() == 0 && undrained == 0 && !workloads.iter().any(Workload::lacks_pods),
             undrained,
             undrained_pods,
             left_out: result.left_out.clone(),
             seed: script.seed,
-            simulated_seconds: since(end),
+            simulated_seconds: seconds_between(start, end),
             unfinished: result.unfinished,
             skipped_webhooks: result.skipped_webhooks.clone(),
             placement_checksum: format!("{:016x}", counts.checksum),
@@ -220,79 +206,127 @@ impl Report {
                 lost: counts.lost(),
             },
             waits: waits(&counts, end),
-            utilisation: counts.usage.iter().map(use_of).collect(),
+            utilisation: counts.usage.iter().map(|(name, usage)| (name.clone(), utilisation(usage, start))).collect(),
             workloads,
             waiting: waiting(result),
-            failures: failures.collect(),
+            failures: counts.failures.iter().map(|recorded| failure(recorded, start)).collect(),
             nodes: nodes(&counts, result),
-            timeline: timeline(&counts, since),
+            timeline: timeline(&counts, start),
         }
     }
+}
+
+fn utilisation(usage: &stats::Usage, start: Duration) -> Utilisation {
+    let mean = if usage.capacity_seconds > 0.0 { usage.used_seconds / usage.capacity_seconds } else { 0.0 };
+    Utilisation { mean, peak: usage.peak, peak_at: seconds_between(start, usage.peak_at) }
+}
+
+fn failure(recorded: &stats::NodeFailure, start: Duration) -> Failure {
+    // A failure that has cost no ready pod counts as recovered at once.
+    let is_harmless = recorded.ready_min == recorded.ready_before;
+    let recovered = recorded.recovered.or(is_harmless.then_some(recorded.at));
+    Failure {
+        node: recorded.node.clone(),
+        at: seconds_between(start, recorded.at),
+        pods: recorded.pods,
+        noticed_after: recorded.detected.map(|detected| seconds_between(recorded.at, detected)),
+        ready_before: recorded.ready_before,
+        ready_least: recorded.ready_min,
+        recovered_after: recovered.map(|recovered| seconds_between(recorded.at, recovered)),
+    }
+}
+
+/// Returns a percentile of sorted numbers, or 0 if there are none.
+fn percentile(sorted: &[u64], percent: usize) -> u64 {
+    sorted.get(sorted.len() * percent / 100).or(sorted.last()).copied().unwrap_or(0)
 }
 
 fn waits(counts: &Counts, end: Duration) -> Waits {
     let mut all: Vec<u64> = counts.waits.iter().copied().chain(counts.pending_waits(end)).collect();
     all.sort_unstable();
-    let at =
-        |percent: usize| all.get((all.len() * percent / 100).min(all.len().saturating_sub(1))).copied().unwrap_or(0);
     let count = u64::try_from(all.len()).unwrap_or(u64::MAX).max(1);
     Waits {
         mean: thousandth(all.iter().sum::<u64>() / count),
-        p50: thousandth(at(50)),
-        p95: thousandth(at(95)),
-        p99: thousandth(at(99)),
+        p50: thousandth(percentile(&all, 50)),
+        p95: thousandth(percentile(&all, 95)),
+        p99: thousandth(percentile(&all, 99)),
         max: thousandth(all.last().copied().unwrap_or(0)),
+    }
+}
+
+impl Workload {
+    fn new(kind: &'static str, meta: &ObjectMeta, done: i64, wanted: i64) -> Self {
+        Workload { kind, namespace: meta.namespace.to_string(), name: meta.name.to_string(), done, wanted }
+    }
+
+    /// Returns whether fewer pods are ready than wanted. A Job may still be at work, and the number of a DaemonSet
+    /// depends on the nodes, so neither counts.
+    fn lacks_pods(&self) -> bool {
+        self.done < self.wanted && !matches!(self.kind, "DaemonSet" | "Job")
     }
 }
 
 fn workloads(result: &SimulationResult) -> Vec<Workload> {
     let snapshot = &result.snapshot;
     let mut all = Vec::new();
-    let mut add = |kind, meta: &steersman_core::domain::ObjectMeta, done: i64, wanted: i64| {
-        let namespace = meta.namespace.to_string();
-        let name = meta.name.to_string();
-        all.push(Workload { kind, namespace, name, done, wanted });
-    };
     for item in snapshot.all::<Deployment>() {
-        add("Deployment", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
+        all.push(Workload::new(
+            "Deployment",
+            &item.metadata,
+            item.status.ready_replicas.into(),
+            item.spec.replicas.unwrap_or(1).into(),
+        ));
     }
     for item in snapshot.all::<StatefulSet>() {
-        add("StatefulSet", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
+        all.push(Workload::new(
+            "StatefulSet",
+            &item.metadata,
+            item.status.ready_replicas.into(),
+            item.spec.replicas.unwrap_or(1).into(),
+        ));
     }
     for item in snapshot.all::<DaemonSet>() {
-        add(
+        all.push(Workload::new(
             "DaemonSet",
             &item.metadata,
             item.status.number_ready.0.into(),
             item.status.desired_number_scheduled.0.into(),
-        );
+        ));
     }
     for item in snapshot.all::<ReplicaSet>().filter(|set| set.metadata.controller().is_none()) {
-        add("ReplicaSet", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
+        all.push(Workload::new(
+            "ReplicaSet",
+            &item.metadata,
+            item.status.ready_replicas.into(),
+            item.spec.replicas.unwrap_or(1).into(),
+        ));
     }
     for item in snapshot.all::<Job>().filter(|job| !job.metadata.labels.contains_key(TRACE)) {
         let wanted = item.spec.completions.or(item.spec.parallelism).unwrap_or(1);
-        add("Job", &item.metadata, item.status.succeeded.into(), wanted.into());
+        all.push(Workload::new("Job", &item.metadata, item.status.succeeded.into(), wanted.into()));
     }
     for item in snapshot.all::<Pod>().filter(|pod| pod.metadata.controller().is_none()) {
-        add("Pod", &item.metadata, i64::from(item.is_ready()), 1);
+        all.push(Workload::new("Pod", &item.metadata, i64::from(item.is_ready()), 1));
     }
     all
 }
 
 /// Returns the pending pods by reason, the most frequent first.
 fn waiting(result: &SimulationResult) -> Vec<Waiting> {
-    let mut by_reason: BTreeMap<String, (usize, String)> = BTreeMap::new();
+    let mut by_reason: BTreeMap<String, Waiting> = BTreeMap::new();
     for pod in result.snapshot.all::<Pod>().filter(|pod| pod.spec.node_name.is_empty()) {
         let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|condition| !condition.is_true());
         let reason = scheduled.map_or_else(|| "not scheduled yet".into(), |c| c.message.to_string());
-        let name = || (0, format!("{}/{}", pod.metadata.namespace, pod.metadata.name));
-        by_reason.entry(reason).or_insert_with(name).0 += 1;
+        let entry = by_reason.entry(reason.clone());
+        entry.or_insert_with(|| Waiting { pods: 0, example: qualified_name(pod), reason }).pods += 1;
     }
-    let mut all: Vec<_> =
-        by_reason.into_iter().map(|(reason, (pods, example))| Waiting { pods, example, reason }).collect();
+    let mut all: Vec<Waiting> = by_reason.into_values().collect();
     all.sort_by_key(|waiting| std::cmp::Reverse(waiting.pods));
     all
+}
+
+fn qualified_name(pod: &Pod) -> String {
+    format!("{}/{}", pod.metadata.namespace, pod.metadata.name)
 }
 
 fn undrained_pods(script: &Script, result: &SimulationResult) -> Vec<UndrainedPod> {
@@ -301,7 +335,7 @@ fn undrained_pods(script: &Script, result: &SimulationResult) -> Vec<UndrainedPo
     let mut undrained = Vec::new();
     for node in nodes {
         for pod in result.snapshot.pods_on(node).filter(|pod| is_drained(pod)) {
-            let name = format!("{}/{}", pod.metadata.namespace, pod.metadata.name);
+            let name = qualified_name(pod);
             undrained.push(UndrainedPod { node: node.to_owned(), pod: name, reason: why_undrained(pod, result) });
         }
     }
@@ -322,29 +356,34 @@ fn why_undrained(pod: &Pod, result: &SimulationResult) -> String {
     refusal.unwrap_or_else(|| "The simulation ended before its eviction".into())
 }
 
+fn amounts_by_name(resources: &Resources) -> BTreeMap<String, i64> {
+    stats::amounts(resources).map(|(name, amount)| (name.to_owned(), amount)).collect()
+}
+
 fn nodes(counts: &Counts, result: &SimulationResult) -> Vec<NodeReport> {
-    let listed =
-        |resources: &Resources| stats::amounts(resources).map(|(name, amount)| (name.to_owned(), amount)).collect();
-    let report = |(name, load): (&steersman_core::domain::Str, &stats::NodeLoad)| NodeReport {
-        name: name.to_string(),
-        ready: load.ready && !load.lost,
-        cordoned: result.snapshot.get::<Node>("", name).is_some_and(|node| node.spec.unschedulable),
-        pods: load.pods,
-        requested: listed(&load.used),
-        allocatable: listed(&load.allocatable),
-        peak: permille(load.peak),
-    };
-    counts.nodes.iter().map(report).collect()
+    let mut reports = Vec::new();
+    for (name, load) in &counts.nodes {
+        reports.push(NodeReport {
+            name: name.to_string(),
+            ready: load.ready && !load.lost,
+            cordoned: result.snapshot.get::<Node>("", name).is_some_and(|node| node.spec.unschedulable),
+            pods: load.pods,
+            requested: amounts_by_name(&load.used),
+            allocatable: amounts_by_name(&load.allocatable),
+            peak: permille(load.peak),
+        });
+    }
+    reports
 }
 
 /// Reduces the samples: keeps the last one of each equal interval.
-fn timeline(counts: &Counts, since: impl Fn(Duration) -> f64) -> Vec<Point> {
+fn timeline(counts: &Counts, start: Duration) -> Vec<Point> {
     let samples = &counts.samples;
     let every = samples.len().div_ceil(MAX_POINTS).max(1);
     let picked = samples.chunks(every).filter_map(<[_]>::last);
     picked
         .map(|sample| Point {
-            at: since(sample.at),
+            at: seconds_between(start, sample.at),
             cpu: permille(sample.cpu),
             memory: permille(sample.memory),
             gpu: permille(sample.gpu),
