@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use steersman_cli::out;
 
 #[cfg(test)]
-mod reference;
+pub(crate) mod reference;
 
 /// The arguments of `man`.
 #[derive(Debug, Args)]

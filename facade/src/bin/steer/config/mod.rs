@@ -3,6 +3,8 @@
 //! file overrides the default. The command line is the only list of settings, so every flag is a
 //! setting with the same name and the same checks.
 
+#[cfg(test)]
+mod reference;
 mod show;
 mod start;
 

@@ -123,37 +123,9 @@ fn render_settings(command: &Command, name: &str, file: Option<&File>, kept: &Fl
 
 #[cfg(test)]
 mod tests {
-    use super::super::renamed::RENAMED;
     use super::*;
     use crate::cli::Cli;
     use clap::CommandFactory as _;
-
-    /// The documentation page that lists the old names of settings.
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/configuration.md");
-    const BEGIN: &str = "<!-- settings: written by the test `the_page_of_settings_is_that_of_the_command_line` -->\n";
-    const END: &str = "<!-- end of settings -->";
-
-    fn table() -> String {
-        let mut text = "| Old | Today |\n|---|---|\n".to_owned();
-        text.extend(RENAMED.iter().map(|renamed| {
-            let place = if renamed.for_agent { " (`[agent]`)" } else { "" };
-            let new: Vec<_> = renamed.new.iter().map(|new| format!("`{new}`")).collect();
-            format!("| `{}`{place} | {} |\n", renamed.old, new.join(" and "))
-        }));
-        text
-    }
-
-    #[test]
-    fn the_page_of_settings_is_that_of_the_command_line() {
-        let page = std::fs::read_to_string(PAGE).expect("the page is there");
-        let (before, rest) = page.split_once(BEGIN).expect("it says where the settings begin");
-        let (now, after) = rest.split_once(END).expect("it says where they end");
-        if std::env::var_os("REWRITE").is_some() {
-            std::fs::write(PAGE, format!("{before}{BEGIN}{}{END}{after}", table())).expect("it can be written");
-            return;
-        }
-        assert_eq!(now, table(), "update the page: REWRITE=1 cargo test -p steersman --bin steer page_of_settings");
-    }
 
     #[test]
     fn the_contact_for_acme_needs_a_directory_which_may_be_in_the_file() {

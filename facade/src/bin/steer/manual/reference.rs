@@ -32,7 +32,7 @@ struct Row {
 }
 
 /// Text within a cell of a table. Angle brackets would be read as HTML.
-fn cell(text: &str) -> String {
+pub(crate) fn cell(text: &str) -> String {
     text.replace('\n', " ").replace('|', "\\|").replace('<', "&lt;")
 }
 
