@@ -24,7 +24,7 @@ pub const SUSPENDED: &str = "steersman.io/fencing-suspended";
 /// counts for one request only.
 pub const RESUMING: &str = "steersman.io/fencing-resuming";
 
-/// The annotation of a node's lease with the receipts for such requests, separated by commas.
+/// On the lease of a node: the receipts for the requests in [`RESUMING`], separated by commas.
 pub const RECEIPTS: &str = "steersman.io/fencing-resumed";
 
 /// The servers of a cluster, as far as fencing depends on them.

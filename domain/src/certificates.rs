@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The signer that every cluster has.
+/// The signer of pod certificates that every cluster has.
 pub const CLUSTER_SIGNER: &str = "steersman.io/pod";
 /// The types of keys that nodes can generate. Kubernetes has three more, which the library for cryptography lacks.
 pub const GENERATED_KEY_TYPES: [&str; 3] = ["ECDSAP256", "ECDSAP384", "ED25519"];

@@ -12,13 +12,13 @@ use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 pub use stop_order::{first_to_stop, needed_services, stop_turns};
 
-/// The label of the objects and the pods of a project. Its value is the name of the project.
+/// The label of the objects and the pods of a Compose project. Its value is the name of the project.
 pub const PROJECT_LABEL: &str = "steersman.io/project";
 
 /// The label of the objects and the pods of one service. Its value is the name of the service's workload.
 pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 
-/// The start of the label that puts a pod into a network. The name of the network follows.
+/// The prefix of the label that puts a pod into a network of Compose. The name of the network follows.
 pub const NETWORK_LABEL_PREFIX: &str = "network.steersman.io/";
 
 /// The address of Docker's resolver, at which the pods of a project reach the cluster's DNS too.
@@ -99,7 +99,9 @@ pub const USER: &str = "steersman.io/user";
 /// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images.
 pub const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 
-/// On a pod: the ID of the image of its first container. See [`ImagePin`].
+/// On a pod: the ID of the image of its first container.
+///
+/// See [`ImagePin`].
 pub const IMAGE_ID: &str = "steersman.io/image-id";
 
 /// Beside [`IMAGE_ID`]: the `image` for which the ID holds. For an image from a registry, `@` and its digest follow.
@@ -109,7 +111,10 @@ pub const IMAGE_SOURCE: &str = "steersman.io/image-source";
 /// good stays so when its node starts again.
 pub const KEEP_CONTAINERS: &str = "steersman.io/keep-containers";
 
-/// On a pod: `stop`, `stop:SECONDS` or `start:ATTEMPT`. See [`RunRequest`].
+/// On a pod: `stop` or `stop:SECONDS` ends its containers, which stay in the pod with their files and logs.
+/// `start:ATTEMPT` starts them at once, unless their `restartCount` has reached that number.
+///
+/// See [`RunRequest`].
 pub const RUN: &str = "steersman.io/run";
 
 /// On a pod, with the value `true`: the output of a container waits up to a minute for a client to attach, and so does

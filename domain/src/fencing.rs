@@ -9,8 +9,8 @@
 use crate::{Pod, Str, Taint};
 use std::time::Duration;
 
-/// The annotation that makes a pod unique if it is `true`. Pods of StatefulSets, and those with a
-/// claim with access mode `ReadWriteOncePod`, are always unique.
+/// On a pod, with the value `true`: the pod is fenced, so that it never runs beside its replacement. Pods of
+/// StatefulSets, and those with a claim with the access mode `ReadWriteOncePod`, are always unique.
 pub const UNIQUE: &str = "steersman.io/unique";
 
 /// The taint of unreachable nodes.

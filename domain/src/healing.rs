@@ -6,7 +6,8 @@ use crate::{Event, EventSource, Kind, Map, MicroTime, ObjectMeta, ObjectReferenc
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The pod annotation that selects the healing rule. Default: the Kubernetes rule.
+/// On a pod: the healing rule. With [`COMPAT`], the pod is restarted up to five times, and then moved to another node.
+/// Default: the Kubernetes rule.
 pub const HEALING: &str = "steersman.io/healing";
 
 /// The value of [`HEALING`] for the compatibility rule. A pod is restarted up to five times, then
@@ -14,7 +15,9 @@ pub const HEALING: &str = "steersman.io/healing";
 /// silent for a minute.
 pub const COMPAT: &str = "founding";
 
-/// The pod annotation with the earlier nodes of a moved pod, as a JSON list of [`Departure`].
+/// On a pod that was moved: its earlier nodes, as a JSON list.
+///
+/// See [`Departure`].
 pub const DEPARTURES: &str = "steersman.io/departures";
 
 /// Maximum stored departures; the oldest are dropped first. More would not lengthen the delays
@@ -25,7 +28,9 @@ pub const MAX_DEPARTURES: usize = 16;
 /// a pod with the same name replaces it on another node.
 pub const MOVE: &str = "steersman.io/move";
 
-/// The label of healing Events; its value is the [`HealingKind`].
+/// The label of the Events about healing. Its value is the type of the reaction.
+///
+/// See [`HealingKind`].
 pub const HEALING_EVENT: &str = "steersman.io/healing-event";
 
 /// The annotation of healing Events with details that have no Event field, as JSON.

@@ -9,11 +9,14 @@ use crate::{Condition, MicroTime, Node, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The node annotation with its [`Recovery`] as JSON. Nodes without it are not restarted
-/// automatically.
+/// On a provisioned node: the desired state of its recovery, as JSON. Nodes without it are not restarted automatically.
+///
+/// See [`Recovery`].
 pub const RECOVERY: &str = "steersman.io/recovery";
 
-/// The node annotation with its [`Instance`] as JSON.
+/// On a provisioned node: its state as its provisioner has last reported it, as JSON.
+///
+/// See [`Instance`].
 pub const INSTANCE: &str = "steersman.io/instance";
 
 /// The condition that shows the lifecycle state of a node; its reason is the [`NodeLife`].

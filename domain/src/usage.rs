@@ -5,7 +5,9 @@ use crate::{Lease, MicroTime, Str, Uid};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The lease annotation with the [`NodeUsage`] as JSON.
+/// On the lease of a node: the measured usage of the node and its pods, as JSON.
+///
+/// See [`NodeUsage`].
 pub const USAGE: &str = "steersman.io/usage";
 
 /// Usage of a node's pods within a time window.

@@ -5,15 +5,20 @@ use crate::{PersistentVolume, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The annotation with the [`Copies`], and the finalizer that keeps a volume until those on other nodes are removed.
+/// On a local volume: the record of its copies on other nodes, as JSON. It is also the finalizer that keeps the volume
+/// until those copies are removed.
+///
+/// See [`Copies`].
 pub const COPIES: &str = "steersman.io/copies";
-/// The annotation that asks for a move to the node that it names. The controller removes it in the end.
+/// On a local volume: asks for a move to the node that it names. The controller removes it in the end.
 pub const MOVE_TO: &str = "steersman.io/move-to";
-/// The annotation that asks for a promotion of the standby. The controller removes it in the end.
+/// On a local volume: asks for a promotion of its standby. The value [`MIXED_MOMENTS`] also accepts standbys of one pod
+/// that show different moments. The controller removes it in the end.
 pub const PROMOTE: &str = "steersman.io/promote";
 /// The value of [`PROMOTE`] that also accepts standbys of one pod that show different moments.
 pub const MIXED_MOMENTS: &str = "mixed-moments";
-/// The annotation that keeps the pods of a volume from starting until its files are restored.
+/// On a local volume: keeps its pods from starting until its files are restored. A restored Job has it until the
+/// status of that Job is restored.
 pub const RESTORING: &str = "steersman.io/restoring";
 /// The condition of a claim with a standby. Its `lastProbeTime` is the moment that the standby shows.
 pub const STANDBY_CONDITION: &str = "Standby";

@@ -10,8 +10,21 @@ const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// The parameter of a class that allows a standby on a node which the selectors of the volume's pods exclude.
 pub const ANY_NODE_PARAMETER: &str = "standbyOnAnyNode";
-/// The annotation of a claim that overrides [`ANY_NODE_PARAMETER`].
+/// On a claim, with the value `true`: its standby may be on a node that the selectors of its pods exclude. It overrides
+/// the parameter [`ANY_NODE_PARAMETER`] of the StorageClass.
 pub const ANY_NODE_ANNOTATION: &str = "steersman.io/standby-on-any-node";
+/// On a claim of a local volume: the interval at which its files are copied to a standby on another node, such as `5m`,
+/// or `off`. It overrides the parameter `standby` of the StorageClass.
+const STANDBY_ANNOTATION: &str = "steersman.io/standby";
+/// On a claim of a local volume: the longest pause of its pods for a copy of its files. It overrides the parameter
+/// `maxPause` of the StorageClass. Default: `2s`.
+const MAX_PAUSE_ANNOTATION: &str = "steersman.io/max-pause";
+/// On a claim with a standby: `wait` for a lost node, or `promote` the standby without asking. It overrides the
+/// parameter `onNodeLoss` of the StorageClass. Default: `wait`.
+const ON_NODE_LOSS_ANNOTATION: &str = "steersman.io/on-node-loss";
+/// On a claim with a standby: the largest age of a standby that is promoted without asking, such as `10m`. It overrides
+/// the parameter `maxLoss` of the StorageClass. Default: `any`.
+const MAX_LOSS_ANNOTATION: &str = "steersman.io/max-loss";
 
 /// The reaction to the loss of the node of a volume with a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,10 +107,10 @@ impl Setting {
     /// Returns its name among the annotations of a claim.
     pub fn annotation(self) -> &'static str {
         match self {
-            Setting::Standby => "steersman.io/standby",
-            Setting::MaxPause => "steersman.io/max-pause",
-            Setting::OnNodeLoss => "steersman.io/on-node-loss",
-            Setting::MaxLoss => "steersman.io/max-loss",
+            Setting::Standby => STANDBY_ANNOTATION,
+            Setting::MaxPause => MAX_PAUSE_ANNOTATION,
+            Setting::OnNodeLoss => ON_NODE_LOSS_ANNOTATION,
+            Setting::MaxLoss => MAX_LOSS_ANNOTATION,
         }
     }
 }

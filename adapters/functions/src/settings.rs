@@ -6,7 +6,7 @@ use steersman_domain::{Map, Str};
 
 /// Annotation of a pod: number of seconds without progress after which its function counts as hung.
 pub const HANG_AFTER: &str = "steersman.io/hang-after";
-/// Annotation of a pod: capacity of its mailbox, in messages.
+/// On a pod: the capacity of its mailbox, in messages. It also gives a mailbox to a pod that runs a program.
 pub const MAILBOX: &str = "steersman.io/mailbox";
 /// Default capacity of a mailbox, in messages.
 const DEFAULT_CAPACITY: usize = 1024;

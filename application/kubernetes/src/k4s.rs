@@ -11,22 +11,24 @@ mod tests;
 use serde_json::{Map, Value, json};
 use std::fmt;
 
-/// Annotation with the document as JSON. Also the label of every pod that runs such a container.
+/// On an object from a k4s document: that document as JSON. It is also the label of every pod that runs a container of
+/// k4s.
 pub const ORIGINAL: &str = "steersman.io/k4s";
-/// Annotation of a Service with a glob that selects pods by name, in addition to its selector.
+/// On a Service: a pattern that selects pods by name, in addition to its selector. It has `*`, `?` and `[…]` as in file
+/// names.
 pub const POD_NAMES: &str = "steersman.io/pod-names";
-/// Annotation with the time at which a document was first applied, in microseconds. Lists are in
-/// this order.
+/// On an object from a k4s document: the time at which the document was first applied, in microseconds. The lists of
+/// k4s are in this order.
 pub const APPLIED: &str = "steersman.io/applied";
 /// Image in the template of a replica set whose container does not exist.
 pub const MISSING: &str = "missing";
-/// Annotation that sets the size of a mailbox, and enables one for a pod that runs a program.
+/// On a pod: the capacity of its mailbox, in messages. It also gives a mailbox to a pod that runs a program.
 const MAILBOX: &str = "steersman.io/mailbox";
 /// Default mailbox size of a program, in messages.
 const MAILBOX_SIZE: &str = "1024";
-/// Annotation with the load-balancing method of a Service.
+/// On a Service: how it balances messages among its functions: `round-robin` (the default), `random` or `least-loaded`.
 const BALANCE: &str = "steersman.io/balance";
-/// Label with the replica set of a pod.
+/// The label with the k4s replica set of a pod.
 const REPLICA_SET: &str = "steersman.io/replicaset";
 /// Environment variable with the parameters of a program, as JSON.
 const PARAMETERS: &str = "STEERSMAN_PARAMETERS";

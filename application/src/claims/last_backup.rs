@@ -4,7 +4,9 @@
 use serde::{Deserialize, Serialize};
 use steersman_domain::{PersistentVolume, Time};
 
-/// The annotation of a volume with its [`LastBackup`] in JSON.
+/// On a volume: the record of its last backup, as JSON.
+///
+/// See [`LastBackup`].
 pub const LAST_BACKUP: &str = "steersman.io/last-backup";
 
 /// The place of a backup.

@@ -15,13 +15,13 @@ use steersman_domain::selector::{FieldRequirement, FieldSelector};
 pub use steersman_domain::views::gateway_api::GATEWAY_GROUP;
 use steersman_domain::{Key, Kind, Secret, Str};
 
-/// The type of the Secrets.
+/// The type of the Secrets in which the servers hand the routes to the gateways of the nodes.
 pub const ENTRY_TYPE: &str = "steersman.io/gateway-entry";
 const DATA_KEY: &str = "entry";
 const OPTIONS_KEY: &str = "options";
-/// The annotation with the source.
+/// On the Secret with an entry of the gateway: the Ingress, route or other object from which the entry was made.
 const SOURCE: &str = "steersman.io/source";
-/// The annotation with the host names that an Ingress keeps from other namespaces.
+/// On the Secret with an entry of the gateway: the host names that its Ingress keeps from other namespaces.
 const HOSTS: &str = "steersman.io/hosts";
 /// The longest name of a source that appears in the name of its Secret. A longer name would leave no room for the
 /// namespace and the kind, and is replaced by its hash.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use steersman_domain::certificates::{CLUSTER_SIGNER, CertificateProjection, RequestSpec};
 use steersman_domain::{CLUSTER_DOMAIN, Pod, Str, names};
 
-/// The user annotation with the Services that a pod serves, separated by commas.
+/// In the `userAnnotations` of a pod certificate: the Services whose DNS names the certificate gets, separated by
+/// commas.
 const SERVICES: &str = "steersman.io/services";
 /// Maximum Services of one certificate, which is sent in every handshake.
 const MAX_SERVICES: usize = 50;

@@ -56,7 +56,7 @@ pub enum InvalidClusterCidr {
 }
 
 impl ClusterCidr {
-    /// The annotation of the namespace `kube-system` in a cluster whose range is not the default. It is set when
+    /// On the namespace `kube-system`: the address range of the containers, if it is not the default. It is set when
     /// the cluster is created, and never changes.
     pub const ANNOTATION: &str = "steersman.io/cluster-cidr";
 

@@ -4,9 +4,10 @@ use crate::entity::entity;
 use crate::healing::COMPAT;
 use crate::{AlwaysI32, Condition, Kind, LabelSelector, ObjectMeta, Quantity, Str, Time};
 
-/// The annotation that selects the scaling rule of an autoscaler. Default: the Kubernetes rule. The
-/// value [`COMPAT`] changes the replicas by one at a time, with at most one step in the period of
-/// a policy, in either direction.
+/// On an autoscaler: the scaling rule. The value `founding` changes the replicas by one at a time, with at most one
+/// step in the period of a policy, in either direction. Default: the Kubernetes rule.
+///
+/// That value is [`COMPAT`].
 pub const SCALING: &str = "steersman.io/scaling";
 
 entity! {

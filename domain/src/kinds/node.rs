@@ -3,6 +3,10 @@
 use crate::entity::entity;
 use crate::{Condition, Kind, Map, ObjectMeta, Quantity, Str, Taint, meta};
 
+/// The prefix of the label of a node whose container runtime also takes the pods of a further runtime handler. The name
+/// of that handler follows.
+const HANDLER_LABEL_PREFIX: &str = "container-handler.steersman.io/";
+
 entity! {
     /// A machine, or a part of one, that runs pods.
     pub struct Node[Kind::Node] {
@@ -89,7 +93,7 @@ impl Node {
 
     /// Returns the label of a node whose container runtime also takes the pods of a handler.
     pub fn container_handler_label(handler: &str) -> String {
-        format!("container-handler.steersman.io/{handler}")
+        format!("{HANDLER_LABEL_PREFIX}{handler}")
     }
 
     /// Returns whether the node supports a runtime handler.

@@ -94,7 +94,7 @@ struct Extension {
     extension: serde_json::Value,
 }
 
-/// The extension that lists the other servers of a cluster, in `servers`.
+/// The extension of a cluster in a kubeconfig that lists the other servers of that cluster, in `servers`.
 const SERVERS: &str = "steersman.io/servers";
 /// The extension with a cluster's settings for credential plugins.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";

@@ -16,9 +16,11 @@ use steersman_domain::{Time, names, spans};
 const NAMESPACE: &str = "steersman-access";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-/// The annotations of an account.
+/// On a service account from `steer access grant`: the namespace to which it has access.
 const IN_NAMESPACE: &str = "steersman.io/access-namespace";
+/// On a service account from `steer access grant`: the role that it was granted.
 const ROLE: &str = "steersman.io/access-role";
+/// On a service account from `steer access grant`: the time at which its access ends.
 const UNTIL: &str = "steersman.io/access-until";
 
 /// Subcommands of `access`.

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::Kind;
 use steersman_domain::dynamic::builtin;
 
+/// On a CustomResourceDefinition, with the value `true`: a dump lacked the definition, so it was inferred from the
+/// objects of its kind.
+const INFERRED: &str = "steersman.io/inferred";
+
 /// A kind with its API group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupKind {
@@ -104,7 +108,7 @@ fn infer(names: &GroupKind, usage: &Usage) -> Value {
     let mut definition = json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": format!("{plural}.{group}"), "annotations": {"steersman.io/inferred": "true"}},
+        "metadata": {"name": format!("{plural}.{group}"), "annotations": {INFERRED: "true"}},
         "spec": {
             "group": group,
             "scope": if usage.is_namespaced { "Namespaced" } else { "Cluster" },

@@ -9,6 +9,9 @@ use steersman_domain::ports::{ListQuery, Op, Store, Txn};
 use steersman_domain::usage::USAGE;
 use steersman_domain::{Key, Kind, Object, Str, Time};
 
+/// On a Secret in a mirror: its `resourceVersion` in the source. A mirror keeps no values, so only this shows a change.
+const SOURCE_REVISION: &str = "steersman.io/source-revision";
+
 pub(super) fn now() -> Time {
     Time::from_micros(jiff::Timestamp::now().as_microsecond())
 }
@@ -30,7 +33,7 @@ fn reduce(object: &mut Object) {
             secret.string_data = Default::default();
             // `kubectl apply` and others repeat the values there. The revision shows that a value has changed.
             let revision = secret.metadata.resource_version.to_string();
-            secret.metadata.annotations = [("steersman.io/source-revision", revision.into())].into_iter().collect();
+            secret.metadata.annotations = [(SOURCE_REVISION, revision.into())].into_iter().collect();
         }
         Object::Lease(lease) => {
             let lease = std::sync::Arc::make_mut(lease);

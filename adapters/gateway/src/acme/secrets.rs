@@ -11,7 +11,8 @@ use steersman_application::gateway::{ENTRY_NAMESPACE, Entry, ISSUED_BY, Source, 
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Key, Kind, Object, Resource as _, Secret, Str};
 
-/// The type of the Secrets with records. It differs from that of entries, which nodes may read.
+/// The type of the Secrets in which the gateway records its ACME orders. It differs from the type of the entries of
+/// routes, which nodes may read.
 const RECORD_TYPE: &str = "steersman.io/acme-order";
 const RECORD_KEY: &str = "record";
 

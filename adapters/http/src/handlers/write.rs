@@ -15,8 +15,8 @@ use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::{Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
 
-/// Annotation of an object that a dry run created: its pods as a JSON list, each with `pod`, `node`
-/// (empty if it would be pending) and `why`.
+/// On an object that a dry run has created: its pods as a JSON list, each with `pod`, `node` (empty if it would be
+/// pending) and `why`.
 pub(crate) const PLACEMENT: &str = "steersman.io/placement";
 
 /// Maximum length of a field manager's name, as in Kubernetes.

@@ -34,8 +34,10 @@ pub fn wire_json(stored: &Stored) -> Bytes {
     })
 }
 
-/// Marks the status of a pod that was written without a phase, as test helpers do. `PodPhase` has no such value, so the pod
-/// is stored as `Unknown`: unlike `Pending`, that counts for disruption budgets.
+/// The key that marks the status of a pod that was written without a phase, as test helpers do. Such a pod is stored as
+/// `Unknown`.
+///
+/// `PodPhase` has no value for a missing phase. Unlike `Pending`, `Unknown` counts for disruption budgets.
 pub const NO_PHASE: &str = "steersman.io/noPhase";
 
 fn without_phase(gvk: Gvk<'_>, mut object: Value) -> Value {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// On the workloads and the claims of a project of the second [`Edition`], with the value `2`.
+/// On the workloads and the claims of a Compose project, with the value `2`: the project has the defaults of Docker.
+///
+/// See [`Edition`].
 pub const EDITION: &str = "steersman.io/compose-edition";
 
 /// The facts for a translation that are not in the files.

@@ -15,9 +15,9 @@ use steersman_domain::{
 /// On a workload: the seconds after the start of a container at which it counts as unhealthy, unless it has been ready.
 /// A wait for the workload then fails.
 pub const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
-/// On a workload: the name of its service in the file, if that differs from its own.
+/// On a workload: the name of its service in the Compose file, if that differs from its own.
 pub const SERVICE_KEY: &str = "steersman.io/service";
-/// On a workload: the `container_name` of its service.
+/// On a workload: the `container_name` of its Compose service.
 pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.

@@ -12,7 +12,8 @@ use steersman_domain::ports::{
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create, validate_update};
 use steersman_domain::{MAX_GANG_SIZE, NodeLedger, Object, Pod, Resource as _, Revision, Str};
 
-/// The annotation with the number of pods that a new pod stands for. It is not saved.
+/// On a new pod that a host program gives to the scheduler service: the number of pods that it stands for. The
+/// annotation is not saved.
 #[doc(hidden)]
 pub const REPLICAS: &str = "steersman.io/replicas";
 

@@ -21,8 +21,7 @@ use steersman_domain::{
 /// Sync period of each autoscaler, as in Kubernetes.
 pub const SYNC: Duration = Duration::from_secs(15);
 
-/// The annotation that requests an immediate sync of an autoscaler, with any value. It is removed
-/// afterwards.
+/// On an autoscaler, with any value: requests an immediate sync. It is removed afterwards.
 pub const LOOK_NOW: &str = "steersman.io/look-now";
 
 /// State of an autoscaler.

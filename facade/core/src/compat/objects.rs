@@ -16,7 +16,8 @@ use steersman_domain::{
 pub(super) use steersman_driver::services::DEPLOYMENT;
 use steersman_driver::services::REPLICAS;
 
-/// Annotation with the original specification as JSON, for fields that Kubernetes does not have.
+/// On an object of the `KubernetesOrchestrator`: its original specification as JSON, for the fields that Kubernetes
+/// does not have.
 pub(super) const SPEC_ANNOTATION: &str = "steersman.io/founding";
 
 /// Number of characters that an object name keeps of an ID that is not a valid name.

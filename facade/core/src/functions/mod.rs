@@ -76,8 +76,7 @@ pub use steersman_functions::Context;
 ///
 pub use steersman_functions::Registry;
 
-/// Annotation of a Service that selects how it balances messages among its functions: `round-robin`
-/// (the default), `random` or `least-loaded`.
+/// On a Service: how it balances messages among its functions: `round-robin` (the default), `random` or `least-loaded`.
 pub const BALANCE: &str = "steersman.io/balance";
 
 /// Address range of functions, as first address and count, on nodes without a range of their own.

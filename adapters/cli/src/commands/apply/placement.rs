@@ -3,7 +3,8 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The annotation in which the server reports the placement.
+/// On an object that a dry run has created: its pods as a JSON list, each with `pod`, `node` (empty if it would be
+/// pending) and `why`.
 const PLACEMENT: &str = "steersman.io/placement";
 
 /// Returns lines to print below the result for the object. Empty for objects without pods, and for
