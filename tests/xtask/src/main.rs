@@ -44,6 +44,7 @@ mod postgres;
 mod prerequisites;
 mod python;
 mod qualify;
+mod reference;
 mod released;
 #[path = "../../../domain/src/kubernetes_version/releases.rs"]
 mod releases;

@@ -3,7 +3,7 @@
 use crate::{
     applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications, compose_config,
     conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides, kubernetes, layers, moves,
-    outside, pictures, qualify, released, s3, schema, semver, simulate, site, soak, test, verify, vm,
+    outside, pictures, qualify, reference, released, s3, schema, semver, simulate, site, soak, test, verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -36,15 +36,15 @@ const TASKS: &[Task] = &[
     Task {
         name: "verify",
         options: "[--all] [--cache] [--install-packages]",
-        about: "format, lints, the site, licences, crate archives, workflows, field tables: reads only. --all adds \
-            every combination of features, the programs of the guides, rustdoc, macOS, and a build of each \
+        about: "format, lints, the site, licences, crate archives, workflows, generated files: reads only. --all \
+            adds every combination of features, the programs of the guides, rustdoc, macOS, and a build of each \
             archive",
         run: verify::verify,
     },
     Task {
         name: "fix",
         options: "",
-        about: "generate the field tables, format, and apply automatic lint fixes",
+        about: "generate the field tables and the reference, format, and apply automatic lint fixes",
         run: |options| without(options, verify::fix),
     },
     Task {
@@ -274,6 +274,13 @@ const GENERATORS: &[Task] = &[
         options: "",
         about: "as root, take the screenshots in docs/pictures from a running cluster",
         run: |options| without(options, pictures::pictures),
+    },
+    Task {
+        name: "reference",
+        options: "[--check]",
+        about: "write the pages of annotations, metrics and reasons of findings in docs/reference, or only say \
+            whether they are up to date",
+        run: |options| reference::run(has_flag(options, "--check")?),
     },
     Task {
         name: "schema",

@@ -3,11 +3,11 @@
 use crate::binaries::TASK_PROGRAMS;
 use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::run::{Steps, cargo, run, target_dir};
-use crate::{clients, features, guides, prerequisites, python, schema, tools};
+use crate::{clients, features, guides, prerequisites, python, reference, schema, tools};
 use anyhow::{Result, bail};
 
 /// Checks formatting, lints, the site, the licences, bans and sources of all dependencies, that each is used, and that
-/// the generated field tables are current. `--all` adds the checks that compile the library again.
+/// the field tables and the reference are current. `--all` adds the checks that compile the library again.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
@@ -55,6 +55,7 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     steps.step("Python scripts", python::check_scripts);
     steps.step("workflows", check_workflows);
     steps.step("field tables", || schema::run(true));
+    steps.step("reference", || reference::run(true));
     steps.finish()
 }
 
@@ -88,13 +89,14 @@ fn check_workflows() -> Result<()> {
     run(lint.args(["-shellcheck=", "-pyflakes="]).current_dir(crate::run::root()?))
 }
 
-/// Applies automatic corrections: the field tables, lint suggestions, and finally the formatting.
+/// Applies automatic corrections: the field tables, the reference, lint suggestions, and finally the formatting.
 ///
 /// # Errors
 /// Names the failed steps; all steps run.
 pub(crate) fn fix() -> Result<()> {
     let mut steps = Steps::default();
     steps.step("field tables", || schema::run(false));
+    steps.step("reference", || reference::run(false));
     steps.step("lints", || {
         run(&mut cargo(&[
             "clippy",
