@@ -284,6 +284,7 @@ async fn an_update_keeps_the_stored_times_and_begins_no_deletion() {
     let mut held = pod("held");
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     let mut alive = env.post(PODS, &held).await.expect(201);
+    alive["metadata"]["labels"] = json!({"changed": "yes"});
     alive["metadata"]["deletionTimestamp"] = json!("2001-01-01T00:00:00Z");
     assert!(env.put(&path, &alive).await.failure(422, "Invalid").contains("metadata.deletionTimestamp"));
 
