@@ -17,7 +17,7 @@ use steersman_apiserver::resource::BUILTIN;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{Client as _, Selection};
 use steersman_application::gateway::{Source, Subject, all_entries};
-use steersman_application::network::connection::{Finding, Passage, Ways};
+use steersman_application::network::connection::{Finding, Passage, Reachability};
 use steersman_application::network::trial::{MAX_TRIALS, Trial, TrialRequest};
 use steersman_application::snapshot::Snapshot;
 use steersman_diagnosis::Collection;
@@ -64,13 +64,14 @@ impl Call<'_> {
         }
         // Without a rule, nothing has been authorized, and no way is left to examine.
         let has_ways = object.is_none() && trace.source.is_some();
-        let ways = if has_ways { self.ways_of(&passage, snapshot).await? } else { Ways::default() };
+        let reachability =
+            if has_ways { self.reachability_of(&passage, snapshot).await? } else { Reachability::default() };
         let mut steps: Vec<Value> = trace.steps.iter().map(|step| json!(step)).collect();
-        steps.extend(ways.derived.iter().map(|finding| step(finding, false)));
-        steps.extend(ways.tried.iter().map(|finding| step(finding, true)));
+        steps.extend(reachability.derived.iter().map(|finding| step(finding, false)));
+        steps.extend(reachability.tried.iter().map(|finding| step(finding, true)));
         let mut response = json!(trace);
         response["steps"] = steps.into();
-        response["untried"] = ways.untried.into();
+        response["untried"] = reachability.untried.into();
         Ok(self.json(StatusCode::OK, &response))
     }
 
@@ -82,7 +83,7 @@ impl Call<'_> {
     }
 
     /// Derives the ways of a request from each node, and has the nodes try them.
-    async fn ways_of(&self, passage: &Passage, mut snapshot: Snapshot) -> Result<Ways, Failure> {
+    async fn reachability_of(&self, passage: &Passage, mut snapshot: Snapshot) -> Result<Reachability, Failure> {
         let mut selections = vec![all(Kind::Node), all(Kind::RuntimeClass), all(Kind::Namespace)];
         for namespace in passage.namespaces() {
             for like in [Key::new(Kind::Pod, namespace, ""), NETWORK_POLICY.key(namespace, "")] {
@@ -90,20 +91,20 @@ impl Call<'_> {
             }
         }
         self.list_into(&mut snapshot, selections).await?;
-        let mut ways = passage.ways(&snapshot);
+        let mut reachability = passage.reachability(&snapshot);
         let refusal = self.check_streams_allowed().err().map(|failure| failure.message);
         let mut asked = Vec::new();
-        for (node, trials) in ways.trials() {
+        for (node, trials) in reachability.trials() {
             let service = self.service;
             match &refusal {
-                Some(reason) => ways.record(&node, Err(reason.clone())),
+                Some(reason) => reachability.record(&node, Err(reason.clone())),
                 None => asked.push(async move { (ask(service, &node, TrialRequest::new(None, trials)).await, node) }),
             }
         }
         for (outcomes, node) in join_all(asked).await {
-            ways.record(&node, outcomes);
+            reachability.record(&node, outcomes);
         }
-        Ok(ways)
+        Ok(reachability)
     }
 
     /// Makes the trials in the body from a pod. The response has their `outcomes`, or the `reason` why there are none.

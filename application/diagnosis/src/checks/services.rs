@@ -101,7 +101,7 @@ fn has_no_replicas(view: &View<'_>, workload: &Key) -> bool {
 }
 
 /// Returns whether a Service is so new that what belongs to it may be the next object of the same manifest. A user
-/// who asks for the Service is told its state all the same.
+/// who asks for the Service gets its state all the same.
 fn may_be_incomplete(view: &View<'_>, service: &Service) -> bool {
     !view.is_subject(&service.key()) && !view.is_older(service.metadata.creation_timestamp, GRACE)
 }

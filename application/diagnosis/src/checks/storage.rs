@@ -46,7 +46,7 @@ pub(super) fn check_volume(view: &View<'_>, volume: &PersistentVolume) -> Option
             Finding::warning(&key, "VolumeFailed", format!("it could not be reclaimed: {}", volume.status.message))
                 .remedy("Remove its data by hand, and delete the volume.")
         }
-        // The policy Retain keeps a volume in this phase on purpose, so only a user who asks for it is told.
+        // The policy Retain keeps a volume in this phase on purpose, so only a user who asks for the volume gets a finding.
         "Released" if view.is_subject(&key) => {
             Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other can bind to it")
                 .remedy("Remove spec.claimRef to use its data again, or delete the volume.")

@@ -88,7 +88,7 @@ impl Passage {
     ///
     /// The snapshot needs the nodes, the runtime classes and the namespaces. Of the backends' namespaces, it needs the
     /// pods, NetworkPolicies, Services and EndpointSlices.
-    pub fn ways(&self, snapshot: &Snapshot) -> Reachability {
+    pub fn reachability(&self, snapshot: &Snapshot) -> Reachability {
         let mut reachability = Reachability::default();
         let mut nodes: Vec<(&Node, Ipv4Addr)> =
             gateway_nodes(snapshot).filter_map(|node| Some((node, self.address_of(node)?))).collect();

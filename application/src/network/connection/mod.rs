@@ -13,7 +13,7 @@ use crate::gateway::{SERVICE_LABEL, ServiceRef};
 use crate::snapshot::Snapshot;
 pub use gateway::{Passage, denied_to_gateway};
 use path::{Paths, Peer};
-pub use reachability::{Reachability, Reachability as Ways};
+pub use reachability::Reachability;
 use serde::Serialize;
 use steersman_domain::network_policy::CLUSTER_DNS;
 use steersman_domain::{DNS_SERVICE, Endpoint, EndpointSlice, Key, Kind, Pod, Protocol, Service, Str};
@@ -62,11 +62,11 @@ struct Destination<'a> {
 /// The snapshot needs the nodes, the runtime classes, and the namespaces of both ends with their pods,
 /// NetworkPolicies, Services and EndpointSlices.
 pub fn explain(snapshot: &Snapshot, connection: &Connection) -> Vec<Finding> {
-    ways(snapshot, connection).derived
+    reachability_of(snapshot, connection).derived
 }
 
 /// Returns the findings of [`explain`], with the trials of the paths that they leave open.
-pub fn ways(snapshot: &Snapshot, connection: &Connection) -> Reachability {
+pub fn reachability_of(snapshot: &Snapshot, connection: &Connection) -> Reachability {
     let mut reachability = Reachability::default();
     if let Err(obstacle) = follow(snapshot, connection, &mut reachability) {
         reachability.derived.push(obstacle);

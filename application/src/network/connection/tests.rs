@@ -167,7 +167,7 @@ impl Fixture {
 
     fn ways_to_service(&self, from: &str, protocol: Protocol) -> Reachability {
         let to = Key::new(Kind::Service, "d", "s");
-        ways(&self.0, &Connection { from: Key::new(Kind::Pod, "d", from), to, protocol, port: 80 })
+        reachability_of(&self.0, &Connection { from: Key::new(Kind::Pod, "d", from), to, protocol, port: 80 })
     }
 
     /// Returns the paths to the Service from the gateways of all nodes.
@@ -179,7 +179,7 @@ impl Fixture {
             backends: [ServiceRef { namespace: "d".into(), name: "s".into(), port: 80 }].into(),
             has_failed: false,
         };
-        passage.ways(&self.0)
+        passage.reachability(&self.0)
     }
 }
 

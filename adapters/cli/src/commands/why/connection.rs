@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
 use steersman_application::gateway::ENTRY_NAMESPACE;
-use steersman_application::network::connection::{self, Connection, Finding, Ways};
+use steersman_application::network::connection::{self, Connection, Finding, Reachability};
 use steersman_application::network::trial::{Outcome, Trial};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
@@ -58,31 +58,31 @@ impl ConnectionFlags {
         revision: &str,
         is_json: bool,
     ) -> anyhow::Result<()> {
-        let mut ways = connection::ways(&load(api, connection, revision).await?, connection);
-        for (node, trials) in ways.trials() {
+        let mut reachability = connection::reachability_of(&load(api, connection, revision).await?, connection);
+        for (node, trials) in reachability.trials() {
             let outcomes = if revision.is_empty() {
                 try_from(api, &connection.from, &trials).await
             } else {
                 Err("the past cannot be tried".into())
             };
-            ways.record(&node, outcomes);
+            reachability.record(&node, outcomes);
         }
-        let derived = ways.derived.iter().map(|finding| Checked { finding, tried: false });
+        let derived = reachability.derived.iter().map(|finding| Checked { finding, tried: false });
         let findings: Vec<Checked<'_>> =
-            derived.chain(ways.tried.iter().map(|finding| Checked { finding, tried: true })).collect();
+            derived.chain(reachability.tried.iter().map(|finding| Checked { finding, tried: true })).collect();
         let works = findings.iter().all(|checked| checked.finding.works);
         if is_json {
-            let result = json!({"works": works, "findings": findings, "untried": ways.untried});
+            let result = json!({"works": works, "findings": findings, "untried": reachability.untried});
             out::println(serde_json::to_string_pretty(&result)?)?;
         } else {
             let Connection { from, to, protocol, port } = connection;
             let kind = to.kind.info().singular;
             let mut text =
-                format!("pod/{} to {kind}/{} on {port}/{protocol}: {}\n", from.name, to.name, verdict(&ways));
+                format!("pod/{} to {kind}/{} on {port}/{protocol}: {}\n", from.name, to.name, verdict(&reachability));
             for Checked { finding, tried } in findings {
                 text += &format!("  {}: {} {}\n", finding.reason, finding.message, basis(tried));
             }
-            out::print_escaped(&(text + &untried_lines(&ways.untried)))?;
+            out::print_escaped(&(text + &untried_lines(&reachability.untried)))?;
         }
         ensure!(works, "the connection can fail");
         Ok(())
@@ -97,18 +97,18 @@ struct Checked<'a> {
     tried: bool,
 }
 
-fn verdict(ways: &Ways) -> String {
-    let open = ways.derived.iter().filter(|finding| finding.works).count();
-    let has_connected = ways.tried.iter().any(|finding| finding.works);
-    let has_failed = ways.tried.iter().any(|finding| !finding.works);
+fn verdict(reachability: &Reachability) -> String {
+    let open = reachability.derived.iter().filter(|finding| finding.works).count();
+    let has_connected = reachability.tried.iter().any(|finding| finding.works);
+    let has_failed = reachability.tried.iter().any(|finding| !finding.works);
     if open == 0 || (has_failed && !has_connected) {
         "does not work".into()
     } else if has_failed {
         "fails on some of its ways".into()
-    } else if open < ways.derived.len() {
-        format!("fails with {} of {} endpoints", ways.derived.len() - open, ways.derived.len())
+    } else if open < reachability.derived.len() {
+        format!("fails with {} of {} endpoints", reachability.derived.len() - open, reachability.derived.len())
     } else {
-        without_failure(&ways.untried).into()
+        without_failure(&reachability.untried).into()
     }
 }
 

@@ -56,13 +56,15 @@ pub(super) fn prepare(
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };
             create_data_dir(&data, &kind)?;
-            if !has_files(&data.join(CURRENT), files, pod, options) {
+            if has_files(&data.join(CURRENT), files, pod.sandbox.spec.fs_group.is_some(), options) {
+                // The last update may have failed at this step.
+                link_names(&data, files).map_err(|e| unavailable(&data, &e))?;
+            } else {
                 write_files(&data, files, |written| {
                     restrict(inner, pod, written, options)?;
                     set_group(inner, pod, &data, false)
                 })?;
             }
-            link_names(&data, files).map_err(|e| unavailable(&data, &e))?;
             VolumeFile::Managed { files: true, limit_bytes: 0, pending_memory: None }
         }
         VolumeContent::Persistent { path } => {
@@ -193,9 +195,9 @@ fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
 }
 
 /// Returns whether a directory has exactly these files. Programs that watch their files would take a rewrite for a change.
-fn has_files(dir: &Path, files: &[(PathBuf, Vec<u8>, u32)], pod: &Pod, options: &VolumeOptions) -> bool {
+fn has_files(dir: &Path, files: &[(PathBuf, Vec<u8>, u32)], has_group: bool, options: &VolumeOptions) -> bool {
     // The group of a pod gets the right to read.
-    let of_group = if pod.sandbox.spec.fs_group.is_some() { 0o440 } else { 0 };
+    let of_group = if has_group { 0o440 } else { 0 };
     let is_present = |(path, bytes, mode): &(PathBuf, Vec<u8>, u32)| {
         let file = dir.join(path);
         let has_mode = |found: fs::Metadata| (found.permissions().mode() ^ mode) & 0o777 & !of_group == 0;
@@ -257,6 +259,7 @@ fn write_files(
     let _none = fs::remove_file(&temporary);
     std::os::unix::fs::symlink(&name, &temporary).map_err(at)?;
     fs::rename(&temporary, data.join(CURRENT)).map_err(at)?;
+    link_names(data, files).map_err(at)?;
     if let Some(old) = old.filter(|old| old.as_os_str() != name.as_str()) {
         let _ignored = fs::remove_dir_all(data.join(old));
     }
@@ -360,6 +363,20 @@ mod tests {
         assert_eq!(fs::read_to_string(data.join("a")).unwrap(), "3");
         assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a deleted file is removed");
         assert!(!data.join(held).exists(), "the old files are gone");
+    }
+
+    #[test]
+    fn only_the_same_paths_bytes_and_modes_count_as_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let written = [file("a", "1", 0o600), file("sub/b", "2", 0o444)];
+        let has = |files: &[_]| has_files(&dir.path().join(CURRENT), files, false, &VolumeOptions::default());
+        assert!(!has(&[]), "nothing was written yet");
+        write_files(dir.path(), &written, |_| Ok(())).unwrap();
+        assert!(has(&written));
+        assert!(!has(&written[..1]));
+        for other in [file("a", "3", 0o600), file("a", "1", 0o640), file("c", "1", 0o600)] {
+            assert!(!has(&[other, written[1].clone()]));
+        }
     }
 
     #[test]

@@ -68,12 +68,9 @@ impl Metrics {
             }
             NodePage::Summary => {
                 let disks = disks::latest(self).await;
-                let summary = summary::summary(
-                    &core.config,
-                    &read(self, claims, true).await,
-                    &core.headroom().await.unwrap_or_default(),
-                    &disks,
-                );
+                let reading = read(self, claims, true).await;
+                let summary =
+                    summary::summary(&core.config, &reading, &core.headroom().await.unwrap_or_default(), &disks);
                 return PageContent::Json(summary);
             }
         }
