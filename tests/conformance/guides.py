@@ -23,6 +23,8 @@ from transcript import Command, File
 
 ROOT = Path(__file__).resolve().parents[2]
 REGISTRY_PORT = 5055
+# The suite `founding` plays this page, which shows only the standard output.
+PLAYED_ELSEWHERE = ("kclone.md",)
 # Seconds for which a command that only reads is repeated, since it may come too early.
 PATIENCE = 90
 READS = re.compile(
@@ -156,7 +158,7 @@ def main() -> None:
     options.steer = options.steer.resolve()
     prepare(options.output)
     stock_registry.fill(options.output.parent / "stock-images")
-    guides = sorted((ROOT / "docs/guides").rglob("*.md"))
+    guides = sorted(page for page in (ROOT / "docs/guides").rglob("*.md") if page.name not in PLAYED_ELSEWHERE)
     pages = options.pages or [page for page in guides if "```console" in page.read_text()]
     results = [passes(page, options) for page in pages]
     sys.exit(0 if all(results) else 1)
