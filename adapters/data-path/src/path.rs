@@ -16,6 +16,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use steersman_domain::AddressRange;
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::ports::{Clock, Meter, Page};
@@ -34,6 +35,9 @@ use tokio::task::JoinHandle;
 
 /// Lists the DNS resolvers of this host.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
+
+/// Maximum wait of a shutdown for the threads that have the listeners.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why the data path did not start.
 #[derive(Debug, thiserror::Error)]
@@ -333,6 +337,15 @@ impl DataPath {
     pub(crate) async fn shutdown(&self) {
         self.loops.iter().chain(&self.servers).for_each(JoinHandle::abort);
         self.proxy.shutdown().await;
+        // An aborted task keeps its listener until its thread drops the task.
+        let closed = async {
+            while !self.servers.iter().all(JoinHandle::is_finished) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
+            tracing::warn!("the threads of the service proxy hang, so the ports of the nodes stay open");
+        }
         self.lock.lock().take();
     }
 }
@@ -351,7 +364,7 @@ fn listen(address: SocketAddr) -> io::Result<(TcpListener, u16)> {
 /// Listens on the port that a predecessor closes when it retires.
 async fn listen_after(taken_over: impl Future<Output = ()>, address: SocketAddr) -> TcpListener {
     taken_over.await;
-    let retry = steersman_domain::Backoff::new(std::time::Duration::from_millis(1), std::time::Duration::from_secs(30));
+    let retry = steersman_domain::Backoff::new(Duration::from_millis(1), Duration::from_secs(30));
     let mut delay = retry.first;
     loop {
         match listen(address) {
