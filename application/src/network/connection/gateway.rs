@@ -62,7 +62,7 @@ fn gateway_nodes(snapshot: &Snapshot) -> impl Iterator<Item = &Node> {
 
 /// Returns the first denial by a NetworkPolicy on the paths from the gateways to a backend.
 ///
-/// The snapshot needs what [`Passage::ways`] needs.
+/// The snapshot needs what [`Passage::reachability`] needs.
 pub fn denied_to_gateway(snapshot: &Snapshot, policies: &Policies, backend: &ServiceRef) -> Option<Finding> {
     let targets = targets(snapshot, [backend]);
     for node in gateway_nodes(snapshot).take(MAX_NODES) {

@@ -1,16 +1,16 @@
 //! `steer kclone`: the command line of kclone, on Steersman.
 //!
-//! A command reads the [`state`] from a [`database`], changes it, lets the core [decide](decisions)
+//! A command reads the `state` from a `database`, changes it, lets the core decide
 //! the consequences, and writes it back, all under the database lock. For example, `steer kclone
 //! pod-create web --image nginx` adds a pending pod to the state. The core's scheduler places it,
 //! and the command prints `Created pod pod-1 -> Running`. While `control-loop` runs, pods with a
-//! command run as processes: see [`live`].
+//! command run as processes: see `live`.
 //!
 //! A program that is called `kclone`, for example by a link, needs no `steer kclone` before its
 //! arguments: see [`expand_alias`].
 //!
-//! To add a command, add a variant to [`Command`], a match arm to [`commands`], and a method with
-//! the change to [`state::State`].
+//! To add a command, add a variant to `Command`, a match arm to `commands`, and a method with
+//! the change to `state::State`.
 
 mod banner;
 mod codec;

@@ -1,7 +1,7 @@
 //! `steer compose`: the verbs of Docker Compose, for the project of the folder (ADR 0060).
 //!
 //! `target` finds the project and its cluster. `up` and `run` are an apply with other choices. The other verbs read and
-//! control the [`Project`](crate::project::Project) in the cluster, and need only its name.
+//! control the `Project` in the cluster, and need only its name.
 
 mod config;
 mod copy;
