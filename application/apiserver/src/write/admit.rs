@@ -24,7 +24,7 @@ pub(crate) type Reviewed = Result<Result<Object, ApiError>, Failure>;
 
 type Written = Result<Arc<Stored>, ApiError>;
 
-/// Whether a reviewed write stands alone, or is part of a batch.
+/// The context of a reviewed write: a single request, or a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteContext {
     Alone,

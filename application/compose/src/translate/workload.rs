@@ -23,7 +23,7 @@ pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
 const CHECKSUM: &str = "steersman.io/checksum";
 
-/// What the dependents of a workload need to know about it.
+/// A workload as the target of `depends_on`.
 struct DependencyTarget {
     /// Such as `deployment/cache`.
     reference: String,

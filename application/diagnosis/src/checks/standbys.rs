@@ -82,7 +82,9 @@ fn lost_volume(
     if let Some(obstacle) = &copies.obstacle {
         finding = finding.evidence(format!("the promotion waits: {obstacle}"));
     }
-    if let Some(failure) = copies.failure().filter(|_| copies.stage == Stage::Promoting) {
+    if copies.stage == Stage::Promoting
+        && let Some(failure) = copies.failure()
+    {
         finding = finding.evidence(format!("the promotion has failed: {failure}"));
     }
     Some(finding)

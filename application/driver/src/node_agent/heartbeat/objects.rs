@@ -57,10 +57,12 @@ fn desired_status(
     status.node_info = config.node_info.clone();
     status.daemon_endpoints.kubelet_endpoint.port = config.traffic_port.into();
     let prefix = Node::container_handler_label("");
-    let aliases = config.labels.iter().filter_map(|(label, _)| label.strip_prefix(&prefix));
-    let handlers = handlers.iter().copied().chain(aliases.filter(|_| handlers.contains(&"container")));
+    let mut handlers: Vec<&str> = handlers.to_vec();
+    if handlers.contains(&"container") {
+        handlers.extend(config.labels.iter().filter_map(|(label, _)| label.strip_prefix(&prefix)));
+    }
     status.runtime_handlers =
-        handlers.map(|h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
+        handlers.into_iter().map(|h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
     let ready = Condition::new("Ready", true, "KubeletReady", "the agent is posting ready status", now);
     let is_ready = conditions.iter().all(|condition| condition.kind != "Ready");
     for mut condition in conditions.iter().cloned().chain(is_ready.then_some(ready)) {
