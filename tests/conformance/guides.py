@@ -2,6 +2,9 @@
 
 `transcript.py` has the notation. The hosts of a guide are on one network, with the addresses 192.0.2.1, 192.0.2.2 and
 so on, in the order of their first commands. They share the working directory and the exported variables.
+
+A guide that names Let's Encrypt or the CSI driver of the examples gets a stand-in: see `lets_encrypt.py` and
+`disk_driver.py`. Both serve the first host on which root runs a command.
 """
 
 import argparse
@@ -15,11 +18,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import disk_driver
+import lets_encrypt
 import stock_registry
 import transcript
 from cluster import NOBODY, TIMEOUT, Host, Word, prepare
 from enclosure import enclose
-from transcript import Command, File
+from transcript import Command, File, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 REGISTRY_PORT = 5055
@@ -29,7 +34,7 @@ PLAYED_ELSEWHERE = ("kclone.md",)
 PATIENCE = 90
 READS = re.compile(
     r"(curl|cat|ls|grep) |(steer|kubectl)( --?[\w-]+[ =]\S+)* (compose )?"
-    r"(get|describe|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume list)\b"
+    r"(get|describe|events|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume list)\b"
 )
 # Log lines, of which a busy host prints more.
 LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)
@@ -38,7 +43,7 @@ LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)
 class Terminal:
     """The hosts of one guide."""
 
-    def __init__(self, stack: ExitStack, directory: Path, options: argparse.Namespace) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, options: argparse.Namespace, steps: list[Step]) -> None:
         self.stack = stack
         self.directory = directory
         self.options = options
@@ -51,10 +56,19 @@ class Terminal:
         for path in (self.session, self.folder, *self.folder.rglob("*")):
             os.chown(path, NOBODY, NOBODY)
         subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
+        self.names = transcript.hosts(steps)
+        self.server = next((name for name in self.names if name), None)
+        self.has_driver = transcript.mentions(steps, disk_driver.REQUEST)
+        self.authority = None
+        if transcript.mentions(steps, lets_encrypt.REQUEST):
+            internet = self.connected_host("internet", lets_encrypt.NUMBER)
+            self.authority = lets_encrypt.LetsEncrypt(internet, f"192.0.2.{self.number(self.server)}")
 
-    def add_host(self, name: str | None) -> Host:
-        number = len(self.hosts) + 1
-        host = Host(self.stack, self.directory, name or "laptop")
+    def number(self, name: str | None) -> int:
+        return self.names.index(name) + 1
+
+    def connected_host(self, name: str, number: int) -> Host:
+        host = Host(self.stack, self.directory, name)
         peer = ("peer", "name", "eth0", "netns", str(host.holder.pid))
         subprocess.run(
             ["ip", "link", "add", f"port{number}", "up", "master", "switch", "type", "veth", *peer], check=True
@@ -62,6 +76,10 @@ class Terminal:
         host.run("ip", "address", "add", f"192.0.2.{number}/24", "dev", "eth0")
         host.run("ip", "link", "set", "eth0", "up")
         host.run("ip", "route", "add", "default", "dev", "eth0")
+        return host
+
+    def add_host(self, name: str | None) -> Host:
+        host = self.connected_host(name or "laptop", self.number(name))
         host.run("mount", "--types=tmpfs", "--options=mode=755", "tmpfs", "/run")
         host.overlay_etc()
         if name is None:
@@ -70,6 +88,10 @@ class Terminal:
         host.start_until("listening", "registry", sys.executable, "-B", *serve)
         host.environment["STEERSMAN_REGISTRY_MIRROR"] = f"http://127.0.0.1:{REGISTRY_PORT}"
         host.environment["PATH"] = f"{self.options.steer.parent}:{os.environ['PATH']}"
+        if self.authority:
+            self.authority.serve(host)
+        if self.has_driver and name == self.server:
+            disk_driver.install(host)
         # Without `steer down`, the cgroups of root's pods would outlive the namespaces.
         self.stack.callback(self.run, Command(name, "steer down --grace 0", ""))
         return host
@@ -119,9 +141,10 @@ class Terminal:
 
 def play(page: Path, options: argparse.Namespace) -> bool:
     with ExitStack() as stack:
-        terminal = Terminal(stack, options.output / page.stem, options)
+        steps = transcript.read(page.read_text())
+        terminal = Terminal(stack, options.output / page.stem, options, steps)
         has_passed = True
-        for step in transcript.read(page.read_text()):
+        for step in steps:
             if isinstance(step, File):
                 terminal.save(step)
             elif not terminal.play(step):

@@ -1,8 +1,9 @@
 """Tests of the reader of guides."""
 
+import re
 import unittest
 
-from transcript import Command, File, matches, read
+from transcript import Command, File, hosts, matches, mentions, read
 
 PAGE = """Save this:
 ```yaml
@@ -26,6 +27,13 @@ class TranscriptTest(unittest.TestCase):
         apply = Command(None, "steer apply \\\n    -f web.yaml", "pod/web created\n")
         steps = [File("web.yaml", "# web.yaml\nkind: Pod\n"), apply, Command("second", "steer down", "")]
         self.assertEqual(read(PAGE), steps)
+
+    def test_hosts_are_in_the_order_of_their_first_commands(self) -> None:
+        self.assertEqual(hosts(read(PAGE + PAGE)), [None, "second"])
+
+    def test_only_played_commands_and_files_ask_for_a_stand_in(self) -> None:
+        for text, expected in (("steer down", True), ("kind: Pod", True), ("steer up", False), ("created", False)):
+            self.assertEqual(mentions(read(PAGE), re.compile(text)), expected, text)
 
     def test_a_terminal_without_a_prompt_is_refused(self) -> None:
         with self.assertRaises(ValueError):

@@ -27,9 +27,12 @@ class File:
     content: str
 
 
-def read(page: str) -> list[Command | File]:
+Step = Command | File
+
+
+def read(page: str) -> list[Step]:
     """Returns the steps of a page in their order."""
-    steps: list[Command | File] = []
+    steps: list[Step] = []
     for block in BLOCK.finditer(page):
         content = block["content"]
         if block["language"] == "console":
@@ -42,6 +45,16 @@ def read(page: str) -> list[Command | File]:
         elif comment := FILE_NAME.match(content):
             steps.append(File(comment["name"], content))
     return steps
+
+
+def hosts(steps: list[Step]) -> list[str | None]:
+    """Returns the hosts in the order of their first commands."""
+    return list(dict.fromkeys(step.host for step in steps if isinstance(step, Command)))
+
+
+def mentions(steps: list[Step], pattern: re.Pattern[str]) -> bool:
+    """Returns whether a command or a file has a pattern."""
+    return any(pattern.search(step.line if isinstance(step, Command) else step.content) for step in steps)
 
 
 def matches(printed: str, output: str) -> bool:

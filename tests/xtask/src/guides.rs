@@ -50,7 +50,10 @@ pub(crate) fn play(options: &[&str]) -> Result<()> {
 
     let mut script = Command::new("python3");
     script.arg("-B").arg(root()?.join("tests/conformance/guides.py")).args(options);
-    script.envs(TestTool::Images.fetch()?).env("PATH", std::env::join_paths(path)?);
+    script.env("PATH", std::env::join_paths(path)?);
+    for tool in [TestTool::Bind, TestTool::Images, TestTool::Pebble] {
+        script.envs(tool.fetch()?);
+    }
     if !options.contains(&"--steer") {
         script.arg("--steer").arg(build_steer(&[])?);
     }
