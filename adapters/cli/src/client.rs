@@ -5,6 +5,7 @@ mod connect;
 mod discovery;
 mod fallback;
 mod flags;
+mod forward;
 mod impersonation;
 mod kubeconfig;
 mod objects;
@@ -18,6 +19,7 @@ use anyhow::Context as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
+pub(crate) use connect::{check_certificate, is_loopback};
 pub use discovery::{Discovery, Resource};
 pub use fallback::{fall_back_to_kubectl_config, prefer_kubectl_config};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
@@ -26,7 +28,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
 use hyper::{HeaderMap, Request, Response, StatusCode};
 pub use kubeconfig::ContextId;
-pub(crate) use kubeconfig::user_fingerprint;
+pub(crate) use kubeconfig::{SERVERS as SERVERS_EXTENSION, user_fingerprint};
 pub(crate) use objects::ResumingWatch;
 pub use request::ApiRequest;
 pub(crate) use request::encode;
@@ -178,6 +180,11 @@ impl Api {
         &self.connector().server
     }
 
+    /// Returns the addresses of all servers, of which there is at least one, in the order of the kubeconfig.
+    pub(crate) fn servers(&self) -> Vec<&str> {
+        self.connectors.iter().map(|connector| connector.server.as_str()).collect()
+    }
+
     /// Switches to the next server.
     fn switch_server(&self) {
         self.current_server.fetch_add(1, Ordering::Relaxed);
@@ -312,10 +319,13 @@ fn build_request(connector: &Connector, call: &ApiRequest, headers: &HeaderMap) 
     if let Some((content_type, _)) = &call.body {
         request = request.header(CONTENT_TYPE, *content_type);
     }
-    for (name, value) in connector.impersonation.iter().chain(headers) {
+    for (name, value) in &connector.impersonation {
         request = request.header(name, value);
     }
-    Ok(request.body(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default())?)
+    let mut request = request.body(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default())?;
+    // These replace the headers of the same names.
+    request.headers_mut().extend(headers.clone());
+    Ok(request)
 }
 
 /// Sends a request to one server, and waits for the headers of the response.

@@ -10,6 +10,7 @@
 //! `?at=REVISION` lists the objects at a past revision, one per line, and then ends.
 //! `?nodes=REVISION&pods=REVISION…` delivers only the changes after these revisions.
 
+use crate::api::Api;
 use crate::rejection::Rejection;
 use bytes::Bytes;
 use form_urlencoded::parse;
@@ -17,8 +18,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyStream, Empty};
 use std::time::Duration;
-use steersman_http::{Body, BoxError, HttpApi};
-use tower_service::Service as _;
+use steersman_http::{Body, BoxError};
 
 /// API resources that the pages watch, by name and path. Events are filtered, since a cluster can have
 /// thousands of them.
@@ -48,7 +48,7 @@ type Chunk = Option<Result<Bytes, BoxError>>;
 /// Returns the objects of the cluster, or what the user may list in some namespaces, and their changes while the
 /// heartbeats go on.
 pub(crate) async fn stream(
-    api: &HttpApi,
+    api: &Api,
     query: &str,
     namespaces: Option<&[String]>,
     heartbeats: BoxStream<'static, ()>,
@@ -108,10 +108,17 @@ pub(crate) async fn stream(
 }
 
 /// Returns the body of the API's response for a path.
-pub(crate) async fn get_body(api: &HttpApi, uri: String) -> Result<Body, Rejection> {
-    let failed = |error: &dyn std::fmt::Display| Rejection::new(StatusCode::BAD_GATEWAY, error.to_string());
+pub(crate) async fn get_body(api: &Api, uri: String) -> Result<Body, Rejection> {
     let request = Request::get(uri).body(Empty::<Bytes>::new()).map_err(|error| failed(&error))?;
-    let Ok(response) = api.clone().call(request).await;
+    body_of(api.call(request).await).await
+}
+
+fn failed(error: &dyn std::fmt::Display) -> Rejection {
+    Rejection::new(StatusCode::BAD_GATEWAY, error.to_string())
+}
+
+/// Returns the body of a response, unless that is an error.
+pub(crate) async fn body_of(response: Response<Body>) -> Result<Body, Rejection> {
     let status = response.status();
     let body = response.into_body();
     if status.is_success() {
@@ -123,7 +130,7 @@ pub(crate) async fn get_body(api: &HttpApi, uri: String) -> Result<Body, Rejecti
 }
 
 /// Streams one API response, with a line that names the source before each chunk.
-async fn source(api: &HttpApi, name: &'static str, uri: String) -> Result<BoxStream<'static, Chunk>, Rejection> {
+async fn source(api: &Api, name: &'static str, uri: String) -> Result<BoxStream<'static, Chunk>, Rejection> {
     let body = get_body(api, uri).await?;
     let head = Bytes::from(format!("{{\"from\":\"{name}\"}}\n"));
     // Watches send whole lines. A list is one line in many chunks, which must stay together.

@@ -1,13 +1,13 @@
 //! Forwards the requests of pages to the API.
 
+use crate::api::Api;
 use crate::rejection::Rejection;
 use crate::yaml;
 use http::header::{self, HeaderName};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Method, Request, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
-use steersman_http::{Body, BoxError, HttpApi, WithoutStreams};
-use tower_service::Service as _;
+use steersman_http::{Body, BoxError, WithoutStreams};
 
 /// Prefix of an API path whose response is for the editor.
 const YAML_PREFIX: &str = "/yaml";
@@ -29,7 +29,7 @@ pub(crate) fn is_api(path: &str) -> bool {
 }
 
 /// Returns the response of an API that has its user.
-pub(crate) async fn respond<B>(mut api: HttpApi, request: Request<B>) -> Result<Response<Body>, Rejection>
+pub(crate) async fn respond<B>(api: &Api, request: Request<B>) -> Result<Response<Body>, Rejection>
 where
     B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
 {
@@ -51,7 +51,7 @@ where
         parts.uri = target.parse().map_err(|_| Rejection::new(StatusCode::BAD_REQUEST, "the path is not valid"))?;
         parts.headers.remove(header::ACCEPT);
     }
-    let Ok(response) = api.call(Request::from_parts(parts, body)).await;
+    let response = api.call(Request::from_parts(parts, body)).await;
     match yaml_target {
         Some(_) => yaml::convert(response, uri.query().unwrap_or_default()).await,
         None => Ok(response),

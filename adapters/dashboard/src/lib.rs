@@ -3,7 +3,7 @@
 //! It has its own listener and origin. A browser signs in with a one-time link or a bearer token
 //! ([`Sessions`]) and gets a cookie, which the API never accepts. Requests for objects are
 //! forwarded to the API inside the process as the signed-in user ([`steersman_http::HttpApi`]), so
-//! only the API's authorization rules apply.
+//! only the API's authorization rules apply. On a laptop, they go to the API of another machine instead ([`Remote`]).
 //!
 //! | Path | Response |
 //! |---|---|
@@ -17,6 +17,7 @@
 
 #![warn(missing_docs)]
 
+mod api;
 mod cluster;
 mod files;
 mod forward;
@@ -25,6 +26,7 @@ mod logs;
 mod machines;
 mod members;
 mod rejection;
+mod remote;
 mod sessions;
 mod site;
 mod tls;
@@ -33,6 +35,8 @@ mod yaml;
 pub use files::Files;
 pub use listener::serve;
 pub use machines::Machines;
+pub use remote::Remote;
 pub use sessions::Sessions;
-pub use site::Site;
+pub use site::{NoAccess, Site};
+pub use steersman_http::Transport;
 pub use tls::Tls;

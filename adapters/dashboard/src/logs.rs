@@ -7,6 +7,7 @@
 //! [1,null]
 //! ```
 
+use crate::api::Api;
 use crate::cluster::{HEARTBEAT_INTERVAL, get_body};
 use crate::rejection::Rejection;
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::BodyStream;
 use std::borrow::Cow;
-use steersman_http::{Body, BoxError, HttpApi};
+use steersman_http::{Body, BoxError};
 
 /// Maximum pods per stream: more than a person can follow.
 const MAX_PODS: usize = 20;
@@ -26,7 +27,7 @@ type Chunk = Result<Bytes, BoxError>;
 
 /// Returns the logs of `pod=NAMESPACE/NAME/CONTAINER…`. `follow`, `tailLines` and `sinceTime` work
 /// as in the API.
-pub(crate) async fn stream(api: &HttpApi, query: &str) -> Result<Response<Body>, Rejection> {
+pub(crate) async fn stream(api: &Api, query: &str) -> Result<Response<Body>, Rejection> {
     let (pods, params): (Vec<_>, Vec<_>) = parse(query.as_bytes()).partition(|(key, _)| key == "pod");
     let follows = params.iter().any(|(key, value)| key == "follow" && value == "true");
     let mut logs: Vec<BoxStream<'static, Chunk>> = Vec::new();

@@ -1,6 +1,7 @@
 //! Request routing of the dashboard: static files for every client, the API only for signed-in users
 //! and same-origin requests.
 
+use crate::api::Api;
 use crate::cluster::{self, HEARTBEAT_INTERVAL};
 use crate::files::Files;
 use crate::forward;
@@ -8,6 +9,7 @@ use crate::logs;
 use crate::machines::{self, Machines};
 use crate::members;
 use crate::rejection::{Rejection, json_response};
+use crate::remote::Remote;
 use crate::sessions::{SESSION_LIFETIME, Sessions};
 use futures_util::stream::{self, StreamExt as _};
 use http::header::{self, HeaderName};
@@ -35,13 +37,30 @@ const HEADERS: [(HeaderName, &str); 6] = [
 /// Maximum size of a sign-in request, in bytes.
 const MAX_SIGN_IN_BYTES: usize = 16 * 1024;
 
-/// The dashboard of one server. Clones share their state.
+/// The reason why the user of a kubeconfig gets no dashboard.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NoAccess {
+    /// The API cannot be reached, or refuses the credentials.
+    #[error("{0}")]
+    Api(String),
+    /// The pages would be empty.
+    #[error("{user} may not list the pods of {namespace}: select a context with the namespace of your role")]
+    NoPods {
+        /// The name of the user.
+        user: String,
+        /// The namespace of the kubeconfig.
+        namespace: String,
+    },
+}
+
+/// The dashboard of one cluster. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Site(Arc<Shared>, Option<Arc<dyn Machines>>);
 
 #[derive(Debug)]
 struct Shared {
-    api: HttpApi,
+    api: Api,
     files: Files,
     sessions: Arc<Sessions>,
     /// `http` or `https`.
@@ -53,6 +72,31 @@ struct Shared {
 impl Site {
     /// Creates the dashboard for a port, with or without TLS. `api` has no user yet.
     pub fn new(api: HttpApi, sessions: Arc<Sessions>, files: Files, port: u16, is_secure: bool) -> Self {
+        Self::of(Api::InProcess(api), sessions, files, port, is_secure)
+    }
+
+    /// Creates the dashboard of a cluster on another machine, for a port of a loopback address. Returns it with the user
+    /// for its links.
+    ///
+    /// # Errors
+    /// When the pages could show nothing.
+    pub async fn remote(
+        remote: Remote,
+        sessions: Arc<Sessions>,
+        files: Files,
+        port: u16,
+    ) -> Result<(Self, User), NoAccess> {
+        let namespace = remote.namespace.to_string();
+        let api = Api::Remote(remote);
+        let failed = |rejection: Rejection| NoAccess::Api(rejection.message);
+        let user = members::remote_user(&api).await.map_err(failed)?;
+        if members::namespaces(&api, &user, "list").await.map_err(failed)?.is_empty() {
+            return Err(NoAccess::NoPods { user: user.name.to_string(), namespace });
+        }
+        Ok((Self::of(api, sessions, files, port, false), user))
+    }
+
+    fn of(api: Api, sessions: Arc<Sessions>, files: Files, port: u16, is_secure: bool) -> Self {
         let scheme = if is_secure { "https" } else { "http" };
         Site(Arc::new(Shared { api, files, sessions, scheme, cookie: format!("steersman-{port}") }), None)
     }
@@ -101,9 +145,9 @@ impl Site {
         if let Some((machines, subject)) = machine {
             return machines::respond(machines, &user, request.method().clone(), subject.to_owned()).await;
         }
-        let api = self.0.api.clone().as_user(user.clone());
+        let api = self.0.api.of_user(&user);
         if is_api {
-            return forward::respond(api, request).await;
+            return forward::respond(&api, request).await;
         }
         let query = request.uri().query().unwrap_or_default();
         match (request.method(), &*path) {
@@ -115,7 +159,7 @@ impl Site {
                 };
                 let heartbeats = stream::unfold((self.clone(), cookie), async |(site, cookie)| {
                     tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-                    site.user(&cookie).await.map(|_| ((), (site, cookie)))
+                    site.is_live(&cookie).await.then_some(((), (site, cookie)))
                 });
                 cluster::stream(&api, query, namespaces.as_deref(), heartbeats.boxed()).await
             }
@@ -129,6 +173,15 @@ impl Site {
         match self.0.sessions.token(cookie) {
             Some(token) => members::token_user(&self.0.api, &token).await,
             None => Some(user),
+        }
+    }
+
+    /// Returns whether a session lasts, and its API still responds. The watches of a server that has vanished stay open.
+    async fn is_live(&self, cookie: &str) -> bool {
+        match &self.0.api {
+            _ if self.user(cookie).await.is_none() => false,
+            Api::InProcess(_) => true,
+            remote @ Api::Remote(_) => members::remote_user(remote).await.is_ok(),
         }
     }
 
@@ -163,7 +216,7 @@ impl Site {
         match *request.method() {
             Method::GET => {
                 let user = self.user(&cookie.unwrap_or_default()).await.ok_or_else(Rejection::signed_out)?;
-                Ok(json_response(StatusCode::OK, &self.user_json(&user).await))
+                Ok(json_response(StatusCode::OK, &self.user_json(&user).await?))
             }
             Method::DELETE => {
                 cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
@@ -180,7 +233,7 @@ impl Site {
                     )
                 })?;
                 token.filter(|_| !user.can_read()).into_iter().for_each(|token| sessions.bind(&cookie, token));
-                let response = json_response(StatusCode::CREATED, &self.user_json(&user).await);
+                let response = json_response(StatusCode::CREATED, &self.user_json(&user).await?);
                 Ok(self.with_cookie(response, &cookie, SESSION_LIFETIME.as_secs()))
             }
             _ => Err(Rejection::method_not_allowed()),
@@ -195,16 +248,25 @@ impl Site {
         let unreadable = || Rejection::new(StatusCode::BAD_REQUEST, "send {\"link\": …} or {\"token\": …}");
         let body = Limited::new(body, MAX_SIGN_IN_BYTES).collect().await.map_err(|_| unreadable())?.to_bytes();
         let request: Value = serde_json::from_slice(&body).map_err(|_| unreadable())?;
+        let is_remote = matches!(self.0.api, Api::Remote(_));
         let user = match (request["link"].as_str(), request["token"].as_str()) {
             (Some(key), None) => self.0.sessions.take_link(key.trim()).ok_or_else(|| {
                 let message = "this link was used before or has expired: run `steer dashboard` for a new one";
                 Rejection::new(StatusCode::UNAUTHORIZED, message)
             })?,
+            // The session would have the rights of the kubeconfig, and not those of the token.
+            (None, Some(_)) if is_remote => {
+                let message = "this dashboard takes no tokens: run `steer dashboard` again for a new link";
+                return Err(Rejection::new(StatusCode::UNAUTHORIZED, message));
+            }
             (None, Some(token)) => members::token_user(&self.0.api, token.trim())
                 .await
                 .ok_or_else(|| Rejection::new(StatusCode::UNAUTHORIZED, "invalid token"))?,
             _ => return Err(unreadable()),
         };
+        if is_remote {
+            return Ok((user, None));
+        }
         let token = request["token"].as_str().map(|token| token.trim().to_owned());
         if user.can_read() {
             return Ok((if request["view"] == true { User::viewer(&user.name) } else { user }, token));
@@ -220,23 +282,29 @@ impl Site {
     }
 
     /// Returns a user in the JSON format of the pages.
-    async fn user_json(&self, user: &User) -> Value {
+    async fn user_json(&self, user: &User) -> Result<Value, Rejection> {
         let may_delete =
             async || members::namespaces(&self.0.api, user, "delete").await.is_ok_and(|all| !all.is_empty());
         let mut json =
             json!({"user": &*user.name, "canWrite": user.can_write() || !user.can_read() && may_delete().await});
         if !user.can_read() {
             // Pages list other kinds in each of these namespaces.
-            json["namespaces"] = members::namespaces(&self.0.api, user, "list").await.unwrap_or_default().into();
+            json["namespaces"] = members::namespaces(&self.0.api, user, "list").await?.into();
         }
-        if let Some(coverage) = self.0.api.coverage() {
-            json["canWrite"] = false.into();
-            json["mirror"] = json!({"source": coverage.source, "stale": coverage.staleness(None)});
+        match &self.0.api {
+            Api::InProcess(api) => {
+                if let Some(coverage) = api.coverage() {
+                    json["canWrite"] = false.into();
+                    json["mirror"] = json!({"source": coverage.source, "stale": coverage.staleness(None)});
+                }
+            }
+            Api::Remote(remote) if remote.is_read_only => json["canWrite"] = false.into(),
+            Api::Remote(_) => {}
         }
         if self.1.is_some() {
             json["hasMachines"] = true.into();
         }
-        json
+        Ok(json)
     }
 
     fn cookie_of(&self, headers: &HeaderMap) -> Option<String> {

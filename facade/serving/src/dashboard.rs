@@ -1,4 +1,4 @@
-//! The listener of the dashboard, for `up`, `server`, `mirror` and `kube9`.
+//! The listener of the dashboard, for `up`, `server`, `mirror`, `kube9` and `dashboard`.
 
 use crate::DashboardAddress;
 use anyhow::{Context as _, anyhow};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use steersman_cli::out;
 use steersman_core::Cluster;
 use steersman_core::http::{LinkIssuer, User};
-use steersman_dashboard::{Files, Machines, Sessions, Site, Tls};
+use steersman_dashboard::{Files, Machines, Remote, Sessions, Site, Tls, Transport};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -80,6 +80,32 @@ impl LinkIssuer for Links {
     }
 }
 
+fn files() -> Files {
+    std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()))
+}
+
+/// Serves the dashboard of a cluster on another machine, and prints a link that signs in the user of the transport.
+///
+/// # Errors
+/// When that user may see nothing, or no link can be created.
+pub async fn open_remote(
+    transport: Arc<dyn Transport>,
+    namespace: &str,
+    is_read_only: bool,
+) -> anyhow::Result<RunningDashboard> {
+    // The usual port stays free for a cluster on this machine.
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("the dashboard cannot listen")?;
+    let address = listener.local_addr()?;
+    let sessions = Arc::new(Sessions::default());
+    let remote = Remote::new(transport, namespace, is_read_only);
+    let (site, user) = Site::remote(remote, sessions.clone(), files(), address.port()).await?;
+    let links = Links { origin: format!("http://{address}"), sessions };
+    out::println(links.issue(&user).map_err(|reason| anyhow!(reason))?)?;
+    let rights = if is_read_only { "read-only, as" } else { "with the rights of" };
+    out::eprintln(format!("serving the dashboard {rights} {}, until Ctrl-C", user.name));
+    Ok(RunningDashboard(tokio::spawn(steersman_dashboard::serve(listener, site, None))))
+}
+
 /// Serves the dashboard and prints its URL. With `link`, the URL signs in an administrator.
 ///
 /// # Errors
@@ -102,8 +128,7 @@ pub fn open(
         None => Sessions::default(),
     };
     let sessions = Arc::new(sessions);
-    let files = std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()));
-    let site = Site::new(cluster.http(), sessions.clone(), files, address.port(), !is_plain).with_machines(machines);
+    let site = Site::new(cluster.http(), sessions.clone(), files(), address.port(), !is_plain).with_machines(machines);
     let tls = match is_plain {
         true => None,
         false => {

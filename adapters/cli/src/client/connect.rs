@@ -1,12 +1,15 @@
 //! The way to each server of a kubeconfig: its address, and TLS with the certificates of the kubeconfig.
 
-use super::kubeconfig::ResolvedConfig;
+use super::flags::ClientFlags;
+use super::kubeconfig::{self, ResolvedConfig};
 use anyhow::{Context as _, bail};
-use hyper::{HeaderMap, Uri};
+use bytes::Bytes;
+use hyper::{HeaderMap, Request, Uri};
 use rustls::ClientConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use steersman_network::outbound::{self, Client};
 use steersman_network::retries::CONNECT_TIMEOUT;
@@ -24,6 +27,7 @@ pub(super) struct Connector {
     scheme: &'static str,
     /// `host:port`, or only the host.
     authority: String,
+    /// The name that the certificate must have.
     host: String,
     /// The path of the address, as behind a proxy for several clusters.
     prefix: String,
@@ -53,13 +57,14 @@ impl Connector {
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let prefix = path.trim_end_matches('/').to_owned();
         let host = host_of(authority)?;
-        let name = access.tls_server_name.clone().unwrap_or_else(|| host.clone());
+        let host = access.tls_server_name.clone().unwrap_or(host);
         let mut tls = Err(outbound::Error::Configuration(format!("{server} does not use TLS")));
         if scheme == "https" {
-            ServerName::try_from(name.as_str()).context("the server name cannot be used in a certificate")?;
+            ServerName::try_from(host.as_str()).context("the server name cannot be used in a certificate")?;
             tls = Ok(Arc::new(tls_config(access)?));
         }
-        let client = Client::builder(move || tls.clone()).server_name(name).connect_timeout(CONNECT_TIMEOUT).build();
+        let client =
+            Client::builder(move || tls.clone()).server_name(host.clone()).connect_timeout(CONNECT_TIMEOUT).build();
         let authority = authority.to_owned();
         Ok(Self {
             server: server.to_owned(),
@@ -92,6 +97,27 @@ impl Connector {
             error => error.into(),
         }
     }
+}
+
+/// Checks that the server of a kubeconfig has a certificate for another URL. It does not connect to that URL, which may
+/// work only from outside.
+pub(crate) async fn check_certificate(flags: &ClientFlags, url: &str) -> anyhow::Result<()> {
+    let mut access = kubeconfig::load(flags)?;
+    access.tls_server_name = Some(Connector::prepare(&access, url)?.host);
+    let connector = Connector::prepare(&access, &access.server)?;
+    let request = Request::get(connector.url("/livez")?).body(Bytes::new())?;
+    match tokio::time::timeout(CONNECT_TIMEOUT, connector.client.send(request)).await {
+        Ok(Err(error @ outbound::Error::Handshake(_))) => Err(connector.explain(error)),
+        // No other failure is about the certificate.
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether a URL leads to the machine on which it is used.
+pub(crate) fn is_loopback(url: &str) -> bool {
+    let authority = url.split('/').nth(2).unwrap_or_default();
+    let is_local = |host: String| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    host_of(authority).is_ok_and(is_local)
 }
 
 /// Explains a failed TLS handshake and how to fix it.
@@ -175,6 +201,16 @@ mod tests {
         }
         for bad in ["", ":1", "[::1", "a:b", "a:70000"] {
             assert!(host_of(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn loopback_addresses_are_detected() {
+        for url in ["https://127.0.0.1:6443", "https://[::1]:6443/", "http://localhost:6480/#/sign-in/key"] {
+            assert!(is_loopback(url), "{url}");
+        }
+        for url in ["https://10.0.0.7:6443", "https://localhost.example.com", "https://HOST:PORT"] {
+            assert!(!is_loopback(url), "{url}");
         }
     }
 

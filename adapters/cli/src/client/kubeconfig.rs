@@ -95,7 +95,7 @@ struct Extension {
 }
 
 /// The extension of a cluster in a kubeconfig that lists the other servers of that cluster, in `servers`.
-const SERVERS: &str = "steersman.io/servers";
+pub(crate) const SERVERS: &str = "steersman.io/servers";
 /// The extension with a cluster's settings for credential plugins.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 

@@ -1,22 +1,28 @@
 //! `steer access`: kubeconfigs for people and pipelines.
 //!
-//! A grant is a service account, a RoleBinding and a token. The accounts have a namespace of their own: in that of
+//! A grant is a service account, a binding and a token. The accounts have a namespace of their own: in that of
 //! the role, a user with `edit` could get further tokens for them, without an end date.
 
-use super::token::advertised_servers;
-use crate::client::{Api, ApiRequest, ClientFlags, TargetFlags, has_status};
+mod addresses;
+
+use crate::client::{
+    Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,
+};
 use crate::out;
+use addresses::{Addresses, LISTEN_REMEDY};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use std::net::SocketAddr;
 use std::time::Duration;
 use steersman_domain::{Time, names, spans};
 
 const NAMESPACE: &str = "steersman-access";
+const NAMESPACES: &str = "/api/v1/namespaces";
+const CLUSTER_ADMIN: &str = "cluster-admin";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-/// On a service account from `steer access grant`: the namespace to which it has access.
+/// On a service account from `steer access grant`: the namespace to which it has access. A grant for all
+/// namespaces has none.
 const IN_NAMESPACE: &str = "steersman.io/access-namespace";
 /// On a service account from `steer access grant`: the role that it was granted.
 const ROLE: &str = "steersman.io/access-role";
@@ -27,7 +33,7 @@ const UNTIL: &str = "steersman.io/access-until";
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum Access {
-    /// Print a kubeconfig that has a role in a namespace until an end date
+    /// Print a kubeconfig that has a role until an end date, in one namespace or in all. A missing namespace is created
     Grant(Grant),
     /// List the grants
     #[command(visible_alias = "ls")]
@@ -48,7 +54,7 @@ pub struct Grant {
     /// Name of the person or pipeline: lower-case letters and digits, with `-` or `.` between them
     #[arg(value_parser = name)]
     name: String,
-    /// A Role of the namespace, or a ClusterRole such as `view`, `edit` or `admin`
+    /// A Role of the namespace, or a ClusterRole such as `view`, `edit`, `admin` or `cluster-admin`
     #[arg(long, value_name = "NAME")]
     role: String,
     /// Lifetime of the kubeconfig, such as `8h` or `90d`; at least 10m
@@ -58,8 +64,12 @@ pub struct Grant {
     /// the advertised one
     #[arg(long, value_name = "URL")]
     server: Option<String>,
+    /// The kubeconfig is for another machine: fail unless it gets an address of the network that the server's
+    /// certificate names
+    #[arg(long)]
+    remote: bool,
     #[command(flatten)]
-    target: TargetFlags,
+    scope: ScopeFlags,
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -90,68 +100,150 @@ pub async fn run(command: Access) -> anyhow::Result<()> {
 
 impl Grant {
     async fn run(self) -> anyhow::Result<()> {
-        let Grant { name, role, ttl, server, target } = self;
+        let Grant { name, role, ttl, .. } = &self;
         ensure!(ttl.as_secs() >= 600, "--ttl must be at least 10m");
-        ensure!(server.as_ref().is_none_or(|url| url.starts_with("https://")), "--server must begin with https://");
-        let api = Api::new(&target.client)?;
-        let mut cluster = Api::cluster_entry(&target.client)?;
-        let namespace = target.namespace.unwrap_or_else(|| api.namespace.clone());
-        names::subdomain(&namespace).map_err(|reason| anyhow!("{namespace:?} is no namespace: {reason}"))?;
-        ensure!(namespace != NAMESPACE, "a role in {NAMESPACE} would reach the other grants: choose another namespace");
-        let found = api.json(ApiRequest::get(format!("/api/v1/namespaces/{namespace}"))).await?;
-        let kind = role_kind(&api, &namespace, &role).await?;
-        create(&api, "/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE}})).await?;
-        let until = Time::from_secs(out::now()).after(ttl);
-        let annotations = json!({IN_NAMESPACE: namespace, ROLE: role, UNTIL: until});
-        if !create(&api, ACCOUNTS, &json!({"metadata": {"name": name, "annotations": annotations}})).await? {
-            bail!("{name} has a grant: choose another name, or run `steer access revoke {name}` first");
+        let is_https = |url: &String| url.starts_with("https://");
+        ensure!(self.server.as_ref().is_none_or(is_https), "--server must begin with https://");
+        let api = Api::new(&self.scope.target.client)?;
+        let mut cluster = Api::cluster_entry(&self.scope.target.client)?;
+        let scope = self.scope.scope(&api.namespace);
+        let namespace = scope.namespace();
+        if let Some(namespace) = namespace {
+            names::subdomain(namespace).map_err(|reason| anyhow!("{namespace:?} is no namespace: {reason}"))?;
+            ensure!(
+                namespace != NAMESPACE,
+                "a role in {NAMESPACE} would reach the other grants: choose another namespace"
+            );
         }
-        let binding = json!({"metadata": {"name": format!("{NAMESPACE}:{name}")},
-            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": role},
-            "subjects": [{"kind": "ServiceAccount", "namespace": NAMESPACE, "name": name}]});
-        let request = json!({"spec": {"expirationSeconds": ttl.as_secs()}});
+        let addresses = Addresses::of(&api, self.server.clone()).await;
+        let mut remarks = Vec::from_iter(self.check_address(&addresses).await?);
+        let kind = role_kind(&api, namespace, role).await?;
+        let until = Time::from_secs(out::now()).after(*ttl);
+        create_account(&api, name, namespace, role, until).await?;
         let issue = async {
-            api.json(ApiRequest::post(format!("{RBAC}/namespaces/{namespace}/rolebindings"), &binding)).await?;
-            api.json(ApiRequest::post(format!("{ACCOUNTS}/{name}/token"), &request)).await
+            let enforces_pod_security = match namespace {
+                Some(namespace) => prepare_namespace(&api, namespace).await?,
+                None => false,
+            };
+            remarks.extend(self.warnings(namespace, enforces_pod_security));
+            self.issue(&api, namespace, kind).await
         };
-        let issued = match issue.await {
-            Ok(issued) => issued,
+        let token = match issue.await {
+            Ok(token) => token,
             Err(error) => {
-                revoke(&api, &name).await.with_context(|| format!("{error:#}; run `steer access revoke {name}`"))?;
+                revoke(&api, name).await.with_context(|| format!("{error:#}; run `steer access revoke {name}`"))?;
                 return Err(error);
             }
         };
-        cluster["server"] = match server {
-            Some(server) => server.into(),
-            None => url_for_other_hosts(&api, cluster["server"].as_str().unwrap_or_default()).await.into(),
-        };
-        let context = json!({"cluster": "steersman", "user": name, "namespace": namespace});
+        cluster["server"] = addresses.first.as_str().into();
+        if !addresses.others.is_empty() {
+            cluster["extensions"] = json!([{"name": SERVERS_EXTENSION, "extension": {"servers": addresses.others}}]);
+        }
+        let context = json!({"cluster": "steersman", "user": name, "namespace": namespace.unwrap_or("default")});
         out::print(out::yaml(&json!({"apiVersion": "v1", "kind": "Config", "current-context": name,
             "clusters": [{"name": "steersman", "cluster": cluster}], "contexts": [{"name": name, "context": context}],
-            "users": [{"name": name, "user": {"token": issued["status"]["token"]}}]}))?)?;
-        out::eprintln(format!(
-            "{name} has the role {role} in {namespace} until {until}, at {}",
-            cluster["server"].as_str().unwrap_or_default()
-        ));
-        let level = found["metadata"]["labels"]["pod-security.kubernetes.io/enforce"].as_str();
-        if role != "view" && level.is_none_or(|level| level == "privileged") {
-            out::eprintln(format!(
-                "warning: a user who can create pods controls their hosts, unless Pod Security is enforced: kubectl label \
-                 namespace {namespace} pod-security.kubernetes.io/enforce=baseline"
-            ));
-        }
+            "users": [{"name": name, "user": {"token": token}}]}))?)?;
+        let place = namespace.unwrap_or("all namespaces");
+        out::eprintln(format!("{name} has the role {role} in {place} until {until}, at {}", addresses.first));
+        remarks.iter().for_each(out::eprintln);
         Ok(())
+    }
+
+    /// Returns a remark on what may keep another machine from the address. With `--remote`, a sure obstacle is an error.
+    async fn check_address(&self, addresses: &Addresses) -> anyhow::Result<Option<String>> {
+        let url = &addresses.first;
+        if is_loopback(url) {
+            ensure!(!self.remote, "other machines cannot reach {url}: {LISTEN_REMEDY}");
+            let note = "note: that address works only on this machine: for another one, add --remote";
+            return Ok(self.server.is_none().then(|| note.to_owned()));
+        }
+        if let Err(error) = check_certificate(&self.scope.target.client, url).await {
+            return if self.remote { Err(error) } else { Ok(Some(format!("warning: {error:#}"))) };
+        }
+        let note = "note: that is a private address: for a machine outside of its network, name another with --server";
+        Ok((self.remote && self.server.is_none() && addresses.is_private()).then(|| note.to_owned()))
+    }
+
+    /// Binds the role to the account, and returns a token.
+    async fn issue(&self, api: &Api, namespace: Option<&str>, role_kind: &str) -> anyhow::Result<Value> {
+        let name = &self.name;
+        let binding = json!({"metadata": {"name": format!("{NAMESPACE}:{name}")},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": role_kind, "name": self.role},
+            "subjects": [{"kind": "ServiceAccount", "namespace": NAMESPACE, "name": name}]});
+        // If the account of an earlier grant was deleted by hand, its binding would give its role to this one.
+        match delete_binding(api, None, name).await {
+            Err(error) if has_status(&error, 403) => {}
+            deleted => deleted?,
+        }
+        api.json(ApiRequest::post(bindings(namespace), &binding)).await?;
+        let request = json!({"spec": {"expirationSeconds": self.ttl.as_secs()}});
+        let mut issued = api.json(ApiRequest::post(format!("{ACCOUNTS}/{name}/token"), &request)).await?;
+        Ok(issued["status"]["token"].take())
+    }
+
+    /// Returns the warnings about a role that reaches less far than its name says, or further.
+    fn warnings(&self, namespace: Option<&str>, enforces_pod_security: bool) -> Vec<String> {
+        let Grant { name, role, .. } = self;
+        let mut warnings = Vec::new();
+        match namespace {
+            Some(namespace) => {
+                if role == CLUSTER_ADMIN {
+                    warnings.push(format!(
+                        "warning: {role} holds only in the namespace {namespace}: for the whole cluster, run `steer \
+                         access revoke {name}`, and grant it with --all-namespaces"
+                    ));
+                }
+                if role != "view" && !enforces_pod_security {
+                    warnings.push(format!(
+                        "warning: a user who can create pods controls their hosts, unless Pod Security is enforced: \
+                         kubectl label namespace {namespace} pod-security.kubernetes.io/enforce=baseline"
+                    ));
+                }
+            }
+            None if role == "view" || role == CLUSTER_ADMIN => {}
+            None => warnings.push(
+                "warning: a user who can create pods or tokens in all namespaces controls the hosts and the other grants"
+                    .to_owned(),
+            ),
+        }
+        warnings
     }
 }
 
-/// Returns the URL of the API for the user of a grant, who is usually on another host.
-async fn url_for_other_hosts(api: &Api, own: &str) -> String {
-    let address = own.trim_start_matches("https://").trim_end_matches('/');
-    if !address.starts_with("localhost:") && !address.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback()) {
-        return own.to_owned();
+async fn create_account(api: &Api, name: &str, namespace: Option<&str>, role: &str, until: Time) -> anyhow::Result<()> {
+    create(api, NAMESPACES, &json!({"metadata": {"name": NAMESPACE}})).await?;
+    let mut annotations = json!({ROLE: role, UNTIL: until});
+    // Without this annotation, earlier releases refuse to revoke the grant. They would leave its ClusterRoleBinding.
+    if let Some(namespace) = namespace {
+        annotations[IN_NAMESPACE] = namespace.into();
     }
-    let advertised = advertised_servers(api).await.into_iter().find(|server| !server.ip().is_loopback());
-    advertised.map_or_else(|| own.to_owned(), |server| format!("https://{server}"))
+    let is_new = create(api, ACCOUNTS, &json!({"metadata": {"name": name, "annotations": annotations}})).await?;
+    ensure!(is_new, "{name} has a grant: choose another name, or run `steer access revoke {name}` first");
+    Ok(())
+}
+
+/// Creates a namespace if it is missing, which the user of a grant may not. Returns whether it enforces Pod Security.
+async fn prepare_namespace(api: &Api, namespace: &str) -> anyhow::Result<bool> {
+    let Some(found) = api.find(ApiRequest::get(format!("{NAMESPACES}/{namespace}"))).await? else {
+        if create(api, NAMESPACES, &json!({"metadata": {"name": namespace}})).await? {
+            out::eprintln(format!("namespace/{namespace} created"));
+        }
+        return Ok(false);
+    };
+    let level = found["metadata"]["labels"]["pod-security.kubernetes.io/enforce"].as_str();
+    Ok(level.is_some_and(|level| level != "privileged"))
+}
+
+/// Returns the path of the bindings of a namespace, or of the cluster.
+fn bindings(namespace: Option<&str>) -> String {
+    match namespace {
+        Some(namespace) => format!("{RBAC}/namespaces/{namespace}/rolebindings"),
+        None => format!("{RBAC}/clusterrolebindings"),
+    }
+}
+
+async fn delete_binding(api: &Api, namespace: Option<&str>, name: &str) -> anyhow::Result<()> {
+    api.find(ApiRequest::delete(format!("{}/{NAMESPACE}:{name}", bindings(namespace)), &json!({}))).await.map(drop)
 }
 
 /// Creates an object, and returns whether its name was free.
@@ -162,15 +254,17 @@ async fn create(api: &Api, path: &str, object: &Value) -> anyhow::Result<bool> {
     }
 }
 
-async fn role_kind(api: &Api, namespace: &str, role: &str) -> anyhow::Result<&'static str> {
+async fn role_kind(api: &Api, namespace: Option<&str>, role: &str) -> anyhow::Result<&'static str> {
     let mut encoded = String::new();
     crate::client::encode(role, &mut encoded);
-    for (kind, path) in [("Role", format!("namespaces/{namespace}/roles")), ("ClusterRole", "clusterroles".into())] {
+    let of_namespace = namespace.map(|namespace| ("Role", format!("namespaces/{namespace}/roles")));
+    for (kind, path) in of_namespace.into_iter().chain([("ClusterRole", "clusterroles".into())]) {
         if !role.is_empty() && api.find(ApiRequest::get(format!("{RBAC}/{path}/{encoded}"))).await?.is_some() {
             return Ok(kind);
         }
     }
-    bail!("there is no role {role:?}: use view, edit, admin, or one of `steer get roles -n {namespace}`")
+    let others = namespace.map_or_else(|| "clusterroles".to_owned(), |namespace| format!("roles -n {namespace}"));
+    bail!("there is no role {role:?}: use view, edit, admin, or one of `steer get {others}`")
 }
 
 async fn list(api: &Api) -> anyhow::Result<()> {
@@ -181,7 +275,7 @@ async fn list(api: &Api) -> anyhow::Result<()> {
         let [namespace, role, until] = [IN_NAMESPACE, ROLE, UNTIL].map(|key| metadata["annotations"][key].as_str());
         let Some(end) = until.and_then(|until| Time::parse(until).ok()) else { continue };
         let status = if end.secs() > out::now() { "Active" } else { "Expired" };
-        let cells = [metadata["name"].as_str(), namespace, role, until, Some(status)];
+        let cells = [metadata["name"].as_str(), namespace.or(Some("*")), role, until, Some(status)];
         lines.push(cells.map(|cell| cell.unwrap_or_default().to_owned()).to_vec());
     }
     out::print(out::columns(&lines, false))
@@ -191,10 +285,8 @@ async fn list(api: &Api) -> anyhow::Result<()> {
 async fn revoke(api: &Api, name: &str) -> anyhow::Result<()> {
     let path = format!("{ACCOUNTS}/{name}");
     let account = api.find(ApiRequest::get(&path)).await?.unwrap_or_default();
-    let namespace = account["metadata"]["annotations"][IN_NAMESPACE].as_str();
-    let namespace = namespace.with_context(|| format!("{name} has no grant: `steer access list` shows all"))?;
-    for path in [format!("{RBAC}/namespaces/{namespace}/rolebindings/{NAMESPACE}:{name}"), path] {
-        api.find(ApiRequest::delete(path, &json!({}))).await?;
-    }
-    Ok(())
+    let [namespace, role] = [IN_NAMESPACE, ROLE].map(|key| account["metadata"]["annotations"][key].as_str());
+    ensure!(role.is_some(), "{name} has no grant: `steer access list` shows all");
+    delete_binding(api, namespace, name).await?;
+    api.find(ApiRequest::delete(path, &json!({}))).await.map(drop)
 }

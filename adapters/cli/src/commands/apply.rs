@@ -1,6 +1,7 @@
 //! `steer apply`: brings the cluster to the state in the manifests, like kubectl's client-side
 //! apply. An annotation keeps the last manifest, so that the next apply can detect removed fields.
 
+mod dry_run;
 mod placement;
 pub(crate) mod project;
 mod three_way;
@@ -19,6 +20,7 @@ use crate::sources::{ComposeFlags, Sources};
 use crate::{files, out};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
+pub(crate) use dry_run::DryRun;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -291,6 +293,31 @@ async fn discover(api: &Api, definitions: &[&Value]) -> anyhow::Result<Discovery
     }
 }
 
+/// The effect of an apply on one object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Created,
+    Configured,
+    Unchanged,
+}
+
+impl Effect {
+    fn as_str(self) -> &'static str {
+        match self {
+            Effect::Created => "created",
+            Effect::Configured => "configured",
+            Effect::Unchanged => "unchanged",
+        }
+    }
+}
+
+/// An object after its apply.
+pub(crate) struct Written {
+    pub(crate) effect: Effect,
+    pub(crate) object: Value,
+    line: String,
+}
+
 struct Applier<'a> {
     api: &'a Api,
     discovery: &'a Discovery,
@@ -304,6 +331,11 @@ impl Applier<'_> {
         if let Some(kind) = kind_of(object) {
             return self.apply_worker(kind, object).await;
         }
+        Ok(self.write(object).await?.line)
+    }
+
+    /// Creates or patches an object of a kind that the cluster serves.
+    async fn write(&self, object: &Value) -> anyhow::Result<Written> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let kind = text(&object["kind"]);
         let resource = self.discovery.of_kind(&text(&object["apiVersion"]), &kind)?;
@@ -319,19 +351,22 @@ impl Applier<'_> {
         };
         let modified = with_last_applied(&object)?;
         let path = resource.path(namespace.as_deref(), Some(&name));
-        let result_line = |outcome: &str| {
-            format!(
-                "{} {outcome}{}",
-                resource.object_ref(&name),
-                if self.options.dry_run { " (server dry run)" } else { "" }
-            )
+        let written = |effect: Effect, object: Value| {
+            let dry = if self.options.dry_run { " (server dry run)" } else { "" };
+            let placement = if effect == Effect::Created { placement::placement_lines(&object) } else { String::new() };
+            Written {
+                line: format!("{} {}{dry}{placement}", resource.object_ref(&name), effect.as_str()),
+                effect,
+                object,
+            }
         };
         for last in (1..=MAX_ATTEMPTS).map(|attempt| attempt == MAX_ATTEMPTS) {
             let Some(current) = self.api.find(ApiRequest::get(path.clone())).await? else {
                 let call = self.with_options(ApiRequest::post(resource.path(namespace.as_deref(), None), &modified));
-                let call = call.query("placement", if self.options.dry_run { "true" } else { "" });
+                let shows_placement = self.options.dry_run && !self.options.is_quiet;
+                let call = call.query("placement", if shows_placement { "true" } else { "" });
                 match self.api.json(call).await {
-                    Ok(created) => return Ok(result_line("created") + &placement::placement_lines(&created)),
+                    Ok(created) => return Ok(written(Effect::Created, created)),
                     Err(error) if client::has_status(&error, 409) && !last => continue,
                     Err(error) => return Err(error),
                 }
@@ -339,8 +374,9 @@ impl Applier<'_> {
             let type_id = schema().of_kind(Gvk::of(&object));
             let patch = three_way::patch(&last_applied(&current), &modified, &current, type_id);
             if patch.is_empty() {
-                return Ok(result_line("unchanged"));
+                return Ok(written(Effect::Unchanged, current));
             }
+            let only_records = kind == "Namespace" && only_records_manifest(&patch);
             let patch_type = if type_id.is_some() { STRATEGIC_PATCH } else { MERGE_PATCH };
             match self
                 .api
@@ -350,8 +386,10 @@ impl Applier<'_> {
                 Ok(after) => {
                     let revision = |object: &Value| object["metadata"]["resourceVersion"].clone();
                     let same = !self.options.dry_run && revision(&after) == revision(&current);
-                    return Ok(result_line(if same { "unchanged" } else { "configured" }));
+                    return Ok(written(if same { Effect::Unchanged } else { Effect::Configured }, after));
                 }
+                // A role in a namespace may not change that Namespace, which is already as the manifest has it.
+                Err(error) if only_records && client::has_status(&error, 403) => return Ok(result_line("unchanged")),
                 Err(error) if (client::has_status(&error, 404) || client::has_status(&error, 409)) && !last => {}
                 Err(error) => return Err(error),
             }
@@ -410,6 +448,12 @@ fn with_last_applied(object: &Value) -> anyhow::Result<Value> {
         object["metadata"]["annotations"][LAST_APPLIED] = text.into();
     }
     Ok(object)
+}
+
+/// Returns whether a patch changes nothing but the last applied manifest.
+fn only_records_manifest(patch: &serde_json::Map<String, Value>) -> bool {
+    let patch = Value::Object(patch.clone());
+    patch == json!({"metadata": {"annotations": {LAST_APPLIED: patch["metadata"]["annotations"][LAST_APPLIED]}}})
 }
 
 /// Returns the last applied manifest, or null if there is none.

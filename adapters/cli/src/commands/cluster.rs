@@ -1,6 +1,7 @@
 //! `steer cluster`: the servers that replicate the store of a cluster.
 
-use crate::client::{Api, ApiRequest, ClientFlags};
+use super::cluster_settings;
+use crate::client::{Api, ApiRequest, ClientFlags, is_loopback};
 use crate::out;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -13,7 +14,7 @@ use steersman_domain::{Node, PersistentVolume};
 pub enum Cluster {
     /// List the servers, with the leader and the replication lag of each
     Members(ClientFlags),
-    /// Show how many failures the cluster tolerates, and any unhealthy servers
+    /// Show how many failures the cluster tolerates, its settings, and any servers with problems
     Status(ClientFlags),
     /// Create a join token for one server, and show the command that uses it
     Add(Add),
@@ -71,8 +72,11 @@ pub async fn run(command: Cluster) -> anyhow::Result<()> {
             out::print_escaped(&table(&group))
         }
         Cluster::Status(client) => {
-            let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
-            out::print_escaped(&summary(&group))
+            let api = Api::new(&client)?;
+            let group = api.json(ApiRequest::get(SERVERS)).await?;
+            out::print_escaped(&summary(&group))?;
+            let names: Vec<&str> = servers(&group).map(|server| text(&server["name"])).collect();
+            out::print_escaped(&cluster_settings::describe(&api, &names).await)
         }
         Cluster::Add(add) => add_server(add).await,
         Cluster::Remove(remove) => remove_server(remove).await,
@@ -152,13 +156,6 @@ async fn add_server(add: Add) -> anyhow::Result<()> {
         "Run this on the new host, with a new data directory:\n\n  steer server --listen 0.0.0.0:6443 --join \
             {address} --token {token}\n\n(or `steer up` instead of `steer server`, to run a node there too)"
     ))
-}
-
-/// Returns whether an address, `https://HOST:PORT`, is a loopback address.
-fn is_loopback(address: &str) -> bool {
-    let authority = address.trim_start_matches("https://");
-    let ip = authority.parse::<std::net::SocketAddr>().map(|address| address.ip());
-    ip.map_or_else(|_| authority.starts_with("localhost"), |ip| ip.is_loopback())
 }
 
 fn is_same_machine(address: &str, other: &str) -> bool {
@@ -256,12 +253,6 @@ mod tests {
 
     fn server(name: &str, role: &str, heartbeat_age: f64) -> Value {
         json!({"id": 1, "name": name, "role": role, "behind": 0, "heardSeconds": heartbeat_age, "address": format!("https://{name}:6443")})
-    }
-
-    #[test]
-    fn loopback_addresses_are_detected() {
-        assert!(is_loopback("https://127.0.0.1:6443") && is_loopback("https://[::1]:6443"));
-        assert!(!is_loopback("https://10.0.0.7:6443") && !is_loopback("https://HOST:PORT"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::{local, out};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use std::ffi::OsString;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 /// The arguments of `kubeconfig`.
@@ -38,6 +39,13 @@ pub fn run(options: &Kubeconfig) -> anyhow::Result<()> {
         format!("cannot read {}: start a cluster with `steer up`, or set --data-dir", source.display())
     })?;
     if !options.merge {
+        // The output of scripts stays as it is.
+        if std::io::stderr().is_terminal() {
+            out::eprintln(
+                "note: this kubeconfig is for this machine. For another one, run `steer access grant NAME --role \
+                 cluster-admin --all-namespaces --remote`",
+            );
+        }
         return out::print(text);
     }
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());

@@ -15,6 +15,7 @@ use crate::dump::Dump;
 use crate::errors::AlreadyPrinted;
 use crate::out;
 use crate::point_in_time::PointInTime;
+use crate::project::path_of;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use connection::ConnectionFlags;
@@ -131,7 +132,7 @@ impl Why {
     /// Returns the namespace of the flags if it exists. Without one, returns as much as the user may list.
     async fn readable_scope(&self, api: &Api, revision: &str) -> anyhow::Result<Subject> {
         let mut namespace = self.target.namespace.clone();
-        match api.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await {
+        match api.json(ApiRequest::get(path_of(Kind::Pod, namespace.as_deref())).query("limit", "1")).await {
             Err(error) if !has_status(&error, 403) => return Err(error),
             Err(_) if namespace.is_none() => {
                 out::eprintln(format!(

@@ -10,6 +10,7 @@ use crate::client::{Api, ApiRequest, has_status};
 use crate::diagnosis::Reporter;
 use crate::lists;
 use crate::out;
+use crate::project::path_of;
 use crate::typed;
 use anyhow::bail;
 use progress::{Progress, Screen, Workloads, unkept_volumes};
@@ -26,6 +27,8 @@ use tokio::time::sleep_until;
 
 /// Maximum queued changes. When the queue is full, the watches wait.
 const MAX_QUEUED_CHANGES: usize = 256;
+/// Maximum namespaces that are watched one by one, each with a connection for every kind. Beyond it, all are watched.
+const MAX_NAMESPACES: usize = 20;
 
 /// A watch event, the end of a complete list of a kind, or a timer.
 enum Change {
@@ -75,11 +78,21 @@ async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow:
     let mut readers = JoinSet::new();
     for kind in WORKLOAD_KINDS {
         match &source {
-            Source::InProcess(client) => readers.spawn(watch_in_process(Arc::clone(client), kind, sender.clone())),
-            Source::Remote(api) => readers.spawn(watch_remote(Arc::clone(api), kind, sender.clone())),
-        };
+            Source::InProcess(client) => {
+                readers.spawn(watch_in_process(Arc::clone(client), kind, sender.clone()));
+            }
+            Source::Remote(api) => {
+                for path in paths(kind, options.only.as_ref()) {
+                    readers.spawn(watch_remote(Arc::clone(api), kind, path, sender.clone()));
+                }
+            }
+        }
     }
     drop(sender);
+    let lists = readers.len();
+    if lists == 0 && !options.until_ready {
+        return std::future::pending().await;
+    }
     let mut progress = Progress::new(options.only);
     let mut listed = 0;
     let mut reporter = Reporter::default();
@@ -113,9 +126,10 @@ async fn show(source: Source, options: FollowOptions, terminal: bool) -> anyhow:
                 }
             }
         }
-        if options.until_ready && listed >= WORKLOAD_KINDS.len() && changes.is_empty() {
+        if options.until_ready && listed >= lists && changes.is_empty() {
             let failed = progress.failed();
             if !failed.is_empty() {
+                reporter.rewind();
                 explain(api, &mut reporter, &mut progress, terminal).await?;
                 bail!("not all workloads became ready: {}", failed.join("; "));
             }
@@ -157,11 +171,21 @@ fn screen() -> Screen {
     Screen { columns, rows, colour: out::coloured() }
 }
 
-/// Sends every change of a kind, starting with a list. Lists again when the watch revision was
+/// Returns the collections of a kind that hold some workloads. Their user may have roles only in their namespaces.
+fn paths(kind: Kind, only: Option<&Workloads>) -> Vec<String> {
+    let namespaces: Option<BTreeSet<&str>> =
+        only.map(|workloads| workloads.iter().map(|(_, namespace, _)| namespace.as_str()).collect());
+    match namespaces {
+        Some(names) if names.len() <= MAX_NAMESPACES => {
+            names.into_iter().map(|name| path_of(kind, Some(name))).collect()
+        }
+        Some(_) | None => vec![path_of(kind, None)],
+    }
+}
+
+/// Sends every change of a collection, starting with a list. Lists again when the watch revision was
 /// compacted.
-async fn watch_remote(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
-    let info = kind.info();
-    let path = format!("/{}/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version, info.plural);
+async fn watch_remote(api: Arc<Api>, kind: Kind, path: String, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
     loop {
         let chunks = api.chunks(&ApiRequest::get(&path)).await?;
         let revision = typed::resource_version(&chunks[0]).to_owned();
@@ -291,6 +315,17 @@ mod tests {
         let error = followed(web(0, "ReplicaSetUpdated"), web(0, "ProgressDeadlineExceeded")).await.expect_err("fails");
         let want = "deployment/web: deployment \"web\" exceeded its progress deadline";
         assert!(error.to_string().ends_with(want), "{error}");
+    }
+
+    #[test]
+    fn only_the_namespaces_of_the_workloads_are_watched() {
+        let of = |count: usize| {
+            let in_namespace = |n| ["a", "b"].map(|name| ("job".to_owned(), format!("n{n}"), name.to_owned()));
+            paths(Kind::Pod, Some(&(0..count).flat_map(in_namespace).collect()))
+        };
+        assert!(of(0).is_empty());
+        assert_eq!(of(2), ["/api/v1/namespaces/n0/pods", "/api/v1/namespaces/n1/pods"]);
+        assert_eq!(of(MAX_NAMESPACES + 1), ["/api/v1/pods"]);
     }
 
     #[tokio::test]

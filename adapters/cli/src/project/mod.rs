@@ -9,7 +9,7 @@ pub(crate) mod services;
 pub(crate) mod stage;
 pub(crate) mod waiting;
 
-use crate::client::{Api, ApiRequest};
+use crate::client::{Api, ApiRequest, has_status};
 use anyhow::Context as _;
 use serde::de::DeserializeOwned;
 use services::{Service, Workloads};
@@ -78,8 +78,18 @@ impl Project {
     /// Returns the services with their pods, in the order of their names.
     pub(crate) async fn services(&self) -> anyhow::Result<Vec<Service>> {
         // The pods come last, so that none is older than its workload.
-        let workloads = Workloads::list(&self.api, Some(&self.namespace), &self.selector()).await?;
-        Ok(workloads.into_services(self.list().await?))
+        let workloads = Workloads::list(&self.api, Some(&self.namespace), &self.selector()).await;
+        Ok(workloads.map_err(|error| self.failed_list(error))?.into_services(self.list().await?))
+    }
+
+    /// Explains the error of a list. A grant may be for another namespace than the one that the project's name gives.
+    pub(crate) fn failed_list(&self, error: anyhow::Error) -> anyhow::Error {
+        let own = &self.api.namespace;
+        let mut context = format!("listing the project in the namespace {}", self.namespace);
+        if has_status(&error, 403) && *own != self.namespace {
+            context.push_str(&format!("; to use that of your kubeconfig, add --namespace {own}"));
+        }
+        error.context(context)
     }
 
     pub(crate) fn pod_path(&self, pod: &Pod) -> String {

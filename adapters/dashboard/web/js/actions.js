@@ -4,6 +4,7 @@ import {now} from './cluster.js';
 import {h, own, plural, sentence} from './dom.js';
 import {pathOf} from './history.js';
 import {address, alive} from './parts.js';
+import {rollBack} from './releases.js';
 import {user} from './sign-in.js';
 
 const MERGE = 'application/merge-patch+json';
@@ -20,6 +21,8 @@ const wait = ms =>
     setTimeout(resolve, ms);
   });
 
+const CHANGE_CAUSE = 'kubernetes.io/change-cause';
+
 /** The template of the revision before the current one, as `kubectl rollout undo` takes it. */
 async function former(ns, name) {
   const [deployment, sets] = await Promise.all([get(pathOf('Deployment', ns, name)), get(pathOf('ReplicaSet', ns))]);
@@ -30,7 +33,7 @@ async function former(ns, name) {
   const template = structuredClone(set.spec.template);
   const labels = template.metadata?.labels ?? {};
   delete labels['pod-template-hash'];
-  return {revision: revision(set), template, now: deployment.spec.template};
+  return {revision: revision(set), template, now: deployment.spec.template, cause: set.metadata.annotations?.[CHANGE_CAUSE]};
 }
 
 const imageOf = ({spec}) => spec.containers.map(({image, command}) => image || command?.join(' ')).join(', ');
@@ -135,15 +138,20 @@ const ACTIONS = {
         const images = from === to ? '' : `: ${from} → ${to}`;
         return `It gets the pod template of revision ${revision}${images}. ${rollout(workload(kind, ns, name))}`;
       },
-      send: (dry, _, {template}) =>
+      send: (dry, _, {template, cause}) =>
         patch(
           pathOf(kind, ns, name),
-          [{op: 'replace', path: '/spec/template', value: template}],
+          [
+            {op: 'replace', path: '/spec/template', value: template},
+            // The revision would otherwise get the cause of the one that it replaces.
+            ...(cause ? [{op: 'add', path: `/metadata/annotations/${CHANGE_CAUSE.replace('/', '~1')}`, value: cause}] : []),
+          ],
           dry,
           'application/json-patch+json',
         ),
     };
   },
+  rollBack,
   delete(kind, ns, name) {
     const path = pathOf(kind, ns, name);
     if (kind === 'Service') return deletion(path, name, 'Its address and DNS name stop working. Its pods stay.', '#/services');

@@ -8,6 +8,7 @@ import {happened, history as kept, look} from './history.js';
 import * as watched from './pages.js';
 import {pageOf} from './parts.js';
 import {palette} from './palette.js';
+import {releases} from './releases.js';
 import * as resources from './resources.js';
 import {shell} from './shell.js';
 import {byLink, form, signOut, user} from './sign-in.js';
@@ -19,12 +20,13 @@ import './map.js';
 
 const $ = id => document.getElementById(id);
 const root = document.documentElement;
-const pages = {...watched, ...resources, graph, helm, release, shell};
+const pages = {...watched, ...resources, graph, helm, release, releases, shell};
 const PAGES = {
   o: '#/',
   m: '#/map',
   w: '#/workloads',
   s: '#/services',
+  l: '#/releases',
   g: '#/graph',
   r: '#/resources',
   h: '#/helm',
@@ -187,6 +189,7 @@ function find() {
       ['Map', 'page', PAGES.m, 'M'],
       ['Workloads and pods', 'page', PAGES.w, 'W'],
       ['Services', 'page', PAGES.s, 'S'],
+      ['Releases', 'page', PAGES.l, 'L'],
       ['Graph', 'page', PAGES.g, 'G'],
       ['Resources', 'page', PAGES.r, 'R'],
       ['Helm releases', 'page', PAGES.h, 'H'],

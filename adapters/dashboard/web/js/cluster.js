@@ -1,6 +1,7 @@
 // Cluster state: one stream lists all objects, then watches them. A past time needs only the list.
 import {get, lines, Refused, send} from './api.js';
 import {build, read, WORKLOADS} from './model.js';
+import {user} from './sign-in.js';
 
 const SOURCES = [
   ...Object.keys(WORKLOADS),
@@ -49,7 +50,7 @@ const news = () => dispatchEvent(new CustomEvent('news'));
 /** Returns the current snapshot. Between two changes, only its time differs. */
 export function now() {
   const time = link.lost || Date.now();
-  if (built?.version !== version) built = {version, world: build(objects, time)};
+  if (built?.version !== version) built = {version, world: build(objects, time, !!user?.namespaces)};
   return Object.assign(built.world, {time});
 }
 
@@ -157,5 +158,5 @@ export async function past(time, signal) {
     if (snapshots.size > 8) snapshots.delete(snapshots.keys().next().value);
     snapshots.set(revision, then);
   }
-  return Object.assign(build(then, time), {revision});
+  return Object.assign(build(then, time, !!user?.namespaces), {revision});
 }

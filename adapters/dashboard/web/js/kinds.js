@@ -54,8 +54,8 @@ export const pathIn = ({root, resource, namespaced}, ns, name) =>
 export const collections = kind => ((kind.namespaced && user?.namespaces) || ['']).map(ns => pathIn(kind, ns));
 
 /** Returns the lists of a kind for a screen: {lists, error, loading}. One readable namespace is enough. */
-export function useLists(kind, query, accept) {
-  const parts = collections(kind).map(path => use(`${path}?${query}`, 5000, {accept}));
+export function useLists(kind, query, accept, age = 5000) {
+  const parts = collections(kind).map(path => use(`${path}?${query}`, age, {accept}));
   const lists = parts.filter(({data, error}) => data && !error).map(({data}) => data);
   const error = parts.find(({error}) => error && (error.code !== 403 || !lists.length))?.error;
   return {lists, error, loading: parts.some(({data, error}) => !data && !error)};

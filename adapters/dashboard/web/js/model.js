@@ -267,9 +267,11 @@ function stateOf(pod) {
 }
 
 /** Builds a cluster snapshot from the objects of all sources. Every screen is a function of it. */
-export function build(objects, time) {
+export function build(objects, time, hasRoles) {
   const list = source => [...(objects[source]?.values() ?? [])];
   const nodes = list('nodes').sort((a, b) => (a.name < b.name ? -1 : 1));
+  // A role in a namespace shows no nodes.
+  const hidesNodes = hasRoles && !nodes.length;
   const byName = new Map(nodes.map(node => [node.name, node]));
   const owners = new Map();
   const workloads = new Map();
@@ -292,7 +294,7 @@ export function build(objects, time) {
   for (const pod of pods) {
     pod.node = byName.get(pod.nodeName);
     // Pods of a deleted node count as lost until the cluster removes them.
-    if (!pod.node && pod.nodeName) pod.node = {name: pod.nodeName, lost: true, pods: [], since: pod.since, gone: true};
+    if (!pod.node && pod.nodeName) pod.node = {name: pod.nodeName, lost: !hidesNodes, pods: [], since: pod.since, gone: true};
     let owner = pod.owner && (owners.get(pod.owner.uid) ?? pod.owner);
     while (owner?.owner) owner = owners.get(owner.owner.uid) ?? owner.owner;
     const uid = owner?.uid ?? pod.uid;
@@ -324,6 +326,7 @@ export function build(objects, time) {
   return {
     time,
     nodes,
+    hidesNodes,
     pods,
     owners,
     services: list('services').sort((a, b) => (a.name < b.name ? -1 : 1)),

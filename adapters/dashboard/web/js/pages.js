@@ -1,9 +1,10 @@
 // The screens: functions from the cluster at a time to elements.
-import {use} from './api.js';
+import {applications} from './applications.js';
 import {link as connection} from './cluster.js';
 import {clock, count, h, plural, round, sentence, span} from './dom.js';
 import {diagnosis, findingList, findings, findingsOf} from './findings.js';
 import {describe, happened, latest, pathOf, timeline} from './history.js';
+import {useLists} from './kinds.js';
 import {read, selects} from './model.js';
 import {
   action,
@@ -53,7 +54,8 @@ const labelled = labels =>
   );
 
 function title(world, found) {
-  if (!world.nodes.length) return connection.ready || world.revision ? 'No node has joined yet.' : 'Reading the cluster…';
+  if (!world.nodes.length && !connection.ready && !world.revision) return 'Reading the cluster…';
+  if (!world.nodes.length && !world.hidesNodes) return 'No node has joined yet.';
   const {data, error} = diagnosis(world);
   if (!found.length && !data) return error ? `The diagnosis has failed: ${error.message}` : 'Looking for problems…';
   if (!found.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
@@ -73,19 +75,23 @@ export function overview(world) {
   const found = findings(world);
   const up = nodes.filter(node => !node.lost);
   const own = alive(pods);
+  const podsReady = `${count(ready(own))} of ${plural(own.length, 'pod')} are ready`;
   return h(
     'div.page.overview',
     h(
       'div.main',
       head(
         title(world, found),
-        own.length
-          ? `${count(ready(own))} of ${plural(own.length, 'pod')} are ready, on ${up.length} of ${plural(nodes.length, 'node')}.`
-          : `${plural(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} ready.`,
+        world.hidesNodes
+          ? `${podsReady} in ${user?.namespaces?.join(', ') || 'all namespaces'}.`
+          : own.length
+            ? `${podsReady}, on ${up.length} of ${plural(nodes.length, 'node')}.`
+            : `${plural(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} ready.`,
         !pods.length && nodes.length ? [['Create a workload', '#/create']] : [],
       ),
       findingList(found.slice(0, 20), time),
       found.length > 20 && h('p.empty', `${plural(found.length - 20, 'more finding')}: those of each workload are on its page.`),
+      applications(world),
       world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time)),
     ),
     h(
@@ -215,6 +221,7 @@ export function pod(world, [ns, name]) {
 
 export function node(world, [name]) {
   const node = world.nodes.find(node => node.name === name);
+  if (world.hidesNodes) return page(head(name, 'Your role shows no nodes.', [['Overview', '#/']]));
   if (!node) return missing(world, 'Node', undefined, name);
   const {pods, lost, closed, off, since, message, runtimes, told} = node;
   const failed = node.life === 'PermanentlyFailed';
@@ -289,16 +296,17 @@ export function service(world, [ns, name]) {
 }
 
 const TABS = {'': 'Warnings and changes', healing: 'Healing and scaling', all: 'All events'};
+const EVENTS = {root: '/api/v1', resource: 'events', namespaced: true};
 const MANY = 3000; // number of pods above which a page cannot load all events
 
 export function events(world, [tab = ''], filter) {
   const heals = ({labels, reason, people}) => !people && (labels['steersman.io/healing-event'] || reason === 'SuccessfulRescale');
-  const all = tab === 'all' && world.pods.length < MANY ? use(`/api/v1/events?${exact(world)}`, 10e3) : {};
+  const all = tab === 'all' && world.pods.length < MANY ? useLists(EVENTS, exact(world), undefined, 10e3) : {lists: []};
   const list =
     {
       '': () => happened(world),
       healing: () => happened(world).filter(heals),
-      all: () => (all.data?.items ?? []).map(item => read('warnings', item)).sort((a, b) => a.time - b.time),
+      all: () => all.lists.flatMap(({items}) => items ?? []).map(item => read('warnings', item)).sort((a, b) => a.time - b.time),
     }[tab]?.() ?? [];
   const matches = ({object, message, by}) => `${object.kind} ${object.name} ${message} ${by}`.toLowerCase().includes(filter);
   return page(

@@ -72,10 +72,10 @@ export function form(reason, done) {
     h('h1', 'Sign in'),
     h(
       'p',
-      'On the machine of the cluster, ',
+      'With your kubeconfig, ',
       h('code', 'steer dashboard'),
       ' prints a link that signs you in. ',
-      'Or use a token: that of your kubeconfig from ',
+      'The dashboard of a server also takes a token: that of your kubeconfig from ',
       h('code', 'steer access grant'),
       ', of your identity provider, or of ',
       h('code', '--token-auth-file'),

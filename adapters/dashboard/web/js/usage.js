@@ -1,9 +1,11 @@
 // Pod usage, as measured by the nodes. The server retains an hour; the page polls every ten seconds.
 import {get, use} from './api.js';
 import {link} from './cluster.js';
+import {collections} from './kinds.js';
 import {cores, gib} from './model.js';
 
 const INTERVAL = 10e3;
+const METRICS = '/apis/metrics.k8s.io/v1beta1';
 const MOST = 300e3; // maximum number of values: an hour for a few hundred pods, minutes for 10,000
 
 /** Samples, oldest first: a time and the usage of each pod. */
@@ -15,7 +17,8 @@ const nameOf = ({ns, name}) => `${ns}/${name}`;
 async function measure() {
   if (document.hidden || link.lost || link.out || !link.ready) return;
   try {
-    const {items} = await get('/apis/metrics.k8s.io/v1beta1/pods');
+    const paths = collections({root: METRICS, resource: 'pods', namespaced: true});
+    const items = (await Promise.all(paths.map(path => get(path)))).flatMap(({items}) => items);
     const used = new Map();
     for (const {metadata, containers} of items) {
       const total = read => containers.reduce((total, {usage}) => total + read(usage), 0);
@@ -53,8 +56,6 @@ export function usage(pods, key, time) {
   }
   return known ? total : undefined;
 }
-
-const METRICS = '/apis/metrics.k8s.io/v1beta1';
 
 const MOST_PODS = 200; // for more pods, an hour of samples is too large to fetch every minute
 

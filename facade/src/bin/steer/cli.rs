@@ -10,8 +10,9 @@ use crate::server::{agent, down, host_check, restart, test_cluster, up};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, compose, convert, dashboard, delete, describe, events, exec, get, kubeconfig,
-    logs, message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, events, exec, get,
+    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version,
+    volume, why,
 };
 use steersman_cli::{example, mcp};
 use steersman_earlier::{demo, kclone, kube9};
@@ -58,6 +59,12 @@ pub(crate) enum Command {
     Cluster(cluster::Cluster),
     /// Create or update objects from manifests or Compose files
     Apply(Box<apply::Apply>),
+    /// Build and release the project of this folder. A release that fails is undone
+    Deploy(Box<deploy::Deploy>),
+    /// List and compare the releases of a project
+    Releases(Box<releases::Releases>),
+    /// Return a whole project to an earlier release. Its data is not rolled back
+    Rollback(Box<releases::Rollback>),
     /// Run the Compose project of this folder, with the verbs of `docker compose`
     Compose(Box<compose::Compose>),
     /// Print the manifests for a Compose file
@@ -85,7 +92,7 @@ pub(crate) enum Command {
     PortForward(Box<port_forward::PortForward>),
     /// List events
     Events(Box<events::Events>),
-    /// Print a one-time sign-in link for the dashboard. For Kubernetes or a dump, serve one until Ctrl-C
+    /// Print a one-time sign-in link for the dashboard. For a grant, Kubernetes or a dump, serve one until Ctrl-C
     Dashboard(dashboard::Dashboard),
     /// Record a Kubernetes cluster for `history`, `diff` and `--at`. It changes nothing there
     Mirror(Box<mirror::Mirror>),
@@ -111,7 +118,7 @@ pub(crate) enum Command {
     /// Save, list and prune backups, and restore the cluster from one
     #[command(subcommand)]
     Backup(Box<backup::Backup>),
-    /// Pull, list, load, save and remove the container images of this machine
+    /// Pull, list, load, save and remove the container images of this machine, or of a namespace
     #[command(subcommand)]
     Image(Box<image::ImageCommand>),
     /// Manage the encryption of Secrets

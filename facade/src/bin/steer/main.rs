@@ -5,6 +5,7 @@
 
 mod cli;
 mod config;
+mod dashboard;
 mod envtest;
 mod foreign_commands;
 mod help;
@@ -23,8 +24,8 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, compose, convert, delete, describe, events, exec, get, kubeconfig, logs,
-    message, node, past, port_forward, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, delete, deploy, describe, events, exec, get, kubeconfig, logs,
+    message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version, volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
 use steersman_cli::{client, example, mcp, out, run_client};
@@ -129,6 +130,12 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
             let images = NodeStore::OfCluster(apply.client().clone());
             run_client(apply::run(*apply, &images))
         }
+        Command::Deploy(args) => {
+            let images = NodeStore::OfCluster(args.client().clone());
+            run_client(deploy::run(*args, &images))
+        }
+        Command::Releases(args) => run_client(releases::run(*args)),
+        Command::Rollback(args) => run_client(releases::roll_back(*args)),
         Command::Compose(args) => {
             let images = NodeStore::OfCluster(args.client().clone());
             return run_client(compose::run(*args, &images));
@@ -144,10 +151,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Logs(logs) => run_client(logs::run(*logs)),
         Command::Exec(args) => return run_client(exec::run(*args)),
         Command::PortForward(args) => run_client(port_forward::run(*args)),
-        Command::Dashboard(args) => match run_client(args.print_link())? {
-            true => Ok(()),
-            false => mirror::Mirror::of(args.client, args.files)?.run(),
-        },
+        Command::Dashboard(args) => dashboard::run(args),
         Command::Mirror(args) => args.run(),
         Command::Mcp(args) => mcp::run(args),
         Command::Events(events) => run_client(events::run(*events)),

@@ -9,6 +9,7 @@ mod failed_node;
 mod gateway;
 mod interaction;
 mod kube9;
+mod laptop;
 mod large_cluster;
 mod members;
 mod mirror;

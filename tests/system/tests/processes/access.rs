@@ -118,13 +118,10 @@ fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
     ann.fails(&["get", "configmaps", "--namespace=default"], &["Forbidden"]);
     ann.fails(&["get", "serviceaccount", "ann", "--namespace=steersman-access"], &["forbidden"]);
 
-    let dashboard = ["may not get a link: open http://127.0.0.1:", "the `token` of your kubeconfig"];
-    ann.with_program(steersman_tests::steer::binary()).fails(&["dashboard"], &dashboard);
-
     steer.fails(&grant, &["ann has a grant"]);
     steer.fails(&["access", "grant", "Ann@example.com", "--role=view"], &["lower-case", "such as ann-example-com"]);
     steer.fails(&["access", "grant", "bob", "--role=edit/../view"], &["there is no role"]);
-    steer.fails(&["access", "grant", "bob", "--role=edit", "--namespace=missing"], &["not found"]);
+    steer.fails(&["access", "grant", "bob", "--role=edit", "--remote"], &["cannot reach", "--listen 0.0.0.0:6443"]);
     steer.fails(&["access", "grant", "bob", "--role=edit", "--ttl=2000000h"], &["2^32"]);
     let listed = steer.ok(&["access", "list"]);
     let cells: Vec<&str> = listed.split_whitespace().skip(5).collect();

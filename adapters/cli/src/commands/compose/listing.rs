@@ -1,6 +1,7 @@
 //! `compose ps`, `ls` and `port`. Their JSON has the fields of Docker's.
 
 use super::target::{IfStopped, ProjectFlags};
+use crate::client::has_status;
 use crate::commands::apply::project::FILES;
 use crate::out;
 use crate::project::services::{Service, Workloads, status_of};
@@ -249,9 +250,18 @@ impl Ls {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
         let mut projects = Vec::new();
         if let Some(api) = flags.connect(IfStopped::Fail, &[]).await? {
-            let workloads = Workloads::list(&api, None, PROJECT_LABEL).await?;
+            let mut namespace = None;
+            let workloads = match Workloads::list(&api, namespace, PROJECT_LABEL).await {
+                Err(error) if has_status(&error, 403) => {
+                    let own = api.namespace.as_str();
+                    out::eprintln(format!("note: you may not list all projects, so this is the namespace {own} only"));
+                    namespace = Some(own);
+                    Workloads::list(&api, namespace, PROJECT_LABEL).await?
+                }
+                listed => listed?,
+            };
             let mut by_project: BTreeMap<(Str, Str), Vec<Service>> = BTreeMap::new();
-            for service in workloads.into_services(list(&api, None, PROJECT_LABEL).await?) {
+            for service in workloads.into_services(list(&api, namespace, PROJECT_LABEL).await?) {
                 let name = service.metadata.labels.get(PROJECT_LABEL).cloned().unwrap_or_default();
                 by_project.entry((name, service.metadata.namespace.clone())).or_default().push(service);
             }

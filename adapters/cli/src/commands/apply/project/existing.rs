@@ -44,7 +44,7 @@ impl Existing {
             let resource = discovery.of_kind(api_version, kind)?;
             let call = ApiRequest::get(resource.path(Some(namespace), None)).query("labelSelector", PROJECT_LABEL);
             let listed = project.api.list(&call).await;
-            for object in listed.with_context(|| format!("listing the project in the namespace {namespace}"))? {
+            for object in listed.map_err(|error| project.failed_list(error))? {
                 let metadata = ObjectMeta::deserialize(&object["metadata"])?;
                 // Controllers copy labels to the objects that they own.
                 if metadata.owner_references.is_empty() {

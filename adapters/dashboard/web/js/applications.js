@@ -1,0 +1,69 @@
+// Links to the applications of a cluster: the URLs of its Ingresses and routes.
+import {use} from './api.js';
+import {h} from './dom.js';
+import {useLists} from './kinds.js';
+import {objectPage, rows, section} from './parts.js';
+
+const KINDS = [
+  {kind: 'Ingress', group: 'networking.k8s.io', resource: 'ingresses'},
+  {kind: 'HTTPRoute', group: 'gateway.networking.k8s.io', resource: 'httproutes'},
+].map(kind => ({...kind, root: `/apis/${kind.group}/v1`, namespaced: true}));
+const MOST = 40; // objects; each needs a request
+
+/** Returns the shortest path that an object serves for a host, without those that are patterns. */
+function pathOf({rules = []}, host) {
+  const ofRule = ({http, matches}) =>
+    http?.paths?.map(({path}) => path) ?? (matches ?? [{}]).map(({path}) => path?.value);
+  const paths = rules.filter(rule => !rule.host || rule.host === host).flatMap(ofRule);
+  const [shortest] = paths
+    .map(path => path || '/')
+    .filter(path => /^\/[\w\-./~%]*$/.test(path))
+    .sort((a, b) => a.length - b.length);
+  return shortest === '/' ? '' : (shortest ?? '');
+}
+
+/** Returns the origins of an object. The gateway knows their ports; an Ingress of another controller has the usual ones. */
+function origins(kind, {metadata, spec = {}}) {
+  // The version is part of the key of the cache.
+  const query = `object=${kind}/${metadata.namespace}/${metadata.name}&version=${metadata.resourceVersion}`;
+  const {data, error} = use(`/apis/steersman.io/v1/trace?${query}`, 30e3);
+  if (!data && !error) return [];
+  const hosts = [...(spec.hostnames ?? []), ...(spec.rules ?? []).map(({host}) => host)].filter(Boolean);
+  if (data?.urls.length) {
+    // For a rule without a host name, the gateway writes `localhost`, which holds only on its own machine.
+    const [address] = hosts.includes('localhost') ? [] : data.addresses;
+    const host = address?.includes(':') ? `[${address}]` : address;
+    return data.urls.map(url => (host ? url.replace(/\/\/localhost(?=:|$)/, `//${host}`) : url));
+  }
+  const isSecure = host => spec.tls?.some(({hosts}) => hosts?.includes(host));
+  return kind === 'Ingress' ? [...new Set(hosts)].map(host => `${isSecure(host) ? 'https' : 'http'}://${host}`) : [];
+}
+
+function link(origin, spec) {
+  const [, host] = /^https?:\/\/([\w.-]+|\[[\da-f:]+\])(:\d+)?$/.exec(origin) ?? [];
+  const url = origin + pathOf(spec ?? {}, host);
+  // A wildcard is no address. On the dashboard's own host, the application would receive the cookie of the session.
+  const isLink = host && host !== location.hostname;
+  return h('div', isLink ? h('a.outward', {href: url, target: '_blank', rel: 'noopener noreferrer'}, url) : url);
+}
+
+/** Returns the section of the overview. A kind that is missing, or that the user may not list, adds nothing. */
+export function applications(world) {
+  if (world.revision) return false;
+  const all = KINDS.flatMap(kind =>
+    useLists(kind, `limit=${MOST + 1}`).lists.flatMap(({items}) => (items ?? []).map(object => ({kind, object}))),
+  );
+  const line = ({kind, object}) => {
+    const {namespace, name} = object.metadata;
+    const links = origins(kind.kind, object).map(origin => link(origin, object.spec));
+    return [links.length ? links : '–', h('a', {href: objectPage({...kind, namespace, name})}, name), namespace];
+  };
+  return (
+    all.length > 0 &&
+    section(
+      'Applications',
+      rows(['URL', 'Ingress or route', 'Namespace'], all.slice(0, MOST).map(line)),
+      all.length > MOST && h('p.empty', 'There are more: Resources lists all Ingresses and routes.'),
+    )
+  );
+}

@@ -1,0 +1,100 @@
+// The releases of projects, and the rollback to one. Only their numbers, authors, images and results are shown.
+import {get, Refused, send} from './api.js';
+import {h, plural, span} from './dom.js';
+import {pathIn, useLists} from './kinds.js';
+import {exact, filterBox, head, mark, page, rows, section} from './parts.js';
+
+const RELEASES = {root: '/apis/steersman.io/v1', resource: 'releases', namespaced: true};
+const FINAL = {Succeeded: 'done', Undone: 'fails', Failed: 'fails'};
+const TITLES = ['Release', 'Status', 'Age', 'Author', 'Commit', 'Images', 'Action'];
+const MOST_PROJECTS = 50;
+const MOST_RELEASES = 30; // rows of one project
+
+const phaseOf = ({status}) => status?.phase || 'Pending';
+const newestFirst = list => list.toSorted((a, b) => b.spec.number - a.spec.number);
+/** Returns the release that a project runs, among its releases with the newest first. */
+const currentOf = list => list.find(release => phaseOf(release) === 'Succeeded');
+const runningOf = list => list.find(release => !Object.hasOwn(FINAL, phaseOf(release)));
+const imageOf = ({name, id = ''}) => h('div', name, ' ', h('small', id.replace(/^\w+:/, '').slice(0, 12)));
+
+function project(list, time) {
+  const current = currentOf(list);
+  const running = runningOf(list);
+  const line = release => {
+    const {metadata, spec, status} = release;
+    const phase = phaseOf(release);
+    const button = {
+      'data-do': JSON.stringify(['rollBack', metadata.namespace, spec.project, spec.number]),
+      disabled: running && '',
+      title: running && `Release ${running.spec.number} has not ended`,
+    };
+    return [
+      [spec.number, spec.rollbackTo && h('small', ` back to ${spec.rollbackTo}`)],
+      [
+        mark(release === current ? 'ready' : (FINAL[phase] ?? 'starts')),
+        release === current ? `${phase}, current` : phase,
+        status?.message && h('small.message', status.message),
+      ],
+      span(time - Date.parse(metadata.creationTimestamp)),
+      spec.author?.replace(/^system:serviceaccount:steersman-access:/, ''),
+      spec.commit?.replace(/^([0-9a-f]{12})[0-9a-f]+/, '$1'),
+      spec.images?.map(imageOf),
+      phase === 'Succeeded' && release !== current && h('button.button', button, 'Roll back'),
+    ];
+  };
+  const [{metadata, spec}] = list;
+  const title = spec.project === metadata.namespace ? spec.project : `${spec.project} in ${metadata.namespace}`;
+  return section(
+    title,
+    rows(TITLES, list.slice(0, MOST_RELEASES).map(line)),
+    list.length > MOST_RELEASES && h('p.empty', `${plural(list.length - MOST_RELEASES, 'earlier release')}: see steer releases.`),
+  );
+}
+
+export function releases(world, _, filter) {
+  const {lists, error, loading} = useLists(RELEASES, exact(world));
+  if (error?.code === 404) return page(head('Releases', 'This server keeps no releases.'));
+  const all = newestFirst(lists.flatMap(({items}) => items ?? []));
+  const projects = [...Map.groupBy(all, ({metadata, spec}) => `${spec.project} ${metadata.namespace}`)];
+  const found = projects.filter(([key]) => key.includes(filter)).sort(([a], [b]) => (a < b ? -1 : 1));
+  const text = all.length ? `${plural(all.length, 'release')} of ${plural(projects.length, 'project')}.` : 'None yet: steer deploy makes one.';
+  return page(
+    head('Releases', error?.message ?? (loading ? 'Loading…' : text)),
+    all.length > 0 && filterBox(filter, 'Filter by project or namespace'),
+    found.slice(0, MOST_PROJECTS).map(([, list]) => project(list, world.time)),
+    found.length > MOST_PROJECTS && h('p.empty', `${plural(found.length - MOST_PROJECTS, 'more project')}: filter to see them.`),
+  );
+}
+
+/** The action that returns a project to a release. The new release takes the next number, so that two cannot begin at once. */
+export function rollBack(ns, name, target) {
+  const path = pathIn(RELEASES, ns);
+  const busy = () => new Refused(409, `Another release of ${name} has begun. Look at its result first.`);
+  return {
+    title: `Roll back ${name} to release ${target}`,
+    yes: 'Roll back',
+    done: `Rollback requested: ${name}`,
+    async look() {
+      const list = newestFirst((await get(path)).items.filter(({spec}) => spec.project === name));
+      if (!list.some(({spec}) => spec.number === target)) throw new Refused(404, `Release ${target} no longer exists.`);
+      if (runningOf(list)) throw busy();
+      return {number: list[0].spec.number + 1};
+    },
+    text: (_, {number}) =>
+      `The whole project gets the images and the configuration of release ${target} again, as release ${number}. ` +
+      'Data is not rolled back: volumes and databases stay as they are, with all that later migrations have changed.',
+    async send(dry, _, {number}) {
+      const body = {
+        apiVersion: 'steersman.io/v1',
+        kind: 'Release',
+        metadata: {name: `${name}-${number}`},
+        spec: {project: name, number, rollbackTo: target},
+      };
+      try {
+        await send(`${path}?fieldManager=dashboard${dry ? '&dryRun=All' : ''}`, {method: 'POST', body});
+      } catch (error) {
+        throw error.code === 409 ? busy() : error;
+      }
+    },
+  };
+}

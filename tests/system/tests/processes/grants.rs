@@ -1,0 +1,108 @@
+//! A laptop and a pipeline, with the kubeconfigs of `steer access grant`.
+
+use super::TIMEOUT;
+use super::servers::Backend;
+use std::path::Path;
+use steersman_tests::kubectl::{Kubectl, binaries};
+use steersman_tests::netns::Hosts;
+use steersman_tests::process::Signal;
+use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::wait::until;
+
+const SHOP: &str = "name: shop
+services:
+  web: {image: 'web:1', restart: always, volumes: ['data:/data'], x-steersman: {host: shop.localhost, port: 8000}}
+volumes: {data: {}}
+";
+
+/// Runs `steer access grant`, and returns a `steer` with the new kubeconfig, and the messages.
+#[track_caller]
+fn grant(up: &SteerUp, dir: &Path, line: &str) -> (Kubectl, String) {
+    let words: Vec<&str> = ["access", "grant"].into_iter().chain(line.split(' ')).collect();
+    let granted = up.kubectl().with_program(binary()).run(&words);
+    assert_eq!(granted.status, Some(0), "{granted}");
+    let file = dir.join(words[2]);
+    std::fs::write(&file, &granted.stdout).expect("written");
+    (Kubectl::new(&binaries()[0], &file).with_program(binary()), granted.stderr)
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is missing in: {text}");
+}
+
+#[test]
+fn a_pipeline_runs_a_project_with_a_grant_for_its_namespace() {
+    let up = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
+    let dir = tempfile::tempdir().expect("a folder");
+    let (ci, messages) = grant(&up, dir.path(), "ci --role=edit --namespace=shop");
+    has(&messages, "namespace/shop created");
+    has(&messages, "works only on this machine");
+    let file = dir.path().join("compose.yaml");
+    std::fs::write(&file, SHOP).expect("written");
+    let file = file.to_str().expect("UTF-8");
+
+    let applied = ci.ok(&["apply", "-f", file, "--wait"]);
+    for part in ["namespace/shop unchanged", "web 1/1 ready", "ingress/web: https://shop.localhost"] {
+        has(&applied, part);
+    }
+    let compose = |words: &[&str]| ci.ok(&[&["compose", "-f", file], words].concat());
+    compose(&["up", "--detach", "--wait"]);
+    has(&compose(&["ps"]), "shop-web-1");
+    has(&compose(&["ls"]), "running(1)");
+    compose(&["logs"]);
+    ci.ok(&["why"]);
+    ci.ok(&["why", "deploy/web"]);
+    ci.ok(&["top", "pods"]);
+    ci.fails(&["compose", "-f", file, "-p", "other", "up", "--detach"], &["add --namespace shop"]);
+    compose(&["down", "--volumes"]);
+
+    // Only a Namespace that needs no change passes.
+    let labelled = "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {a: b}}}";
+    ci.fails_with(&["apply", "-f", "-"], labelled, &["Forbidden"]);
+}
+
+#[test]
+fn an_administrator_has_the_whole_cluster_also_when_the_first_server_is_down() {
+    let mut first = Backend::Raft.first(&[]);
+    let others = [(); 2].map(|()| Backend::Raft.another(&first, &[]));
+    Backend::Raft.wait_for_voters(&first.kubectl());
+    let dir = tempfile::tempdir().expect("a folder");
+    let (confined, messages) = grant(&first, dir.path(), "ann --role=cluster-admin");
+    has(&messages, "cluster-admin holds only in the namespace default");
+    confined.fails(&["get", "nodes"], &["Forbidden"]);
+    let (me, messages) = grant(&first, dir.path(), "me --role=cluster-admin --all-namespaces");
+    has(&messages, &format!("at {}", first.url()));
+    me.with_program(&binaries()[0]).ok(&["get", "nodes"]);
+
+    first.stop(Signal::TERM);
+    let list = || me.run(&["access", "list"]);
+    until(TIMEOUT, "another server responds", || list().stdout.contains(" * "), || list().to_string());
+    me.start(&["dashboard"]).wait_for_output(TIMEOUT, "/#/sign-in/");
+    let admin = others[0].kubectl();
+    admin.with_program(binary()).ok(&["access", "revoke", "me"]);
+    admin.fails(&["get", "clusterrolebinding", "steersman-access:me"], &["not found"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_remote_grant_works_on_another_host_and_names_only_what_the_certificate_has() {
+    let hosts = Hosts::new("grants");
+    let dir = tempfile::tempdir().expect("a folder");
+    hosts.on(0, || {
+        let options = Options::with(&["--nodes", "0", "--dashboard", "off", "--tls-san", "k8s.example.com"]);
+        let up = SteerUp::start_with(Options { listen: Some("0.0.0.0:6443".into()), ..options });
+        let (me, messages) = grant(&up, dir.path(), "me --role=cluster-admin -A --remote");
+        has(&messages, &format!("at https://{}:6443", hosts.address(0)));
+        hosts.on(1, || {
+            me.ok(&["get", "nodes"]);
+            me.start(&["dashboard"]).wait_for_output(TIMEOUT, "/#/sign-in/");
+        });
+
+        grant(&up, dir.path(), "named --role=view --remote --server=https://k8s.example.com:6443");
+        let unnamed = "unnamed --role=view --server=https://other.example.com:6443";
+        let refused = format!("access grant {unnamed} --remote");
+        me.fails(&refused.split(' ').collect::<Vec<_>>(), &["--tls-san other.example.com"]);
+        has(&grant(&up, dir.path(), unnamed).1, "warning: the server's certificate does not name other.example.com");
+    });
+}
