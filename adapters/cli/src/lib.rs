@@ -15,6 +15,7 @@
 pub mod check;
 pub mod client;
 pub mod commands;
+mod commit;
 mod diagnosis;
 pub mod dump;
 pub mod errors;

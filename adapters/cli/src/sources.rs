@@ -1,6 +1,7 @@
 //! The sources of `-f` for the commands that deploy: manifests, and the files of one Compose project.
 
 mod neighbours;
+mod registry_auth;
 
 use crate::client::Discovery;
 use crate::files::{self, Document};
@@ -11,9 +12,10 @@ use clap::Args;
 pub use neighbours::Neighbours;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use steersman_compose::model::Project;
-use steersman_compose::{Files, Input, Object, Options, ServiceImage, Translation};
+use steersman_compose::{Entry, EntryKind, Files, Input, Object, Options, ServiceImage, Translation};
 use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::Image;
@@ -27,11 +29,18 @@ pub struct ComposeFlags {
     /// File with the variables of a Compose file; can be repeated. Default: `.env` beside that file
     #[arg(long = "env-file", value_name = "FILE", help_heading = "Compose")]
     pub env_files: Vec<PathBuf>,
+    /// Pass this machine's accounts for the registries of the images on to the nodes, as a Secret of the project
+    #[arg(long, help_heading = "Compose")]
+    pub with_registry_auth: bool,
 }
 
 impl ComposeFlags {
     /// Refuses these flags, for a command line without a Compose file.
     pub(crate) fn refuse(&self) -> anyhow::Result<()> {
+        ensure!(
+            !self.with_registry_auth,
+            "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets"
+        );
         ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: name one with -f");
         Ok(())
     }
@@ -86,6 +95,20 @@ impl Files for Disk {
     fn read_text(&self, path: &Path) -> io::Result<String> {
         let decoded = files::decode_text(self.read(path)?);
         decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Entry> {
+        let real_path = path.canonicalize()?;
+        let metadata = real_path.metadata()?;
+        let kind = if metadata.is_file() {
+            EntryKind::File { bytes: metadata.len(), mode: metadata.mode() }
+        } else if metadata.is_dir() {
+            let names = real_path.read_dir()?.map(|entry| entry.map(|entry| entry.file_name()));
+            EntryKind::Directory(names.collect::<io::Result<_>>()?)
+        } else {
+            EntryKind::Special
+        };
+        Ok(Entry { real_path, kind })
     }
 }
 
@@ -330,7 +353,11 @@ impl ProjectSources {
             Some(directory) => input.directory = directory,
             None => input.files = self.files,
         }
-        Compose::load(&input, self.disk, namespace).map(Some)
+        let mut compose = Compose::load(&input, self.disk, namespace)?;
+        if flags.with_registry_auth {
+            compose.add_registry_auth()?;
+        }
+        Ok(Some(compose))
     }
 }
 

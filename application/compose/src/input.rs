@@ -1,6 +1,7 @@
 //! The context of a project: the options of the command, its variables, and the files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -49,11 +50,52 @@ pub trait Files {
         String::from_utf8(self.read(path)?)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8: save it as UTF-8"))
     }
+
+    /// Describes what is at an absolute path, or at the end of its links. The default knows no directories.
+    ///
+    /// # Errors
+    /// Those of [`std::fs::metadata`] and [`std::fs::read_dir`].
+    fn entry(&self, _path: &Path) -> io::Result<Entry> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// A file or a directory.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// Its path without any links.
+    pub real_path: PathBuf,
+    pub kind: EntryKind,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum EntryKind {
+    File {
+        bytes: u64,
+        mode: u32,
+    },
+    /// A directory, with the names in it.
+    Directory(BTreeSet<OsString>),
+    /// A socket, a pipe or a device.
+    Special,
 }
 
 /// Files in memory, by their absolute paths.
 impl Files for BTreeMap<PathBuf, Vec<u8>> {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Entry> {
+        let inner = self.keys().filter_map(|file| file.strip_prefix(path).ok()?.iter().next());
+        let names: BTreeSet<OsString> = inner.map(OsString::from).collect();
+        let kind = if names.is_empty() {
+            EntryKind::File { bytes: self.read(path)?.len() as u64, mode: 0o644 }
+        } else {
+            EntryKind::Directory(names)
+        };
+        Ok(Entry { real_path: path.to_owned(), kind })
     }
 }

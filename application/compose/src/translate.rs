@@ -3,6 +3,7 @@
 //! The entries that services share come first. Then each service becomes a `Pod`, on its own. The workloads come last,
 //! since they name each other, and share a node if they share a claim.
 
+mod carried;
 mod databases;
 mod names;
 mod object;
@@ -11,6 +12,7 @@ mod options;
 mod other_keys;
 mod pod;
 mod policies;
+mod pull_secret;
 mod relations;
 mod report;
 mod shared;
@@ -21,14 +23,16 @@ mod workload;
 
 use crate::Files;
 use crate::model::{Place, Project};
+pub use carried::CARRIED_FROM;
 pub use names::{
     PROJECT_LABEL, SERVICE_LABEL, image_claim, image_name, namespace_of, object_name, pod_selector, project_label,
     project_selector,
 };
 pub use object::Object;
 pub use one_off::{ONE_OFF, one_off};
-pub use options::{EDITION, Edition, ImageCheck, Options, ServiceImage};
+pub use options::{Carry, EDITION, Edition, ImageCheck, Options, ServiceImage};
 use pod::{Pod, ProjectContext};
+pub use pull_secret::{PULL_SECRET_KEY, pull_secret_name};
 use relations::Relations;
 use report::Report;
 pub use report::{Problem, Refusal};
@@ -46,7 +50,8 @@ pub struct Translation {
     pub objects: Vec<Object>,
     /// The keys that have no effect, or another one than with Docker.
     pub warnings: Vec<Problem>,
-    /// The first key that names a directory, file or device of the machine that has the project.
+    /// The first key that names a directory, file or device of the machine that has the project. The bind mounts that
+    /// have a warning of their own do not count.
     pub host_path: Option<Place>,
     /// True if [`Options::node`] has an effect on the objects.
     pub uses_node: bool,
@@ -95,10 +100,12 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     let context = ProjectContext {
         project,
         options,
+        disk: files,
         relations: Relations::of(project),
         files: file_objects.iter().map(|file| ((file.kind(), file.name()), file.manifest.to_string())).collect(),
     };
     objects.extend_from_slice(&file_objects);
+    objects.extend(pull_secret::object(project, options));
     objects.extend(policies::of_networks(project, &mut report));
 
     let mut pods = Vec::new();

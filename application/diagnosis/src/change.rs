@@ -3,7 +3,7 @@
 //! The best source is the history of an object, which has each changed field and its author. Kubernetes keeps no
 //! history. There, the earlier revisions of a workload show what has changed, and the managed fields show who did it.
 
-use crate::edit::{Edit, Field};
+use crate::edit::{CHANGE_CAUSE, Edit, Field};
 use crate::finding::{Suspect, named};
 use crate::scene::Want;
 use crate::view::View;
@@ -33,6 +33,7 @@ struct Revision {
     number: i64,
     created: Time,
     template: Value,
+    cause: Option<Str>,
 }
 
 impl Revision {
@@ -41,12 +42,17 @@ impl Revision {
         // The controller adds this label, which differs in every revision.
         let mut template = (*set.spec.template).clone();
         template.metadata.labels.remove("pod-template-hash");
-        Some(Revision { number, created: set.metadata.creation_timestamp?, template: json!(template) })
+        Revision::new(number, &set.metadata, json!(template))
     }
 
     fn of_controller_revision(revision: &ControllerRevision) -> Option<Self> {
         let template = VerbatimTemplate::of_revision(revision).spec.template?;
-        Some(Revision { number: revision.revision, created: revision.metadata.creation_timestamp?, template })
+        Revision::new(revision.revision, &revision.metadata, template)
+    }
+
+    fn new(number: i64, meta: &ObjectMeta, template: Value) -> Option<Self> {
+        let cause = meta.annotations.get(CHANGE_CAUSE).cloned();
+        Some(Revision { number, created: meta.creation_timestamp?, template, cause })
     }
 }
 
@@ -147,7 +153,12 @@ fn last_rollout(view: &View<'_>, suspect: &Suspect) -> Option<Edit> {
         let path = format!("spec.template.{}", difference.path);
         fields.push(Field { path, from: difference.from, to: difference.to });
     }
-    let write = last_write(workload.meta(), Some(field_name(&fields.first()?.path)));
+    let first = fields.first()?;
+    let write = last_write(workload.meta(), Some(first.annotation().unwrap_or_else(|| field_name(&first.path))));
+    if old.cause != new.cause {
+        let path = format!("metadata.annotations[{CHANGE_CAUSE}]");
+        fields.push(Field { path, from: json!(old.cause), to: json!(new.cause) });
+    }
     let by = write.map(|write| write.manager).unwrap_or_default();
     Some(Edit { r#type: "MODIFIED".into(), time: new.created, by, differences: fields })
 }

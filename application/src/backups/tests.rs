@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::backups::{BackupRetention, FillStage, PlaceState, RepositoryBackup, StandbyMoment};
-use steersman_domain::compose::{DEPENDS_ON, PROJECT_LABEL};
+use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL};
 use steersman_domain::cron::Cron;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{DIRECTORY, JOB_CONTROLLER_UID, Kind, Node, Object, PersistentVolume, Time, VOLUMES_DIRECTORY};
@@ -86,6 +86,26 @@ fn a_writable_path_is_saved_with_the_claims_of_its_pod_or_named_with_the_reason(
         assert_eq!(titles(&contents), [["claim shop/data"]]);
         let texts: Vec<&String> = contents.left_out.iter().map(|left| &left.text).collect();
         assert!(matches!(texts[..], [text] if text.contains("/srv/uploads") && text.contains(reason)), "{texts:?}");
+    }
+}
+
+#[test]
+fn a_backup_names_the_images_that_no_registry_has() {
+    let id = format!("sha256:{}", "a".repeat(64));
+    let pulled = format!("web@sha256:{}", "b".repeat(64));
+    for (annotations, policy, is_named) in [
+        (json!({IMAGE_ID: id, IMAGE_SOURCE: "web"}), "IfNotPresent", true),
+        (json!({IMAGE_ID: id}), "IfNotPresent", true),
+        (json!({}), "Never", true),
+        (json!({IMAGE_ID: id, IMAGE_SOURCE: pulled}), "IfNotPresent", false),
+        (json!({}), "IfNotPresent", false),
+    ] {
+        let spec = json!({"containers": [{"name": "main", "image": "web", "imagePullPolicy": policy}]});
+        let pod = saved(Kind::Pod, "web", json!({"metadata": {"annotations": annotations}, "spec": spec}));
+        let contents = Contents::of(&[pod], Extent::VolumesAndBinds, "");
+        let texts: Vec<&str> = contents.left_out.iter().map(|left| left.text.as_str()).collect();
+        let expected = is_named.then_some("image web: build it again, or keep it with `steer image save`");
+        assert_eq!(texts, expected.as_slice(), "{annotations} {policy}");
     }
 }
 

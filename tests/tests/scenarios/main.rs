@@ -4,6 +4,7 @@
 mod admission;
 mod attachments;
 mod autoscaling;
+mod awaited_jobs;
 mod balancers;
 mod certificates;
 mod clocks;
@@ -29,6 +30,7 @@ mod previews;
 mod priorities;
 mod probes;
 mod recordings;
+mod releases;
 mod replication;
 mod resize;
 mod retention;

@@ -74,6 +74,11 @@ impl Reporter {
         text
     }
 
+    /// Lets the next diagnosis begin with the first workload, since no further one follows.
+    pub(crate) fn rewind(&mut self) {
+        self.turn = 0;
+    }
+
     /// Begins with a short pause again, after all was well.
     pub(crate) fn rest(&mut self) {
         self.due = Instant::now() + SHORT_PAUSE;

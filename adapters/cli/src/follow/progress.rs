@@ -157,14 +157,18 @@ impl Progress {
         status
     }
 
-    /// Returns the workloads that are not ready, and have a problem or the same state as at the last call.
+    /// Returns the workloads that are not ready, and have a problem or the same state as at the last call. Those that
+    /// have failed come first.
     pub(crate) fn stuck(&mut self) -> Vec<steersman_domain::Key> {
         let earlier = std::mem::replace(&mut self.earlier, self.workloads.clone());
         let unready = self.workloads.iter().filter(|(_, state)| !state.waiting_for.is_empty());
-        let stuck = unready
-            .filter(|(key, state)| state.failed || self.problems.of(key).is_some() || earlier.get(key) == Some(state));
+        let mut stuck: Vec<_> = unready
+            .filter(|(key, state)| state.failed || self.problems.of(key).is_some() || earlier.get(*key) == Some(state))
+            .collect();
+        stuck.sort_by_key(|(_, state)| !state.failed);
         let kind = |key: &Key| Kind::ALL.iter().copied().find(|kind| kind.info().singular == key.kind);
-        stuck.filter_map(|(key, _)| Some(steersman_domain::Key::new(kind(key)?, &key.namespace, &key.name))).collect()
+        let keys = stuck.into_iter().map(|(key, _)| key);
+        keys.filter_map(|key| Some(steersman_domain::Key::new(kind(key)?, &key.namespace, &key.name))).collect()
     }
 
     /// Returns the text that moves to the first line of the last frame, and clears the rest of the screen.

@@ -5,6 +5,8 @@ use steersman_domain::{Deployment, Object};
 
 /// The annotation with the number of the revision that a Deployment or a ReplicaSet has.
 pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";
+/// The annotation of a workload that its next revision gets as its line in `rollout history`.
+pub(crate) const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
 /// Progress of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -78,6 +78,8 @@ impl Wait {
                 match &pending {
                     Ok(pending) if pending.is_empty() => return Ok(all),
                     Ok(_) => {}
+                    // The display beside this wait fails for a Job too, and prints its log first.
+                    Err(Failure { service, .. }) if self.until == Until::Ready && is_failed_job(service) => {}
                     Err(Failure { service, cause }) => {
                         if self.until != Until::Ready {
                             reporter.print(&project.api, &[key_of(service)]).await;
@@ -267,6 +269,10 @@ fn is_ready(service: &Service) -> bool {
     }
     let is_ready = |pod: &&Pod| matches!(Stage::of(pod), Stage::Running { is_ready: true } | Stage::Exited(0));
     service.pods.iter().filter(is_ready).count() >= service.replicas
+}
+
+fn is_failed_job(service: &Service) -> bool {
+    service.kind == Kind::Job && matches!(service.outcome, Some(Err(_)))
 }
 
 fn is_backing_off(pod: &Pod) -> bool {

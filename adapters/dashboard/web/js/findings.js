@@ -50,7 +50,7 @@ function ofFinding(world, {severity, reason, object, cause, change, remedy, affe
     since: since ? Date.parse(since) : undefined,
     href: pageOf(object),
     help: [
-      kind === 'Deployment' && workload?.revision > 1 && change.startsWith('spec.template') && ['Roll back', ['undo', kind, namespace, name]],
+      kind === 'Deployment' && workload?.revision > 1 && /^(spec\.template|the image of)/.test(change) && ['Roll back', ['undo', kind, namespace, name]],
       isPending && /Deployment|StatefulSet/.test(kind) && placed > 0 && [`Scale to ${placed}`, ['scale', kind, namespace, name, placed]],
       reason === 'Cordoned' && ['Uncordon', ['uncordon', name]],
       pod && [CRASHES.test(reason) ? 'Logs' : 'Pod', address('pod', pod.namespace, pod.name)],

@@ -21,6 +21,25 @@ pub struct Options {
     pub images: BTreeMap<String, ServiceImage>,
     /// The names of the claims that the project has from earlier applies.
     pub claims: BTreeSet<String>,
+    /// The accounts for the pulls of the images, in the format of Docker's `config.json`.
+    pub registry_auth: Option<Vec<u8>>,
+    pub carry: Carry,
+    /// The paths of their nodes that the services mount from earlier applies.
+    pub host_paths: BTreeSet<String>,
+}
+
+/// The cases in which the small files of a read-only bind mount go to the cluster in a Secret.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Carry {
+    /// Every bind mount is a path of the pod's node.
+    #[default]
+    Never,
+    /// They go if there is no [`Options::node`], unless they are among the [`Options::host_paths`]. Any other bind mount
+    /// then gets a warning, since earlier releases accept it.
+    WithoutNode,
+    /// They always go, so that they belong to their revision. Without a node, any other bind mount is refused.
+    Always,
 }
 
 /// The defaults of a project. It keeps those of its first apply, since other defaults would replace its pods.

@@ -1,5 +1,6 @@
 //! One service as the template of a pod, with the objects that lead to that pod.
 
+mod binds;
 mod gateway;
 mod health;
 mod image;
@@ -15,6 +16,7 @@ use super::object::{named, set_field};
 use super::relations::Relations;
 use super::report::Report;
 use super::{Object, Options, PublishedPort, names, other_keys, policies};
+use crate::Files;
 use crate::model::{Place, Project, Protocol, Service};
 pub(super) use ports::protocol_name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,7 @@ use volumes::Volumes;
 pub(super) struct ProjectContext<'a> {
     pub(super) project: &'a Project,
     pub(super) options: &'a Options,
+    pub(super) disk: &'a dyn Files,
     pub(super) relations: Relations<'a>,
     /// The manifests of the Secrets and ConfigMaps, by kind and name.
     pub(super) files: BTreeMap<(&'a str, &'a str), String>,
@@ -59,7 +62,7 @@ pub(super) struct Pod<'a> {
     volumes: Volumes,
     /// The paths of the container's mounts.
     mount_points: BTreeSet<String>,
-    /// The claims of anonymous volumes, the Services, the policy and the Ingress.
+    /// The claims of anonymous volumes, the Secrets of bind mounts, the Services, the policy and the Ingress.
     pub(super) objects: Vec<Object>,
     /// The content of the secrets and configs. Programs read those when they start.
     pub(super) inputs: String,
@@ -128,9 +131,13 @@ impl<'a> Pod<'a> {
         pod
     }
 
+    /// Returns whether another service waits for the completion of this one.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.context.relations.awaited.contains(self.key)
+    }
+
     pub(super) fn kind(&self) -> Kind {
-        let is_awaited = self.context.relations.awaited.contains(self.key);
-        if is_awaited || self.service.deploy.mode.as_deref().is_some_and(|mode| mode.ends_with("-job")) {
+        if self.is_awaited() || self.service.deploy.mode.as_deref().is_some_and(|mode| mode.ends_with("-job")) {
             Kind::Job
         } else if self.is_exclusive {
             Kind::StatefulSet

@@ -1,8 +1,10 @@
 //! The keys of other services that concern a service. They are collected once, since a search for each service would
 //! make the cost of a translation grow with the square of the project.
 
+use super::shared::Backing;
 use crate::model::{Condition, MountKind, Project};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 #[derive(Debug, Default)]
 pub(super) struct Relations<'a> {
@@ -14,6 +16,8 @@ pub(super) struct Relations<'a> {
     pub(super) aliases: BTreeMap<&'a str, Vec<&'a str>>,
     /// The services that mount a named volume.
     pub(super) volume_users: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    /// The paths of the host to which a service may write.
+    pub(super) written_paths: BTreeSet<&'a Path>,
 }
 
 impl<'a> Relations<'a> {
@@ -33,6 +37,14 @@ impl<'a> Relations<'a> {
                 if let (MountKind::Volume, Some(volume)) = (mount.kind, &mount.source) {
                     relations.volume_users.entry(volume).or_default().insert(key);
                 }
+                if let (MountKind::Bind, Some(path), false) = (mount.kind, &mount.source, mount.read_only) {
+                    relations.written_paths.insert(Path::new(path));
+                }
+            }
+        }
+        for (key, volume) in &project.volumes {
+            if let Backing::HostPath(path) = Backing::of(key, volume) {
+                relations.written_paths.insert(Path::new(path));
             }
         }
         relations

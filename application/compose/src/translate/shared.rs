@@ -13,7 +13,7 @@ use steersman_domain::{ConfigMap, Map, PersistentVolumeClaim, Secret};
 /// The request of every claim. Docker's volumes have no size, and local volumes do not enforce theirs.
 const CLAIM_SIZE: &str = "1Gi";
 /// The limit of the API for the data of a Secret or a ConfigMap.
-const MAX_FILE_BYTES: usize = 1 << 20;
+pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// The storage behind a named volume.
 pub(super) enum Backing<'a> {

@@ -1,5 +1,6 @@
 //! Compose files and their objects. `tests/system/tests/processes/compose.rs` gives such objects to a cluster.
 
+mod binds;
 mod editions;
 mod reports;
 mod storage;

@@ -47,7 +47,7 @@ pub(super) fn objects(mut pods: Vec<Pod<'_>>, report: &mut Report) -> Vec<Object
             let checksum = names::checksum(&pod.inputs);
             pod.annotate(CHECKSUM, &checksum);
         }
-        let restart = restart(&pod, report);
+        let restart = limit_if_awaited(&pod, restart(&pod, report), report);
         let template = Shared::new(template(&mut pod, restart));
         let workload = workload(&pod, &template, restart, report);
         let seen = DependencyTarget {
@@ -231,6 +231,21 @@ fn restart(pod: &Pod<'_>, report: &mut Report) -> Restart {
             Restart::Always
         }
     }
+}
+
+/// Lets a migration run once although it has the `restart: always` of its application, as by an anchor. Its retries would
+/// delay the failure of an apply by minutes, and end without a log.
+fn limit_if_awaited(pod: &Pod<'_>, restart: Restart, report: &mut Report) -> Restart {
+    let is_endless = matches!(restart, Restart::Always | Restart::UnlessStopped);
+    if !is_endless || !pod.is_awaited() || pod.options.edition == Edition::First {
+        return restart;
+    }
+    let service = pod.service;
+    let place = service.deploy.restart_policy.as_ref().map_or(service.keys.of("restart"), |policy| &policy.keys.place);
+    let remedy = "write `restart: \"no\"`, or `on-failure:N` for retries";
+    report
+        .warn(place, format!("{} has to complete for another service, so it cannot always restart: {remedy}", pod.key));
+    Restart::No
 }
 
 /// Reports the keys of `deploy` that the kind of the workload cannot follow.

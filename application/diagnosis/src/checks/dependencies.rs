@@ -3,9 +3,11 @@
 use super::blame;
 use crate::finding::Finding;
 use crate::view::{GRACE, View};
-use steersman_domain::compose::{DEPENDENCIES_MET, DEPENDENCY_FAILED, WAITING_FOR_DEPENDENCY};
+use steersman_domain::compose::{
+    Awaited, DEPENDENCIES_MET, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items,
+};
 use steersman_domain::meta::condition;
-use steersman_domain::{Pod, Resource as _};
+use steersman_domain::{Job, Key, Kind, Pod, PodTemplateSpec, Resource as _};
 
 /// Returns whether the node of a pod holds its containers back for a dependency.
 pub(super) fn waits_for_dependency(pod: &Pod) -> bool {
@@ -29,6 +31,25 @@ pub(super) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     let remedy = format!("See `steer why {workload} -n {}`.", pod.metadata.namespace);
     let finding = blame::of_pod(view, pod, &unmet.reason, cause, &["depends-on"]).remedy(remedy);
     Some(finding.since(unmet.last_transition_time).warning_if(!has_failed))
+}
+
+/// Explains an update that has no pod yet, because its workload keeps the earlier pods until a Job is complete.
+pub(super) fn held_update(view: &View<'_>, workload: &Key, template: &PodTemplateSpec) -> Option<Finding> {
+    let dependencies = items(&template.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
+    for Dependency { name, .. } in dependencies.filter(|dependency| dependency.awaited == Awaited::Completed) {
+        let cause = |state: &str| format!("its earlier pods stay until job/{name} is complete, and that {state}");
+        let Some(job) = view.get::<Job>(&workload.namespace, name) else {
+            view.missing(&Key::new(Kind::Job, &workload.namespace, name), "")?;
+            let finding = Finding::warning(workload, WAITING_FOR_DEPENDENCY, cause("does not exist"));
+            return Some(finding.remedy("Apply the project again, which creates the Job."));
+        };
+        if let Some(end) = job.finished().filter(|end| end.kind == "Failed") {
+            let remedy = format!("See `steer why job/{name} -n {}`.", workload.namespace);
+            let finding = Finding::error(workload, DEPENDENCY_FAILED, cause("has failed")).remedy(remedy);
+            return Some(finding.since(end.last_transition_time));
+        }
+    }
+    None
 }
 
 fn unchecked_dependencies(view: &View<'_>, pod: &Pod) -> Option<Finding> {

@@ -1,7 +1,7 @@
 //! Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 use super::node_selection::{is_selected, unselected};
-use super::{check_each, check_key, creation};
+use super::{check_each, check_key, creation, dependencies};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_domain::meta::condition;
@@ -54,6 +54,9 @@ pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<
     let status = &deployment.status;
     let desired = deployment.replicas();
     let mut findings = check_each(view, view.controlled::<ReplicaSet>(&deployment.metadata));
+    if status.updated_replicas == 0 && status.replicas > 0 {
+        findings.extend(dependencies::held_update(view, &key, &deployment.spec.template));
+    }
     if let Some(progressing) = condition(&status.conditions, "Progressing")
         && progressing.reason == "ProgressDeadlineExceeded"
     {
@@ -113,9 +116,14 @@ fn refused_replicas(view: &View<'_>, set: &ReplicaSet) -> Vec<Finding> {
 pub(super) fn check_stateful_set(view: &View<'_>, set: &StatefulSet) -> Vec<Finding> {
     let key = set.key();
     let mut findings = Vec::new();
+    let status = &set.status;
+    if status.updated_replicas == 0 && status.replicas.0 > 0 && status.current_revision != status.update_revision {
+        findings.extend(dependencies::held_update(view, &key, &set.spec.template));
+    }
+    let is_held = !findings.is_empty();
     for pod in view.controlled::<Pod>(&set.metadata) {
         let of_pod = check_key(view, &pod.key());
-        if !of_pod.is_empty() && blocks_rollout(set, pod) {
+        if !of_pod.is_empty() && !is_held && blocks_rollout(set, pod) {
             findings.push(blocked_rollout(&key, pod));
         }
         findings.extend(of_pod);

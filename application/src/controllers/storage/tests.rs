@@ -8,6 +8,7 @@ use crate::controllers::garbage::cluster::{Cluster, running_pod};
 use crate::storage::SELECTED_NODE;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{CLAIM_PROTECTION, Condition, DIRECTORY, Pod, StorageClass, VOLUME_PROTECTION};
 
 fn volume(name: &str, spec: Value) -> PersistentVolume {
@@ -317,6 +318,28 @@ fn a_claim_reports_the_loss_of_its_node_once() {
     assert_eq!(notes(&cluster), "");
     cluster.remove(&Key::cluster(Kind::Node, "n1"));
     assert!(notes(&cluster).contains("which was deleted. Start it, or delete the claim"));
+}
+
+#[test]
+fn a_stranded_claim_names_its_standby_once_that_can_be_promoted() {
+    let mut cluster = Cluster::new();
+    cluster.put(node("n1"));
+    cluster.put(class("local", steersman_domain::LOCAL_PROVISIONER, "Immediate"));
+    cluster.put(claim("c", json!({"storageClassName": "local"})));
+    cluster.converge(&mut Storage::default());
+    cluster.remove(&Key::cluster(Kind::Node, "n1"));
+    let volume = cluster.get::<PersistentVolumeClaim>("d", "c").spec.volume_name.clone();
+    let with_standby = "The latest data of claim c is on node n1, which was deleted. Start it, or go on from the standby \
+        on node n2 with `steer volume promote c -n d`";
+    let without =
+        "The data of claim c is only on node n1, which was deleted. Start it, or delete the claim to begin empty";
+    for (taken_at, expected) in [(None, without), (Some(cluster.now.time), with_standby)] {
+        let standby = StandbyRecord { node: "n2".into(), taken_at, ..StandbyRecord::default() };
+        let copies = Copies { standby: Some(standby), ..Copies::default() };
+        cluster.edit("", &volume, |volume: &mut PersistentVolume| copies.write_to(volume));
+        let notes = Storage::default().reconcile(&cluster.snapshot, &claim_named("c"), cluster.now).notes;
+        assert_eq!(Vec::from_iter(notes.iter().map(|note| note.message.as_str())), [expected]);
+    }
 }
 
 #[test]

@@ -3,7 +3,10 @@
 //!
 //! The condition is true while the pod is ready, and follows the dependencies at all other times. A stopping node
 //! reports its pods as not ready first, so the condition is false in time to order their next start.
+//!
+//! The pods of a revision that has run do not wait for the Jobs of later revisions: see `awaited_jobs`.
 
+use super::awaited_jobs::{self, Record};
 use super::replica_set::pod_versions;
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
@@ -17,8 +20,8 @@ use steersman_domain::compose::{
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
 use steersman_domain::{
-    Condition, ContainerStatus, Deployment, Job, Key, Kind, Object, Pod, ReplicaSet, Resource as _, StatefulSet, Str,
-    Time,
+    Condition, ContainerStatus, Deployment, Job, Key, Kind, Object, Pod, PodTemplateSpec, ReplicaSet, Resource as _,
+    StatefulSet, Str, Time,
 };
 
 /// The controller. Its keys are pods.
@@ -57,7 +60,8 @@ impl Reconciler for Dependencies {
 
     fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
         let key = change.key();
-        if !matches!(key.kind, Kind::Pod | Kind::Deployment | Kind::StatefulSet | Kind::Job) {
+        let is_revision = matches!(key.kind, Kind::ReplicaSet | Kind::ControllerRevision);
+        if !is_revision && !matches!(key.kind, Kind::Pod | Kind::Deployment | Kind::StatefulSet | Kind::Job) {
             return Vec::new();
         }
         let mut keys: Vec<Key> = self.following.get(&key.namespace).into_iter().flatten().cloned().collect();
@@ -112,8 +116,9 @@ fn met(now: Time) -> Condition {
 
 /// Returns the condition of a pod, which names the first dependency that is not met.
 fn judge(pod: &Pod, snapshot: &Snapshot, now: Time) -> Condition {
+    let record = Record::of_pod(pod, snapshot);
     for dependency in items(&pod.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse) {
-        if let Err(unmet) = check(dependency, &pod.metadata.namespace, snapshot) {
+        if let Err(unmet) = check(dependency, &pod.metadata.namespace, record, snapshot) {
             let reason = if matches!(unmet, Unmet::Failed) { DEPENDENCY_FAILED } else { WAITING_FOR_DEPENDENCY };
             let message = format!("{}/{} {unmet}", dependency.kind.info().singular, dependency.name);
             return Condition::new(DEPENDENCIES_MET, false, reason, message, now);
@@ -122,12 +127,31 @@ fn judge(pod: &Pod, snapshot: &Snapshot, now: Time) -> Condition {
     met(now)
 }
 
-fn check(dependency: Dependency<'_>, namespace: &str, snapshot: &Snapshot) -> Result<(), Unmet> {
+/// `record` is that of the revision of the waiting pod.
+fn check(dependency: Dependency<'_>, namespace: &str, record: Record<'_>, snapshot: &Snapshot) -> Result<(), Unmet> {
+    let awaited = dependency.awaited;
+    if awaited == Awaited::Completed && record.waives(namespace, dependency.name, snapshot) {
+        return Ok(());
+    }
+    // A rollout that waits for a failed Job never ends, and must not keep a proxy from returning after a reboot.
+    let accepts_former_pods = |template: &PodTemplateSpec| {
+        record.exists() && awaited_jobs::pending(namespace, template, snapshot).next().is_some()
+    };
     let key = Key::new(dependency.kind, namespace, dependency.name);
     match snapshot.object(&key).filter(|workload| !workload.meta().is_deleting()) {
-        Some(Object::Deployment(deployment)) => check_deployment(deployment, dependency.awaited, snapshot),
-        Some(Object::StatefulSet(set)) => check_stateful_set(set, dependency.awaited, snapshot),
-        Some(Object::Job(job)) => check_job(job, dependency.awaited, snapshot),
+        Some(Object::Deployment(deployment)) => match check_deployment(deployment, awaited, snapshot) {
+            Err(Unmet::RollingOut) if accepts_former_pods(&deployment.spec.template) => {
+                check_pods(pods_of(deployment, snapshot), awaited)
+            }
+            checked => checked,
+        },
+        Some(Object::StatefulSet(set)) => match check_stateful_set(set, awaited, snapshot) {
+            Err(Unmet::RollingOut) if accepts_former_pods(&set.spec.template) => {
+                check_pods(snapshot.controlled::<Pod>(&set.metadata.uid), awaited)
+            }
+            checked => checked,
+        },
+        Some(Object::Job(job)) => check_job(job, awaited, snapshot),
         _ => Err(Unmet::Missing),
     }
 }
@@ -142,8 +166,12 @@ fn check_deployment(deployment: &Deployment, awaited: Awaited, snapshot: &Snapsh
     if status.observed_generation < deployment.metadata.generation || status.updated_replicas < status.replicas {
         return Err(Unmet::RollingOut);
     }
+    check_pods(pods_of(deployment, snapshot), awaited)
+}
+
+fn pods_of<'a>(deployment: &'a Deployment, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Arc<Pod>> {
     let sets = snapshot.controlled::<ReplicaSet>(&deployment.metadata.uid);
-    check_pods(sets.flat_map(|set| snapshot.controlled::<Pod>(&set.metadata.uid)), awaited)
+    sets.flat_map(|set| snapshot.controlled::<Pod>(&set.metadata.uid))
 }
 
 fn check_stateful_set(set: &StatefulSet, awaited: Awaited, snapshot: &Snapshot) -> Result<(), Unmet> {

@@ -14,6 +14,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+use super::awaited_jobs;
 use crate::client::{ApiError, Part, Write};
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
@@ -47,6 +48,11 @@ impl Reconciler for Deployments {
             Kind::Pod => {
                 let versions = versions(change).filter_map(|s| s.typed::<Pod>());
                 versions.filter_map(|pod| recreating(pod, snapshot)).take(1).collect()
+            }
+            Kind::Job if awaited_jobs::is_turning_point(change) => {
+                let all = snapshot.in_namespace::<Deployment>(&change.key().namespace);
+                let waiting = all.filter(|deployment| awaited_jobs::concerns(change, &deployment.spec.template));
+                waiting.map(|deployment| deployment.key()).collect()
             }
             _ => Vec::new(),
         }

@@ -1,5 +1,6 @@
 //! Controllers that create pods: Deployments, StatefulSets, DaemonSets, Jobs, and their autoscaler.
 
+mod awaited_jobs;
 pub mod cron_job;
 pub mod daemon_set;
 pub(crate) mod dependencies;

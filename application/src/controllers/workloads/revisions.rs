@@ -2,6 +2,7 @@
 //! `undo`. Each contains the template as a patch of its owner. Source of the format: Kubernetes
 //! `pkg/controller/history`.
 
+use super::awaited_jobs::COMPLETED_JOBS;
 use super::deployment::revision::hash;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::Outcome;
@@ -76,6 +77,12 @@ impl Revisions {
         Some(Revision { name: found.metadata.name.clone(), hash, template })
     }
 
+    /// Returns the earlier revisions from the latest back to the one with this name.
+    pub(super) fn back_to(&self, name: &str) -> impl Iterator<Item = Revision> {
+        let first = self.others.iter().position(|revision| revision.metadata.name == name).unwrap_or(self.others.len());
+        self.others[first..].iter().rev().filter_map(|revision| self.named(&revision.metadata.name))
+    }
+
     /// Deletes the oldest unused revisions above the limit. `live` contains names or hashes in use.
     pub(crate) fn prune(&self, limit: Option<i32>, live: &BTreeSet<Str>, outcome: &mut Outcome) {
         let is_live = |revision: &ControllerRevision| {
@@ -122,6 +129,8 @@ fn new_revision<T: Resource>(
         revision.metadata.labels.insert(REVISION_HASH, hash.into());
         revision.metadata.annotations = meta.annotations.clone();
         revision.metadata.annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
+        // `rollout undo` copies the annotations of a revision to its owner.
+        revision.metadata.annotations.remove(COMPLETED_JOBS);
         revision.metadata.owner_references = vec![controller_reference(owner)];
         // A template has only string keys, so serialization cannot fail.
         if let Ok(raw) = serde_json::value::to_raw_value(&patch_of(template)) {

@@ -4,11 +4,13 @@
 //! algorithm: Kubernetes `pkg/controller/statefulset/stateful_set_control.go`.
 
 mod claims;
+mod jobs;
 mod pods;
 mod status;
 #[cfg(test)]
 mod tests;
 
+use super::awaited_jobs;
 use super::refusals::{has_ended_by_own_policy, is_refused, wait_before_deletion};
 use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::{Revision, Revisions};
@@ -17,6 +19,7 @@ use crate::controllers::ownership::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;
+use jobs::Hold;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +55,10 @@ impl Reconciler for StatefulSets {
                 set.map(|set| set.key()).into_iter().collect()
             }
             Kind::PersistentVolumeClaim => claims::sets_of_claim(change.key(), snapshot).collect(),
+            Kind::Job if awaited_jobs::is_turning_point(change) => {
+                let sets = snapshot.in_namespace::<StatefulSet>(&change.key().namespace);
+                sets.filter(|set| awaited_jobs::concerns(change, &set.spec.template)).map(|set| set.key()).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -73,12 +80,18 @@ impl Reconciler for StatefulSets {
         let is_member = |pod: &Pod| set.ordinal_of(pod).is_some();
         let claimed = claim(&**set, &selector, snapshot, is_member, &mut outcome);
         let revisions = Revisions::of(&**set, &set.spec.template, set.status.collision_count, snapshot, &mut outcome);
+        // Of two writes to one revision, the second would fail. The first starts another pass.
+        let is_revision_settled = outcome.writes.is_empty();
         let current = revisions.named(&set.status.current_revision).unwrap_or_else(|| revisions.update.clone());
         let pods: BTreeMap<i32, &Arc<Pod>> =
             claimed.iter().filter_map(|pod| Some((set.ordinal_of(pod)?, pod))).collect();
-        let pass =
-            StatefulSetPass { set, key, snapshot, now, update: &revisions.update, current: &current, pods: &pods };
+        let hold = Hold::of(set, &revisions, &current.name, snapshot);
+        let update = &revisions.update;
+        let pass = StatefulSetPass { set, key, snapshot, now, update, current: &current, hold, pods: &pods };
         if !set.metadata.is_deleting() {
+            if is_revision_settled {
+                jobs::record(&pass, &mut outcome);
+            }
             pass.manage(&mut outcome);
             let mut live: BTreeSet<Str> =
                 claimed.iter().filter_map(|p| p.metadata.labels.get(REVISION_HASH).cloned()).collect();
@@ -118,6 +131,7 @@ struct StatefulSetPass<'a> {
     now: Moment,
     update: &'a Revision,
     current: &'a Revision,
+    hold: Option<Hold<'a>>,
     /// Pods by ordinal, including terminated and terminating ones.
     pods: &'a BTreeMap<i32, &'a Arc<Pod>>,
 }
@@ -192,7 +206,7 @@ impl StatefulSetPass<'_> {
                     self.delete(pod, outcome);
                     true
                 }
-                Some(pod) if !pod.is_ready() && self.is_abandoned(pod) => {
+                Some(pod) if !pod.is_ready() && self.is_abandoned(pod) && !self.is_held(pod, outcome) => {
                     outcome.why.push(format!("pod {} has an abandoned template: recreating it", pod.metadata.name));
                     self.delete(pod, outcome);
                     true
@@ -223,6 +237,11 @@ impl StatefulSetPass<'_> {
         self.set.spec.update_strategy.kind != "OnDelete"
             && revision != Some(&self.update.name)
             && revision != Some(&self.current.name)
+    }
+
+    /// Returns whether a pod of an earlier revision stays until a Job is complete, and adds that reason.
+    fn is_held(&self, pod: &Pod, outcome: &mut Outcome) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.keeps(pod, self.snapshot, outcome))
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns whether later steps must wait.
@@ -272,7 +291,7 @@ impl StatefulSetPass<'_> {
         for ordinal in self.desired_ordinals().rev().take_while(|ordinal| *ordinal >= self.partition()) {
             let Some(pod) = self.pods.get(&ordinal) else { continue };
             let is_old = pod.metadata.labels.get(REVISION_HASH) != Some(&self.update.name);
-            if !is_old || pod.metadata.is_deleting() {
+            if !is_old || pod.metadata.is_deleting() || self.is_held(pod, outcome) {
                 continue;
             }
             // Deleting an unready pod does not reduce availability.
@@ -302,7 +321,8 @@ impl StatefulSetPass<'_> {
 
     /// Creates a pod. Returns whether the following ordinals must wait.
     fn create(&self, ordinal: i32, outcome: &mut Outcome) -> bool {
-        let revision = if ordinal < self.partition() { self.current } else { self.update };
+        let serving = self.hold.as_ref().and_then(|hold| hold.serving.as_ref());
+        let revision = if ordinal < self.partition() { self.current } else { serving.unwrap_or(self.update) };
         let pod = pods::of_ordinal(self.set, revision, ordinal);
         if let Some(other) = self.snapshot.get::<Pod>(&self.key.namespace, &pod.metadata.name) {
             outcome.why.push(format!("pod {} exists already and belongs to another owner", other.metadata.name));

@@ -2,6 +2,7 @@
 
 mod days;
 mod project;
+mod updates;
 
 use crate::image::Layer;
 use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until};

@@ -36,6 +36,9 @@ pub(super) struct StartFlags {
     /// Do not name the images that are being pulled
     #[arg(long)]
     quiet_pull: bool,
+    /// Pass this machine's accounts for the registries of the images on to the nodes, as a Secret of the project
+    #[arg(long)]
+    with_registry_auth: bool,
     /// Start no services that these depend on
     #[arg(long)]
     pub(super) no_deps: bool,
@@ -60,9 +63,13 @@ impl StartFlags {
             only: (!is_all).then(|| services.iter().map(|key| object_name(key)).collect()),
             is_up: true,
             orphans: if self.remove_orphans { Orphans::Remove } else { Orphans::Keep },
-            recreate: Recreate::Changed,
             pull: self.pull,
+            ..Intent::default()
         }
+    }
+
+    fn add_registry_auth(&self, compose: &mut Compose) -> anyhow::Result<()> {
+        if self.with_registry_auth { compose.add_registry_auth() } else { Ok(()) }
     }
 
     pub(super) async fn build(
@@ -72,6 +79,7 @@ impl StartFlags {
         images: &dyn NodeImages,
     ) -> anyhow::Result<()> {
         compose.pulls_quietly = self.quiet_pull;
+        self.add_registry_auth(compose)?;
         let builds = match (self.build, self.no_build) {
             (true, _) => Builds::All,
             (_, true) => Builds::None,
@@ -162,6 +170,7 @@ impl Up {
         let project = flags.project_of(&compose).await?;
         let services = self.start.services(&compose, &self.services);
         let watcher = if self.watch {
+            self.start.add_registry_auth(&mut compose)?;
             Some(Watcher::start(&mut compose, images).await?)
         } else {
             self.start.build(&mut compose, &services, images).await?;

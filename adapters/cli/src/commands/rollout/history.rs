@@ -3,7 +3,7 @@
 
 use super::{Workload, WorkloadArgs, workloads};
 use crate::client::{Api, ApiRequest, JSON_PATCH};
-use crate::follow::rollout::REVISION;
+use crate::follow::rollout::{CHANGE_CAUSE, REVISION};
 use crate::{out, typed};
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -11,16 +11,16 @@ use serde_json::{Value, json};
 use steersman_domain::views::{VerbatimTemplate, decode};
 use steersman_domain::{Kind, Map, Object, ObjectMeta, PodTemplateSpec, Str};
 
-const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 const TEMPLATE_HASH: &str = "pod-template-hash";
 /// Annotations that belong to the deployment itself, not to a revision.
-const DEPLOYMENT_ANNOTATIONS: [&str; 6] = [
+const DEPLOYMENT_ANNOTATIONS: [&str; 7] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     "deployment.kubernetes.io/revision-history",
     "deployment.kubernetes.io/desired-replicas",
     "deployment.kubernetes.io/max-replicas",
     "deprecated.deployment.rollback.to",
+    "steersman.io/completed-jobs",
 ];
 
 /// The arguments of `rollout history`.

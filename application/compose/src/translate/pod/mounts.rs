@@ -2,16 +2,13 @@
 
 use super::{Pod, volumes};
 use crate::model::{self, FileMount, Mount, MountKind, Place};
-use crate::translate::object::set_field;
+use crate::translate::names;
 use crate::translate::one_off::is_one_off;
 use crate::translate::shared::{self, Backing, FileKind};
-use crate::translate::{names, traefik};
 use std::path::Path;
 use steersman_domain::compose::{ANONYMOUS_VOLUMES, FILL_VOLUMES};
 use steersman_domain::{ConfigMapVolumeSource, SecretVolumeSource, Volume, VolumeMount};
 
-/// The sockets through which programs control a container engine.
-const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock"];
 const SHARED_MEMORY: &str = "/dev/shm";
 
 impl Pod<'_> {
@@ -62,29 +59,6 @@ impl Pod<'_> {
             }
             _ => self.report.refuse(place, "this mount needs a source, and the type volume, bind, tmpfs or image"),
         }
-    }
-
-    fn add_bind_mount(&mut self, written: &Mount, path: &str, read_only: bool) {
-        let place = &written.keys.place;
-        if ENGINE_SOCKETS.contains(&last_part(path)) || path.ends_with("docker_engine") {
-            let reason = traefik::without_socket(self.project);
-            return self.report.refuse(place, format!("{path} cannot be mounted: {reason}"));
-        }
-        self.use_host_path(place);
-        self.is_exclusive |= !read_only;
-        let name = self.volumes.add(last_part(path), volumes::host_path(path), false);
-        let mut mount = mount(&name, &written.target, read_only);
-        match written.bind.propagation.as_deref() {
-            Some("slave" | "rslave") => set_field(&mut mount.extra, "mountPropagation", "HostToContainer"),
-            Some("shared" | "rshared") if self.service.privileged => {
-                set_field(&mut mount.extra, "mountPropagation", "Bidirectional");
-            }
-            Some("shared" | "rshared") => {
-                self.report.refuse(place, "a shared mount needs `privileged: true`: add that, or write rslave");
-            }
-            _ => {}
-        }
-        self.add_mount(mount);
     }
 
     fn add_anonymous_volume(&mut self, owner: &str, written: &Mount, read_only: bool) {

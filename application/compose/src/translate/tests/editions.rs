@@ -21,3 +21,20 @@ fn only_the_second_edition_gives_up_on_an_unhealthy_container() {
     let options = Options { edition: Edition::First, ..Options::default() };
     assert_eq!(translated(&compose, &[], &options).unwrap().workload("web")["metadata"]["annotations"], Value::Null);
 }
+
+#[test]
+fn an_awaited_service_runs_once_unless_it_asks_for_retries_or_has_had_them() {
+    for (edition, restart, policy, limit) in [
+        (Edition::Second, "always", "Never", json!(0)),
+        (Edition::Second, "unless-stopped", "Never", json!(0)),
+        (Edition::Second, "on-failure:3", "OnFailure", json!(3)),
+        (Edition::First, "always", "OnFailure", Value::Null),
+    ] {
+        let waiting = web("depends_on: {migrate: {condition: service_completed_successfully}}");
+        let compose = format!("{waiting}  migrate: {{image: web, restart: '{restart}'}}\n");
+        let shop = translated(&compose, &[], &Options { edition, ..Options::default() }).expect("translated");
+        assert_eq!(shop.template("migrate")["spec"]["restartPolicy"], policy, "{restart}");
+        assert_eq!(shop.workload("migrate")["spec"]["backoffLimit"], limit, "{restart}");
+        assert_eq!(shop.warnings.len(), usize::from(policy == "Never"), "{restart}");
+    }
+}

@@ -5,6 +5,7 @@ use super::conditions::{self, CREATE_ERROR, NEW_SET_CREATED, NEW_SET_FOUND, PROG
 use super::sets::Set;
 use super::{Rollout, bounds};
 use crate::controllers::ownership::controller_reference;
+use crate::controllers::workloads::awaited_jobs::{COMPLETED_JOBS, Record};
 use std::sync::Arc;
 use steersman_domain::{Deployment, ObjectMeta, PodTemplateSpec, ReplicaSet, Str, meta, names};
 
@@ -15,12 +16,13 @@ pub(super) const HISTORY: &str = "deployment.kubernetes.io/revision-history";
 pub(super) const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 /// Annotations of a Deployment that do not apply to its ReplicaSets.
-const NOT_COPIED: [&str; 7] = [
+const NOT_COPIED: [&str; 8] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     HISTORY,
     DESIRED_REPLICAS,
     MAX_REPLICAS,
+    COMPLETED_JOBS,
     "deprecated.deployment.rollback.to",
     "deprecated.daemonset.template.generation",
 ];
@@ -113,6 +115,11 @@ impl Rollout<'_> {
         copy_annotations(&self.deployment, &mut set.metadata);
         set_revision(&mut set.metadata, new_revision);
         set.spec.min_ready_seconds = self.deployment.spec.min_ready_seconds;
+        let record = Record::of(&set.metadata);
+        let has_ready_pod = set.status.ready_replicas > 0;
+        if let Some(value) = record.updated(&self.key.namespace, &set.spec.template, has_ready_pod, self.snapshot) {
+            set.metadata.annotations.insert(COMPLETED_JOBS, value);
+        }
         let name = set.metadata.name.clone();
         let revision = set.metadata.annotations.get(REVISION).cloned();
         self.set_deployment_revision(revision.unwrap_or_default());

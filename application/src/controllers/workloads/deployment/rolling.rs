@@ -1,6 +1,7 @@
 //! Rollout strategies: gradually within the limits, or all at once after the old pods are gone.
 
 use super::{Rollout, bounds};
+use crate::controllers::workloads::awaited_jobs::Record;
 use steersman_domain::Pod;
 
 impl Rollout<'_> {
@@ -20,9 +21,19 @@ impl Rollout<'_> {
     /// Replaces all pods at once, after every old pod has terminated.
     pub(super) fn recreate(&mut self) {
         self.sync_new();
+        let job = self.holding_job();
         let mut scaled = false;
         for at in self.old() {
-            scaled |= self.sets[at].is_active() && self.scale_to(at, 0);
+            let stays = job.is_some() && self.has_run(at);
+            scaled |= self.sets[at].is_active() && !stays && self.scale_to(at, 0);
+        }
+        if let Some(job) = job
+            && self.has_active_old_set()
+        {
+            // Without a ReplicaSet for the new template, `rollout undo` would go back past the revision that serves.
+            self.ensure_new();
+            self.explain(format!("job/{job} is not complete: the old pods stay for now"));
+            return self.sync_rollout_status();
         }
         if scaled || self.old_pods_run() {
             self.explain("waiting for the old pods to terminate".into());
@@ -38,6 +49,22 @@ impl Rollout<'_> {
         self.sync_rollout_status();
     }
 
+    /// Returns the Job for which the pods of the current template would wait.
+    fn holding_job(&self) -> Option<String> {
+        let record = self.new.map(|at| Record::of(&self.sets[at].desired.metadata)).unwrap_or_default();
+        record.holding_job(&self.key.namespace, &self.deployment.spec.template, self.snapshot).map(str::to_owned)
+    }
+
+    /// Returns whether the pods of a ReplicaSet have got past their own Jobs.
+    fn has_run(&self, at: usize) -> bool {
+        let set = &self.sets[at].desired;
+        set.status.ready_replicas > 0 || Record::of(&set.metadata).has_all_jobs(&set.spec.template.metadata)
+    }
+
+    fn has_active_old_set(&self) -> bool {
+        self.old().into_iter().any(|at| self.sets[at].is_active())
+    }
+
     fn old_pods_run(&self) -> bool {
         self.old().into_iter().any(|at| {
             let set = &self.sets[at].desired;
@@ -51,7 +78,7 @@ impl Rollout<'_> {
         let current = self.sets[new].replicas();
         let wanted = self.deployment.replicas();
         if !bounds::is_rolling(&self.deployment) {
-            return wanted;
+            return if self.has_active_old_set() { current } else { wanted };
         }
         if current >= wanted || self.unobserved(Some(new)).is_some() {
             return current;

@@ -5,8 +5,10 @@ use super::existing::{CLAIM, Existing, is_from_other_file};
 use super::{Intent, Orphans, Recreate};
 use crate::project::services::Service;
 use crate::sources::Compose;
+use crate::typed;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_compose::{Edition, Object, object_name};
+use steersman_domain::compose::{Awaited, DEPENDS_ON, Dependency, items};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
@@ -65,6 +67,7 @@ pub(super) fn of_all(
             (Some(wanted), Some(workload)) if is_replaced(object, wanted, workload, with_new_files, intent) => {
                 Fate::Replaced
             }
+            (Some(wanted), Some(_)) if skips_job(object, wanted, &services, intent) => Fate::Replaced,
             (Some(_), _) => Fate::Stays,
             (None, Some(_)) if kept_as == Some(&Fate::Orphan) => Fate::Orphan,
             (None, _) if kept_as.is_some() || object.service().is_some_and(|name| inactive.contains(name)) => {
@@ -84,10 +87,33 @@ pub(super) fn of_all(
     fates
 }
 
+/// Returns the objects that have one of some fates.
+pub(super) fn select<'a>(existing: &'a [Existing], fates: &[Fate], wanted: &[Fate]) -> Vec<&'a Existing> {
+    existing.iter().zip(fates).filter(|(_, fate)| wanted.contains(fate)).map(|(object, _)| object).collect()
+}
+
 fn has_dependencies(workload: Option<&&Service>) -> bool {
-    workload.is_some_and(|service| {
-        service.template.metadata.annotations.contains_key(steersman_domain::compose::DEPENDS_ON)
-    })
+    workload.is_some_and(|service| service.template.metadata.annotations.contains_key(DEPENDS_ON))
+}
+
+/// Returns whether `--no-deps` updates a service without the Job that it awaits. A workload that stops its pods first
+/// would keep the earlier ones until that Job is complete.
+fn skips_job(object: &Existing, wanted: &Object, services: &BTreeMap<&str, &Service>, intent: &Intent) -> bool {
+    if intent.only.is_none() || intent.recreate == Recreate::Missing {
+        return false;
+    }
+    let spec = &wanted.manifest["spec"];
+    let stops_first = wanted.kind() == "StatefulSet" || spec["strategy"]["type"] == "Recreate";
+    let is_skipped = |dependency: Dependency<'_>| {
+        let is_complete = services.get(dependency.name).is_some_and(|job| job.outcome == Some(Ok(())));
+        dependency.awaited == Awaited::Completed && !intent.selects(Some(dependency.name)) && !is_complete
+    };
+    let template = typed::metadata(&spec["template"]);
+    let is_changed = last_applied(&object.object)["spec"]["template"] != spec["template"];
+    let is_held = services.get(wanted.name()).is_some_and(|service| service.pods.len() < service.replicas);
+    stops_first
+        && (is_changed || is_held)
+        && items(&template, DEPENDS_ON).into_iter().filter_map(Dependency::parse).any(is_skipped)
 }
 
 fn is_replaced(

@@ -3,6 +3,8 @@
 //! It reads the `existing` objects, resolves the `images`, and translates the project with what it has learnt. Then each
 //! object meets its `fate`, and the containers that are to run again are named for a wait that starts them.
 
+mod carried;
+mod cause;
 mod existing;
 mod fate;
 pub(crate) mod images;
@@ -24,6 +26,7 @@ pub(crate) use existing::{CLAIM, Existing, FILES};
 use fate::Fate;
 use images::Pull;
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_application::releases::Reference;
 use steersman_compose::{EDITION, Edition, Object};
 use steersman_domain::{Kind, Uid};
 
@@ -37,6 +40,9 @@ pub(crate) struct Intent {
     pub(crate) orphans: Orphans,
     pub(crate) recreate: Recreate,
     pub(crate) pull: Pull,
+    /// True if the small files of read-only bind mounts go to the cluster even from a machine with a node. A machine
+    /// without a node then gets a refusal for any other bind mount, in place of a warning.
+    pub(crate) always_carries_files: bool,
 }
 
 /// The fate of the services that the files no longer have.
@@ -109,19 +115,9 @@ pub(crate) async fn apply(
 ) -> anyhow::Result<Applied> {
     let api = &*project.api;
     let discovery = Discovery::load(api).await?;
-    find_node(project, compose).await?;
-    let (existing, foreign) = Existing::list(project, &discovery).await?;
-    let before = project.services().await?;
-    compose.options.edition = edition(&existing, &before, intent);
-    let claims = existing.iter().filter(|object| object.kind() == CLAIM);
-    compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
-    compose.translate()?;
-    notes::check_neighbours(compose, &before, &foreign)?;
-    images::resolve(compose, &before, images, intent, options.dry_run).await?;
-    compose.translate()?;
-    existing::record_files(compose);
-    let with_new_files = mounted_files::record(compose, &before, &existing);
-    notes::before_apply(project, compose, &before, images, intent).await;
+    let Prepared { existing, before, with_new_files } =
+        prepare(project, compose, &discovery, images, options, intent).await?;
+    cause::record(compose, &existing).await;
 
     let mut documents = compose.documents_of(|object| is_applied(object, &before, intent));
     let namespace = ApiRequest::get(format!("/api/v1/namespaces/{}", project.namespace));
@@ -132,10 +128,9 @@ pub(crate) async fn apply(
         return apply_known(api, &discovery, &documents, options).await.map(|()| Applied::default());
     }
 
-    let fates = fate::of_all(&existing, compose, &before, &with_new_files, intent);
-    let with_fate = |wanted: &[Fate]| -> Vec<&Existing> {
-        existing.iter().zip(&fates).filter(|(_, fate)| wanted.contains(fate)).map(|(object, _)| object).collect()
-    };
+    let mut fates = fate::of_all(&existing, compose, &before, &with_new_files, intent);
+    carried::keep_for_revisions(project, compose, &existing, &mut fates).await?;
+    let with_fate = |wanted: &[Fate]| fate::select(&existing, &fates, wanted);
     remove_first(project, &with_fate(&[Fate::RemovedFirst, Fate::Replaced]), &before, options).await?;
     if options.dry_run {
         // The old object is still there, so the server would refuse the new one.
@@ -147,7 +142,8 @@ pub(crate) async fn apply(
     for object in with_fate(&[Fate::RemovedLast]) {
         object.remove(api, "Background", options).await?;
     }
-    notes::after_apply(compose, &with_fate(&[Fate::Unused]), &with_fate(&[Fate::Orphan]), options, intent);
+    notes::of_leftovers(compose, &with_fate(&[Fate::Unused]), &with_fate(&[Fate::Orphan]));
+    notes::of_ports(compose, options, intent);
     if options.dry_run {
         return Ok(Applied::default());
     }
@@ -161,6 +157,60 @@ pub(crate) async fn apply(
     Ok(Applied { before, services, resting })
 }
 
+/// The state of a project before its apply.
+struct Prepared {
+    existing: Vec<Existing>,
+    before: Vec<Service>,
+    /// The workloads whose mounted files have changed.
+    with_new_files: BTreeSet<String>,
+}
+
+/// Reads the project from the cluster, resolves its images, and translates it with both.
+async fn prepare(
+    project: &Project,
+    compose: &mut Compose,
+    discovery: &Discovery,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+    intent: &Intent,
+) -> anyhow::Result<Prepared> {
+    find_node(project, compose).await?;
+    let (existing, foreign) = Existing::list(project, discovery).await?;
+    let before = project.services().await?;
+    compose.options.edition = edition(&existing, &before, intent);
+    let claims = existing.iter().filter(|object| object.kind() == CLAIM);
+    compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
+    carried::choose(&mut compose.options, &before, intent);
+    compose.keep_registry_auth(&project.api).await?;
+    compose.translate()?;
+    notes::check_host_paths(compose)?;
+    notes::check_neighbours(compose, &before, &foreign)?;
+    images::resolve(compose, &before, images, intent, options.dry_run).await?;
+    compose.translate()?;
+    existing::record_files(compose);
+    let with_new_files = mounted_files::record(compose, &before, &existing);
+    notes::before_apply(project, compose, &before, images, intent).await;
+    Ok(Prepared { existing, before, with_new_files })
+}
+
+/// Translates the project as an apply does, for a release. Returns the objects that the apply would remove.
+pub(crate) async fn plan(
+    project: &Project,
+    compose: &mut Compose,
+    discovery: &Discovery,
+    images: &dyn NodeImages,
+) -> anyhow::Result<Vec<Reference>> {
+    let intent = &Intent { always_carries_files: true, ..Intent::default() };
+    let Prepared { existing, before, with_new_files } =
+        prepare(project, compose, discovery, images, ApplyOptions::PLAIN, intent).await?;
+    let mut fates = fate::of_all(&existing, compose, &before, &with_new_files, intent);
+    carried::keep_for_revisions(project, compose, &existing, &mut fates).await?;
+    let with_fate = |wanted: &[Fate]| fate::select(&existing, &fates, wanted);
+    notes::of_leftovers(compose, &with_fate(&[Fate::Unused]), &with_fate(&[Fate::Orphan]));
+    let removed = with_fate(&[Fate::RemovedFirst, Fate::RemovedLast]).into_iter();
+    Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())
+}
+
 /// Finds the node on this machine, unless the caller has named it.
 async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<()> {
     if compose.options.node.is_none() {
@@ -170,7 +220,7 @@ async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<(
             found => found?,
         };
     }
-    notes::check_host_paths(compose)
+    Ok(())
 }
 
 /// Returns the edition of the existing objects. A project that gets new containers anyway moves to the latest.

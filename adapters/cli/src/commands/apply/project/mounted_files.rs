@@ -1,6 +1,7 @@
 //! The state of the files that a one-off service mounts. A migration runs again when its folder has a new script.
 
 use super::super::last_applied;
+use super::carried;
 use super::existing::Existing;
 use crate::out;
 use crate::project::services::Service;
@@ -32,11 +33,14 @@ pub(super) fn record(compose: &mut Compose, services: &[Service], existing: &[Ex
     }
     let written: BTreeMap<String, _> =
         compose.project.services.iter().map(|(key, it)| (object_name(key), it)).collect();
+    // A change of carried files is a change of the template.
+    let carried = carried::sources(compose);
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
     let existing: BTreeMap<_, &Existing> = existing.iter().map(|object| (&object.metadata.uid, object)).collect();
     for workload in compose.translation.objects.iter_mut().filter(|object| object.is_workload()) {
         let Some(service) = written.get(workload.name()) else { continue };
-        let sources = bind_sources(service);
+        let mut sources = bind_sources(service);
+        sources.retain(|source| !carried.contains(*source));
         let always_restarts = matches!(service.restart, Some(Restart::Always | Restart::UnlessStopped));
         if sources.is_empty() || always_restarts && workload.kind() != "Job" {
             continue;

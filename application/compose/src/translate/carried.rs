@@ -1,0 +1,148 @@
+//! The files of a bind mount as a Secret, for a pod whose node does not have them.
+//!
+//! It is a Secret since nothing tells which of the files are keys. Its name has a checksum of the files, so a change
+//! replaces the pods, and the pods of an earlier revision keep their own files.
+
+use super::object::named;
+use super::shared::MAX_FILE_BYTES;
+use super::{Object, names};
+use crate::model::Place;
+use crate::{EntryKind, Files};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::io;
+use std::path::{Path, PathBuf};
+use steersman_domain::{KeyToPath, Map, Secret, SecretVolumeSource, Str, Volume};
+
+/// On a Secret with the files of a bind mount: their path within the folder of the Compose project.
+pub const CARRIED_FROM: &str = "steersman.io/carried-from";
+
+/// The path of the file or folder within the volume. A mount of the whole volume would show the links by which a node
+/// swaps its files, and a program that walks the folder would find each file twice.
+pub(super) const CONTENT: &str = "content";
+/// The file that stands for an empty folder, which a Secret cannot express.
+const PLACEHOLDER: &str = ".keep";
+/// The files and folders of one mount. Each is a line of the pod template, and the limit also ends a circle of links.
+const MAX_ENTRIES: usize = 500;
+
+/// The reason why a bind mount cannot be carried. The text completes a sentence that begins with its path.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("is writable")]
+    Writable,
+    #[error("is written by a service")]
+    Written,
+    #[error("follows the mounts of its host")]
+    Propagated,
+    #[error("is outside of the project's folder")]
+    Outside,
+    #[error("is a path of the node since an earlier apply")]
+    Earlier,
+    #[error("has more than 1 MiB or {MAX_ENTRIES} files")]
+    TooLarge,
+    #[error("leads out of the project's folder by the link {}", .0.display())]
+    LinkOutside(PathBuf),
+    #[error("has {}, which is no plain file with a name in UTF-8", .0.display())]
+    Special(PathBuf),
+    #[error("cannot be read at {}: {error}", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
+}
+
+impl Obstacle {
+    pub(super) fn remedy(&self) -> &'static str {
+        match self {
+            Obstacle::Writable => {
+                "add `:ro` if the service only reads it, or use a named volume, or COPY it into the image"
+            }
+            Obstacle::Written | Obstacle::Propagated => "use a named volume",
+            Obstacle::Outside => "move it there and add `:ro`, or use a named volume, or COPY it into the image",
+            Obstacle::Earlier => "`steer deploy` sends the files of this machine instead",
+            Obstacle::TooLarge => "COPY it into the image, or use a named volume",
+            Obstacle::LinkOutside(_) | Obstacle::Special(_) => "remove that, or COPY the files into the image",
+            Obstacle::Unreadable { .. } => "name files that you may read, or use a named volume",
+        }
+    }
+
+    /// Returns whether the Compose file itself asks for the path of a host, whatever files are there.
+    pub(super) fn is_intended(&self) -> bool {
+        matches!(self, Obstacle::Writable | Obstacle::Written | Obstacle::Propagated | Obstacle::Outside)
+    }
+}
+
+/// The files of one bind mount.
+#[derive(Default)]
+pub(super) struct Carried {
+    items: Vec<KeyToPath>,
+    data: Map<Str>,
+    bytes: usize,
+    entries: usize,
+}
+
+impl Carried {
+    /// Reads the file or the folder at `source`. No link may lead out of `project`, since a Compose file from a stranger
+    /// could otherwise send any file of this machine.
+    pub(super) fn read(source: &Path, project: &Path, files: &dyn Files) -> Result<Self, Obstacle> {
+        let project = files.entry(project).map_err(unreadable(project))?.real_path;
+        let mut carried = Carried::default();
+        carried.add(source, CONTENT, &project, files)?;
+        Ok(carried)
+    }
+
+    fn add(&mut self, source: &Path, target: &str, project: &Path, files: &dyn Files) -> Result<(), Obstacle> {
+        self.entries += 1;
+        if self.entries > MAX_ENTRIES {
+            return Err(Obstacle::TooLarge);
+        }
+        let entry = files.entry(source).map_err(unreadable(source))?;
+        if !entry.real_path.starts_with(project) {
+            return Err(Obstacle::LinkOutside(source.to_owned()));
+        }
+        match entry.kind {
+            EntryKind::Special => Err(Obstacle::Special(source.to_owned())),
+            EntryKind::File { bytes, .. } if bytes > MAX_FILE_BYTES as u64 => Err(Obstacle::TooLarge),
+            EntryKind::File { mode, .. } => {
+                self.add_file(target, mode, &files.read(&entry.real_path).map_err(unreadable(source))?)
+            }
+            EntryKind::Directory(names) if names.is_empty() => {
+                self.add_file(&format!("{target}/{PLACEHOLDER}"), 0o644, &[])
+            }
+            EntryKind::Directory(names) => names.iter().try_for_each(|name| {
+                let inner = source.join(name);
+                let name = name.to_str().ok_or_else(|| Obstacle::Special(inner.clone()))?;
+                self.add(&inner, &format!("{target}/{name}"), project, files)
+            }),
+        }
+    }
+
+    fn add_file(&mut self, path: &str, mode: u32, content: &[u8]) -> Result<(), Obstacle> {
+        self.bytes += content.len();
+        if self.bytes > MAX_FILE_BYTES {
+            return Err(Obstacle::TooLarge);
+        }
+        // The keys of a Secret allow only a few characters.
+        let key = Str::from(format!("file-{}", self.items.len()));
+        self.data.insert(key.clone(), STANDARD.encode(content).into());
+        let mode = i32::try_from(mode & 0o777).ok();
+        self.items.push(KeyToPath { key, path: path.into(), mode, ..KeyToPath::default() });
+        Ok(())
+    }
+
+    /// Returns whether a file is closed to users other than its owner and its group, which are root in the container.
+    pub(super) fn has_private_file(&self) -> bool {
+        self.items.iter().any(|item| item.mode.is_some_and(|mode| mode & 0o004 == 0))
+    }
+
+    /// Returns the Secret, whose name begins like `hint`, and the source of its volume. `origin` is the relative path.
+    pub(super) fn into_secret(self, place: &Place, hint: &str, origin: &str) -> (Object, Volume) {
+        let text = serde_json::to_string(&(origin, &self.items, &self.data)).expect("these have only texts as keys");
+        let name = format!("{}-{}", names::dns_label(hint), names::checksum(&text));
+        let mut secret = Object::new(place, &Secret { metadata: named(&name), data: self.data, ..Secret::default() });
+        secret.annotate(CARRIED_FROM, origin);
+        let source = SecretVolumeSource { secret_name: name.into(), items: self.items, ..Default::default() };
+        (secret, Volume { secret: Some(source), ..Volume::default() })
+    }
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> Obstacle {
+    move |error| Obstacle::Unreadable { path: path.to_owned(), error }
+}

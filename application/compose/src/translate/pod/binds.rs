@@ -1,0 +1,108 @@
+//! The bind mounts of a container: paths of its node, or files that the project carries to the cluster.
+
+use super::mounts::{last_part, mount};
+use super::{Pod, volumes};
+use crate::model::Mount;
+use crate::translate::carried::{CONTENT, Carried, Obstacle};
+use crate::translate::object::set_field;
+use crate::translate::{Carry, traefik};
+use std::path::Path;
+use steersman_domain::VolumeMount;
+
+/// The sockets through which programs control a container engine.
+const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock"];
+
+impl Pod<'_> {
+    pub(super) fn add_bind_mount(&mut self, written: &Mount, path: &str, read_only: bool) {
+        let place = &written.keys.place;
+        if ENGINE_SOCKETS.contains(&last_part(path)) || path.ends_with("docker_engine") {
+            let reason = traefik::without_socket(self.project);
+            return self.report.refuse(place, format!("{path} cannot be mounted: {reason}"));
+        }
+        let has_node = self.options.node.is_some();
+        if self.options.carry == Carry::Never || self.options.carry == Carry::WithoutNode && has_node {
+            self.use_host_path(place);
+            return self.mount_host_path(written, path, read_only);
+        }
+        match self.read_bind_mount(written, path, read_only) {
+            Ok(carried) => self.mount_carried(written, path, carried),
+            Err(obstacle) => {
+                self.report_obstacle(written, path, &obstacle);
+                self.is_pinned = true;
+                self.mount_host_path(written, path, read_only);
+            }
+        }
+    }
+
+    fn read_bind_mount(&self, written: &Mount, path: &str, read_only: bool) -> Result<Carried, Obstacle> {
+        let source = Path::new(path);
+        let overlaps = |other: &&Path| other.starts_with(source) || source.starts_with(other);
+        if !source.starts_with(&self.project.directory) {
+            Err(Obstacle::Outside)
+        } else if !read_only {
+            Err(Obstacle::Writable)
+        } else if self.context.relations.written_paths.iter().any(overlaps) {
+            Err(Obstacle::Written)
+        } else if written.bind.propagation.as_deref().is_some_and(|mode| !mode.ends_with("private")) {
+            Err(Obstacle::Propagated)
+        } else if self.options.carry == Carry::WithoutNode && self.options.host_paths.contains(path) {
+            Err(Obstacle::Earlier)
+        } else {
+            Carried::read(source, &self.project.directory, self.context.disk)
+        }
+    }
+
+    fn report_obstacle(&mut self, written: &Mount, path: &str, obstacle: &Obstacle) {
+        let place = &written.keys.place;
+        let remedy = obstacle.remedy();
+        if self.options.node.is_some() {
+            if !obstacle.is_intended() {
+                self.report
+                    .warn(place, format!("{path} {obstacle}, so a rollback does not return its files: {remedy}"));
+            }
+        } else if self.options.carry == Carry::Always {
+            self.report.refuse(place, format!("no node was found on this machine, and {path} {obstacle}: {remedy}"));
+        } else {
+            let effect = "so the pod gets what its own node has at that path";
+            self.report
+                .warn(place, format!("no node was found on this machine, and {path} {obstacle}, {effect}: {remedy}"));
+        }
+    }
+
+    fn mount_carried(&mut self, written: &Mount, path: &str, carried: Carried) {
+        let place = &written.keys.place;
+        let user = self.service.user.as_deref().and_then(|user| user.split(':').next());
+        if carried.has_private_file() && user.is_some_and(|user| !matches!(user, "" | "0" | "root")) {
+            let effect = "belong to root in the container, and the service's user cannot read them all";
+            self.report.warn(place, format!("the files of {path} {effect}: open them with `chmod -R o+r`"));
+        }
+        let origin = Path::new(path).strip_prefix(&self.project.directory).unwrap_or(Path::new(path));
+        // Another checkout of the project has another folder, whose name must not replace the pods.
+        let origin = format!("./{}", origin.display());
+        let hint = format!("files-{}", last_part(&origin));
+        let (secret, source) = carried.into_secret(place, &format!("{}-{hint}", self.name), &origin);
+        if !self.objects.iter().any(|other| other.manifest == secret.manifest) {
+            self.objects.push(secret);
+        }
+        let name = self.volumes.add(&hint, source, false);
+        self.add_mount(VolumeMount { sub_path: CONTENT.into(), ..mount(&name, &written.target, true) });
+    }
+
+    fn mount_host_path(&mut self, written: &Mount, path: &str, read_only: bool) {
+        self.is_exclusive |= !read_only;
+        let name = self.volumes.add(last_part(path), volumes::host_path(path), false);
+        let mut mount = mount(&name, &written.target, read_only);
+        match written.bind.propagation.as_deref() {
+            Some("slave" | "rslave") => set_field(&mut mount.extra, "mountPropagation", "HostToContainer"),
+            Some("shared" | "rshared") if self.service.privileged => {
+                set_field(&mut mount.extra, "mountPropagation", "Bidirectional");
+            }
+            Some("shared" | "rshared") => {
+                let message = "a shared mount needs `privileged: true`: add that, or write rslave";
+                self.report.refuse(&written.keys.place, message);
+            }
+            _ => {}
+        }
+        self.add_mount(mount);
+    }
+}
