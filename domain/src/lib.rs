@@ -47,6 +47,8 @@ pub mod names;
 #[doc(hidden)]
 pub mod network_policy;
 pub mod object;
+#[doc(hidden)]
+pub mod pod_logs;
 pub mod ports;
 #[cfg(test)]
 mod properties;
@@ -56,6 +58,8 @@ pub mod recovery;
 pub mod reported;
 pub mod repository;
 pub mod selector;
+#[doc(hidden)]
+pub mod sent_images;
 pub mod sharing;
 pub mod spans;
 #[cfg(feature = "testing")]

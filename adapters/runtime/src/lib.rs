@@ -33,13 +33,15 @@ mod tree_size;
 pub use csi::CsiDrivers;
 pub use device_setting::{DeviceSetting, InvalidDeviceSetting};
 pub use directories::Directories;
+#[doc(hidden)]
+pub use image::spool_archive;
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
 pub use kubelet_directory::KubeletDirectory;
 #[cfg(target_os = "linux")]
 pub use process::ProcessRuntime;
 pub use process::{
-    LocalNodes, LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router, init,
-    kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
+    LocalNodes, LocalNodesConfig, LogArchive, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router,
+    init, kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
 #[doc(hidden)]

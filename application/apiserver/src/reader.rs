@@ -58,6 +58,14 @@ impl ServerReader {
             _ => Err("you may not list them".to_owned()),
         }
     }
+
+    /// Returns the end of a log as it was at a revision, if its node still has it.
+    async fn past_log(&self, log: &Log, at: Revision) -> Option<Vec<u8>> {
+        let api = self.server.api();
+        let pods = self.list(&Collection::of(&log.pod)).await.ok()?;
+        let query = log.page_at(&pods, api.point(at).await.ok()?.time)?;
+        Some(api.log_page(&log.pod.namespace, query).await.ok()??.text)
+    }
 }
 
 #[async_trait::async_trait]
@@ -87,10 +95,12 @@ impl Reader for ServerReader {
             ..LogRequest::default()
         };
         let mut bytes = Vec::new();
-        if self.at.is_some() || self.may("get", &log.pod, "log").await.is_err() {
-            return None;
-        }
+        self.may("get", &log.pod, "log").await.ok()?;
         let read = async {
+            if let Some(at) = self.at {
+                bytes = self.past_log(log, at).await?;
+                return Some(());
+            }
             let mut stream = match self.server.api().logs(&log.pod, &request).await {
                 Err(ApiError::Unavailable(_)) => {
                     bytes.extend(self.others.as_ref()?.log(log).await?);

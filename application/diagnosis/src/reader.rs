@@ -10,10 +10,11 @@ use steersman_application::client::{Client, Selection};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::object::DecodeError;
+use steersman_domain::pod_logs::{PageQuery, RunId, last_terminated_attempt};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::usage::PodUsage;
-use steersman_domain::{Key, KindNames, Map, Object, Quantity, Str};
+use steersman_domain::{Key, KindNames, Map, MicroTime, Object, Pod, Quantity, Resource as _, Str, Time};
 
 /// The objects of a kind in one namespace or in all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +118,26 @@ impl Log {
             limits += &format!("&sinceSeconds={}", age.as_secs());
         }
         format!("/api/v1/namespaces/{namespace}/pods/{name}/log?container={container}&previous={previous}&{limits}")
+    }
+
+    /// Returns the request for those lines as they were at an earlier time, given the pods of that time.
+    #[doc(hidden)]
+    pub fn page_at(&self, pods: &[Object], at: Time) -> Option<PageQuery> {
+        let pod = pods.iter().filter_map(Pod::from_object).find(|pod| pod.metadata.name == self.pod.name)?;
+        let status = pod.status.container(&self.container)?;
+        let attempt =
+            if self.previous { last_terminated_attempt(&status)? } else { status.restart_count.0.try_into().ok()? };
+        // A run that had ended has no later lines, whatever the clock of its node says.
+        let was_running = !self.previous && status.state.running.is_some();
+        Some(PageQuery {
+            node: pod.spec.node_name.clone(),
+            pod: self.pod.name.clone(),
+            run: RunId { uid: pod.metadata.uid.clone(), container: self.container.clone(), attempt },
+            since: self.max_age.map(|age| MicroTime(Time::from_secs(at.secs() - age.as_secs().cast_signed()))),
+            until: was_running.then(|| MicroTime(Time::from_secs(at.secs() + 1))),
+            tail: Some(Self::LINES),
+            ..PageQuery::default()
+        })
     }
 }
 

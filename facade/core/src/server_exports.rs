@@ -21,6 +21,7 @@ pub use steersman_data_path::{NetworkSettings, PathError};
 pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
 #[doc(hidden)]
 pub use steersman_domain::backups::{RepositoryBackup, VolumeCopy};
+pub use steersman_domain::pod_logs::LogRetention;
 pub use steersman_gateway::acme::AcmeSettings;
 pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
 #[doc(hidden)]

@@ -1,9 +1,16 @@
-//! `steer logs`: prints the logs of containers, for one pod or for all that a selector matches.
+//! `steer logs`: prints the logs of containers, for one pod or for all that a selector matches. [`history`] adds the
+//! pods that have ended.
 
-use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags};
+mod history;
+mod merge;
+mod runs;
+
+use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
 use crate::out;
 use anyhow::{Context as _, bail};
 use clap::Args;
+use history::Remaining;
+pub(crate) use runs::last_lines;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +44,7 @@ pub struct Logs {
     /// Show the log of the previous run of the container
     #[arg(short, long)]
     previous: bool,
-    /// Show only lines newer than this, such as `5m`
+    /// Show only lines newer than this, such as `5m`. For a workload: those of all its pods, also of deleted ones
     #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     since: Option<Duration>,
     /// Show only lines since this time (RFC 3339)
@@ -54,6 +61,23 @@ pub struct Logs {
     prefix: bool,
 }
 
+impl Logs {
+    /// Returns the number of last lines to show; `None` for all.
+    fn tail_lines(&self) -> Option<u64> {
+        let default = self.selector.is_some().then_some(DEFAULT_SELECTOR_TAIL);
+        self.tail.or(default).and_then(|tail| u64::try_from(tail).ok())
+    }
+
+    /// Adds `--since` and `--since-time` to a request.
+    fn with_since(&self, request: ApiRequest) -> ApiRequest {
+        // Spans below a second become one second, since zero would mean no limit.
+        let since = self.since.map(|since| since.as_secs().max(1).to_string());
+        request
+            .query("sinceSeconds", since.unwrap_or_default())
+            .query("sinceTime", self.since_time.clone().unwrap_or_default())
+    }
+}
+
 /// A container whose log is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Source {
@@ -68,12 +92,31 @@ struct Source {
 pub async fn run(logs: Logs) -> anyhow::Result<()> {
     let api = Arc::new(Api::new(&logs.target.client)?);
     let namespace = logs.target.namespace(&api.namespace);
+    if history::print_workload(&logs, &api, &namespace).await? == Remaining::Nothing {
+        return Ok(());
+    }
     let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
-    let pods = pods(&logs, &api, &namespace, &pods_path).await?;
+    let pods = match pods(&logs, &api, &namespace, &pods_path).await {
+        Err(error) if has_status(&error, 404) => return history::print_deleted(&logs, &api, &namespace, error).await,
+        pods => pods?,
+    };
+    let printed = print_live(&logs, &api, &namespace, &pods).await;
+    // A node removes a pod before its object is deleted.
+    let is_terminating = matches!(&pods[..], [pod] if !pod["metadata"]["deletionTimestamp"].is_null());
+    match printed {
+        Err(error) if has_status(&error, 404) || (is_terminating && has_status(&error, 400)) => {
+            history::print_deleted(&logs, &api, &namespace, error).await
+        }
+        printed => printed,
+    }
+}
+
+async fn print_live(logs: &Logs, api: &Arc<Api>, namespace: &str, pods: &[Value]) -> anyhow::Result<()> {
+    let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
     let mut sources = Vec::new();
-    for pod in &pods {
+    for pod in pods {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-        for container in containers(&logs, pod)? {
+        for container in containers(logs, pod)? {
             sources.push(Source { pod: name.to_owned(), container });
         }
     }
@@ -87,9 +130,9 @@ pub async fn run(logs: Logs) -> anyhow::Result<()> {
     let with_prefix = logs.prefix || (logs.selector.is_some() && sources.len() > 1);
     let mut streams = JoinSet::new();
     for source in sources {
-        let call = log_request(&logs, &format!("{pods_path}/{}/log", source.pod), &source.container);
+        let call = log_request(logs, &format!("{pods_path}/{}/log", source.pod), &source.container);
         let prefix = if with_prefix { format!("[pod/{}/{}] ", source.pod, source.container) } else { String::new() };
-        let copying = copy(Arc::clone(&api), call, prefix);
+        let copying = copy(Arc::clone(api), call, prefix);
         if logs.follow {
             streams.spawn(copying);
         } else {
@@ -113,18 +156,12 @@ async fn copy(api: Arc<Api>, call: ApiRequest, prefix: String) -> anyhow::Result
 
 fn log_request(logs: &Logs, path: &str, container: &str) -> ApiRequest {
     let flag = |name: bool| if name { "true" } else { "" };
-    let default_tail = logs.selector.is_some().then_some(DEFAULT_SELECTOR_TAIL);
-    let tail = logs.tail.or(default_tail).filter(|tail| *tail >= 0);
-    // Spans below a second become one second, since zero would mean no limit.
-    let since = logs.since.map(|since| since.as_secs().max(1).to_string());
-    ApiRequest::get(path)
+    logs.with_since(ApiRequest::get(path))
         .query("container", container)
         .query("follow", flag(logs.follow))
         .query("previous", flag(logs.previous))
         .query("timestamps", flag(logs.timestamps))
-        .query("sinceSeconds", since.unwrap_or_default())
-        .query("sinceTime", logs.since_time.clone().unwrap_or_default())
-        .query("tailLines", tail.map(|tail| tail.to_string()).unwrap_or_default())
+        .query("tailLines", logs.tail_lines().map(|tail| tail.to_string()).unwrap_or_default())
         .accept("*/*")
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use steersman_application::claims::usage::RECOVERED;
 use steersman_diagnosis::{Collection, Edit, Log, Reader, Subject, Traffic, Usage};
 use steersman_domain::dynamic::{DynamicKind, builtin};
+use steersman_domain::pod_logs::LogPage;
 use steersman_domain::{Key, Kind, Object, Time};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
@@ -109,6 +110,14 @@ impl<'a> ApiReader<'a> {
         Ok(objects)
     }
 
+    /// Returns the end of a log as it was at the reader's moment, if its node still has it.
+    async fn past_log(&self, log: &Log) -> anyhow::Result<Vec<u8>> {
+        let pods = self.objects(&Collection::of(&log.pod)).await?;
+        let Some(query) = log.page_at(&pods, self.now) else { anyhow::bail!("the container had not run") };
+        let page = self.api.json(ApiRequest::get(query.path(&log.pod.namespace))).await?;
+        Ok(serde_json::from_value::<LogPage>(page)?.text)
+    }
+
     async fn fetch(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
         let request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision);
         if collection.key().kind != Kind::Event {
@@ -162,9 +171,11 @@ impl Reader for ApiReader<'_> {
 
     async fn log(&self, log: &Log) -> Option<String> {
         let read = async {
-            anyhow::ensure!(self.revision.is_empty(), "logs are of the present");
+            if !self.revision.is_empty() {
+                return self.past_log(log).await;
+            }
             let request = ApiRequest::get(log.path()).accept("*/*");
-            anyhow::Ok(self.api.send(request).await?.into_body().collect().await?.to_bytes())
+            anyhow::Ok(self.api.send(request).await?.into_body().collect().await?.to_bytes().to_vec())
         };
         let bytes = timeout(NODE_TIMEOUT, read).await.ok()?.ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())

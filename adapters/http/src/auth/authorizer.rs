@@ -97,6 +97,8 @@ mod tests {
             (Method::GET, "/api/v1/nodes", true),
             (Method::DELETE, "/api/v1/nodes/n1", false),
             (Method::GET, "/api/v1/secrets", false),
+            (Method::GET, "/api/v1/namespaces/d", true),
+            (Method::GET, "/api/v1/namespaces", false),
             (Method::GET, "/api/v1/namespaces/d/secrets", false),
             (Method::GET, "/api/v1/secrets?fieldSelector=metadata.name%3Ds", false),
             (Method::PUT, "/api/v1/namespaces/d/secrets/s", false),

@@ -30,38 +30,44 @@ impl Call<'_> {
     }
 
     fn log_request(&self) -> Result<LogRequest, Failure> {
-        let at_least = |name: &str, min: i64| match self.query.number(name)? {
+        let since = self.log_since()?;
+        Ok(LogRequest {
+            container: self.query.get("container").into(),
+            follow: self.query.flag("follow")?,
+            previous: self.query.flag("previous")?,
+            tail: self.number_from("tailLines", 0)?,
+            since,
+            timestamps: self.query.flag("timestamps")?,
+            limit_bytes: self.number_from("limitBytes", 1)?,
+        })
+    }
+
+    /// Returns a parameter that must be at least `min`, which is 0 or 1.
+    pub(super) fn number_from(&self, name: &str, min: i64) -> Result<Option<u64>, Failure> {
+        match self.query.number(name)? {
             Some(n) if n < min => {
                 let detail = if min == 0 { "must be greater than or equal to 0" } else { "must be greater than 0" };
                 Err(Failure::invalid_parameter(name, format!("Invalid value: {n}: {detail}")))
             }
             other => Ok(other.map(i64::unsigned_abs)),
-        };
-        let since_secs = at_least("sinceSeconds", 1)?;
-        let since = match (since_secs, self.query.get("sinceTime")) {
-            (Some(_), text) if !text.is_empty() => {
-                return Err(Failure::invalid_parameter(
-                    "sinceTime",
-                    "at most one of sinceTime or sinceSeconds may be specified",
-                ));
-            }
+        }
+    }
+
+    /// Returns the time of `sinceSeconds` or `sinceTime`.
+    pub(super) fn log_since(&self) -> Result<Option<Time>, Failure> {
+        match (self.number_from("sinceSeconds", 1)?, self.query.get("sinceTime")) {
+            (Some(_), text) if !text.is_empty() => Err(Failure::invalid_parameter(
+                "sinceTime",
+                "at most one of sinceTime or sinceSeconds may be specified",
+            )),
             (Some(secs), _) => {
                 let now = self.api().now();
                 let back = i64::try_from(Duration::from_secs(secs).as_micros()).unwrap_or(i64::MAX);
-                Some(Time::from_micros(now.micros().saturating_sub(back)))
+                Ok(Some(Time::from_micros(now.micros().saturating_sub(back))))
             }
-            (None, "") => None,
-            (None, text) => Some(Time::parse(text).map_err(|e| Failure::bad_request(e.to_string()))?),
-        };
-        Ok(LogRequest {
-            container: self.query.get("container").into(),
-            follow: self.query.flag("follow")?,
-            previous: self.query.flag("previous")?,
-            tail: at_least("tailLines", 0)?,
-            since,
-            timestamps: self.query.flag("timestamps")?,
-            limit_bytes: at_least("limitBytes", 1)?,
-        })
+            (None, "") => Ok(None),
+            (None, text) => Time::parse(text).map(Some).map_err(|e| Failure::bad_request(e.to_string())),
+        }
     }
 }
 

@@ -260,6 +260,23 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, _| Box::pin(call.traffic()),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/releasekinds"],
+        methods: POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "releasekinds", ""],
+        handler: |call, _, _| Box::pin(call.define_releases()),
+    },
+    Endpoint {
+        paths: &[
+            "/apis/steersman.io/v1/namespaces/{namespace}/logs",
+            "/apis/steersman.io/v1/namespaces/{namespace}/logs/{pod}",
+        ],
+        methods: READ,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "logs", ""],
+        handler: |call, path, _| Box::pin(async move { call.kept_logs(path.get("namespace"), path.find("pod")).await }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/trials"],
         methods: POST,
         access: Access::HANDLER,
@@ -425,6 +442,16 @@ static ENDPOINTS: &[Endpoint] = &[
         access: Access::NODE,
         label: ["steersman.io", "v1", "nodes", "images"],
         handler: |call, path, body| Box::pin(async move { call.serve_image_stream(path.get("node"), body) }),
+    },
+    Endpoint {
+        paths: &[
+            "/apis/steersman.io/v1/namespaces/{namespace}/images",
+            "/apis/steersman.io/v1/namespaces/{namespace}/images/{step}",
+        ],
+        methods: READ_AND_POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "images", ""],
+        handler: |call, path, body| Box::pin(async move { call.images(&path, body).await }),
     },
     Endpoint {
         paths: &["/apis/steersman.io/v1/nodes/{node}/podstreams"],

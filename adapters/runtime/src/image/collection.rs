@@ -15,7 +15,7 @@ const MIN_IMAGE_AGE: Duration = Duration::from_secs(120);
 /// Distance of the usage at which a collection ends from that at which it starts, in percent.
 const THRESHOLD_MARGIN: u64 = 5;
 /// Time for which the content of an interrupted pull is kept for the next one.
-const MAX_PARTIAL_AGE: Duration = Duration::from_secs(3600);
+pub(super) const MAX_PARTIAL_AGE: Duration = Duration::from_secs(3600);
 /// Time for which a pull that lacks space waits for the end of the others, which keep all content in place.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,7 +27,15 @@ pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageErr
     if !sweep(disk, MAX_PARTIAL_AGE)? || threshold >= 100 || used_percent(disk)? < threshold {
         return Ok(removed);
     }
-    for record in unused(disk)? {
+    let unused = unused(disk)?;
+    // Logs go only in place of an image. Many disks are always fuller than the threshold.
+    if !unused.is_empty() {
+        while used_percent(disk)? >= threshold && delete_some_logs(disk) {}
+        if used_percent(disk)? < threshold {
+            return Ok(removed);
+        }
+    }
+    for record in unused {
         remove_name(disk, &record.image.name)?;
         removed.push(record.image);
         if !sweep(disk, Duration::ZERO)? || used_percent(disk)? < threshold.saturating_sub(THRESHOLD_MARGIN) {
@@ -35,6 +43,11 @@ pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageErr
         }
     }
     Ok(removed)
+}
+
+/// Deletes a part of the node's kept logs. Returns false if the disk of the images has none.
+fn delete_some_logs(disk: &Disk) -> bool {
+    disk.logs.get().is_some_and(|logs| logs.shares_disk_with(&disk.root) && logs.delete_portion())
 }
 
 /// Returns the images that may be removed, the least recently used first.
@@ -46,10 +59,11 @@ fn unused(disk: &Disk) -> Result<Vec<Record>, ImageError> {
     Ok(records.into_iter().map(|(_, record)| record).filter(|record| !is_running(disk, record)).collect())
 }
 
-/// Removes all unused images and the remains of interrupted pulls, for a pull or a load that lacks space. How much it
+/// Removes all kept logs, unused images and remains of interrupted pulls, for a pull or a load that lacks space. How much it
 /// lacks is unknown until its layers are unpacked. The caller must not protect the store. The content with the digests
 /// in `wanted` stays. Returns why there is no more room, for the error of an attempt that lacks space again.
 pub(super) fn make_room(disk: &Disk, threshold: u8, wanted: &[String]) -> Result<&'static str, ImageError> {
+    while delete_some_logs(disk) {}
     let Some(lock) = wait_for_lock(disk)? else {
         return Ok("unused images cannot be removed while another pull runs");
     };

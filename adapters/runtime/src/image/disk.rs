@@ -5,6 +5,7 @@
 //! blobs/DIGEST      configurations and layers as they were transferred, verified
 //! layers/DIFF_ID/fs an unpacked layer; running containers hold a shared lock on it
 //! partial/          downloads to continue, their locks, and layers that are being unpacked or removed
+//! uploads/NAMESPACE the blobs of an image that is being sent through the API
 //! disk-check        rewritten by nodes to see whether the disk works
 //! lock              shared while content is added, exclusive while unused content is removed
 //! ```
@@ -15,12 +16,14 @@
 use super::digest::digest_of;
 use super::lock::FileLock;
 use super::manifest::{Config, MAX_DOCUMENT_BYTES, Manifest, RunConfig};
+use crate::process::LogArchive;
 use crate::process::helper::{Helper, HelperError, HelperTask};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 use steersman_domain::ImageReference;
@@ -73,6 +76,8 @@ pub(crate) struct Contents {
 pub(super) struct Disk {
     pub(super) root: PathBuf,
     pub(super) helper: Helper,
+    /// The kept logs of the node, which are deleted before any image.
+    pub(super) logs: OnceLock<LogArchive>,
     boot_id: String,
     last_scratch: AtomicU64,
 }
@@ -84,12 +89,20 @@ pub(super) fn file_name(digest: &str) -> &str {
 
 impl Disk {
     pub(super) fn open(root: &Path, helper: Helper) -> io::Result<Self> {
+        Self::create(root, helper, fs::read_to_string("/proc/sys/kernel/random/boot_id")?)
+    }
+
+    /// Opens a store that unpacks no layers, and so works on any system.
+    pub(super) fn for_blobs(root: &Path) -> io::Result<Self> {
+        Self::create(root, Helper::new(Vec::new()), String::new())
+    }
+
+    fn create(root: &Path, helper: Helper, boot_id: String) -> io::Result<Self> {
         // Images have set-user-ID programs, which other users of the host must not reach.
         for part in [NAMES, BLOBS, LAYERS, PARTIAL] {
             DirBuilder::new().recursive(true).mode(0o700).create(root.join(part))?;
         }
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-        Ok(Disk { root: root.canonicalize()?, helper, boot_id, last_scratch: AtomicU64::new(0) })
+        Ok(Disk { root: root.canonicalize()?, helper, logs: OnceLock::new(), boot_id, last_scratch: AtomicU64::new(0) })
     }
 
     pub(super) fn failed(&self, error: io::Error) -> ImageError {

@@ -5,8 +5,9 @@ use super::disk::{Contents, Disk};
 use super::download::blocking;
 use super::pull::Pull;
 use super::settings::ImageSettings;
-use super::{archive, collection, details, layer};
+use super::{archive, collection, details, layer, uploads};
 use crate::process::helper::Helper;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,9 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ImageReference;
 use steersman_domain::ports::{
-    BlobSource, HeldImage, Image, ImageDetails, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest,
-    StreamReceiver,
+    BlobSource, HeldImage, Image, ImageBlob, ImageDetails, ImageError, ImageStore, ProgressFn, PullProgress,
+    PullRequest, StreamReceiver,
 };
+use steersman_domain::sent_images::{ImageUploads, MissingBlob, UploadError};
 use tokio::sync::{Semaphore, watch};
 
 /// Layers that are fetched at the same time. Docker takes 3, which leaves fast lines idle.
@@ -51,6 +53,11 @@ impl LocalImages {
             slots: Arc::new(Semaphore::new(MAX_PARALLEL_LAYERS)),
             pulls: Arc::default(),
         })
+    }
+
+    /// Lets the store delete the kept logs of its node before it removes an image for space.
+    pub(crate) fn take_space_from(&self, logs: &crate::LogArchive) {
+        self.disk.logs.get_or_init(|| logs.clone());
     }
 
     /// Returns the directory of the store.
@@ -202,7 +209,15 @@ impl ImageStore for LocalImages {
     async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError> {
         let disk = self.disk.clone();
         let threshold = self.settings.collection_threshold;
-        blocking(move || collection::collect(&disk, threshold)).await
+        blocking(move || {
+            uploads::remove_abandoned(&disk);
+            collection::collect(&disk, threshold)
+        })
+        .await
+    }
+
+    fn uploads(&self) -> Option<&dyn ImageUploads> {
+        Some(self)
     }
 
     async fn describe(&self, reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
@@ -235,5 +250,31 @@ impl ImageStore for LocalImages {
         let added = transfer.add().await?;
         flush_later(self.disk.clone());
         Ok(added)
+    }
+}
+
+#[async_trait::async_trait]
+impl ImageUploads for LocalImages {
+    async fn begin(&self, namespace: &str, blobs: &[ImageBlob], quota: u64) -> Result<Vec<MissingBlob>, UploadError> {
+        let disk = self.disk.clone();
+        let threshold = self.settings.collection_threshold;
+        let namespace = namespace.to_owned();
+        let blobs = blobs.to_vec();
+        blocking(move || Ok(uploads::begin(&disk, threshold, &namespace, &blobs, quota))).await?
+    }
+
+    async fn write(&self, namespace: &str, blob: &ImageBlob, offset: u64, bytes: Bytes) -> Result<(), UploadError> {
+        let disk = self.disk.clone();
+        let namespace = namespace.to_owned();
+        let blob = blob.clone();
+        blocking(move || Ok(uploads::write(&disk, &namespace, &blob, offset, &bytes))).await?
+    }
+
+    async fn finish(&self, image: &HeldImage) -> Result<(), UploadError> {
+        let disk = self.disk.clone();
+        let image = image.clone();
+        blocking(move || Ok(uploads::finish(&disk, &image))).await??;
+        flush_later(self.disk.clone());
+        Ok(())
     }
 }

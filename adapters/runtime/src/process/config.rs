@@ -1,5 +1,6 @@
 //! The configuration of a process runtime.
 
+use super::LogArchive;
 use crate::device_setting::DeviceSetting;
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
@@ -76,6 +77,9 @@ pub struct NodeConfig {
     pub data_dir: Option<PathBuf>,
     /// The devices that containers can request. No other runtime of the host may offer them.
     pub devices: Vec<DeviceSetting>,
+    /// The archive that keeps the logs of removed pods. `None`: they are deleted with their pods.
+    #[doc(hidden)]
+    pub logs: Option<LogArchive>,
 }
 
 /// The reason why a runtime could not be opened.

@@ -7,6 +7,7 @@
 //! DATA/log                               the logs once more, for collectors: see `node_logs`
 //! DATA/pods/UID/sandbox.json             spec and address of the pod
 //! DATA/pods/UID/devices.json             the devices of its containers
+//! DATA/pods/UID/origin.json              its namespace and workload, for `log_archive`
 //! DATA/pods/UID/shim.json                process of the shim
 //! DATA/pods/UID/shim.sock, shim.lock, shim.log
 //! DATA/pods/UID/containers/NAME/ATTEMPT/ container.json, exit.json, 0.log, 1.log …
@@ -24,6 +25,7 @@ use std::path::{Path, PathBuf};
 
 pub(super) const SANDBOX: &str = "sandbox.json";
 pub(super) const DEVICES: &str = "devices.json";
+pub(super) const ORIGIN: &str = "origin.json";
 pub(super) const SHIM: &str = "shim.json";
 pub(super) const SOCKET: &str = "shim.sock";
 pub(super) const LOCK: &str = "shim.lock";

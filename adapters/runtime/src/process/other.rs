@@ -4,8 +4,17 @@
 mod config;
 #[path = "helper.rs"]
 pub(crate) mod helper;
+#[path = "layout.rs"]
+mod layout;
+#[path = "log_archive/mod.rs"]
+mod log_archive;
+#[path = "log_format.rs"]
+mod log_format;
+#[path = "log_reader.rs"]
+mod log_reader;
 
 pub use config::{LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, UsageSource};
+pub use log_archive::LogArchive;
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::process::ExitCode;

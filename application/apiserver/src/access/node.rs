@@ -95,6 +95,8 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::Node) => authorize_node(node, attrs, is_read),
         Some(Kind::Lease) => authorize_lease(node, attrs),
         Some(Kind::Event) if matches!(attrs.verb, "create" | "update" | "patch") => Verdict::Allowed,
+        // The UID of a namespace keeps the logs of its pods from a later namespace of that name.
+        Some(Kind::Namespace) if attrs.verb == "get" && attrs.subresource.is_empty() => Verdict::Allowed,
         // A class limits the pauses of its volumes.
         Some(Kind::StorageClass) if attrs.verb == "get" => Verdict::Allowed,
         Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if is_read && attrs.subresource.is_empty() => {

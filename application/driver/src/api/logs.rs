@@ -1,12 +1,14 @@
 //! Pod logs: the port to the node agents, and validation of log requests.
 
 mod pages;
+pub(crate) mod runs;
 
 use super::Api;
 pub use pages::{NodePage, PageContent};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use steersman_application::client::{ApiError, Client};
+use steersman_domain::pod_logs::last_terminated_attempt;
 use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
 use steersman_domain::{Container, ContainerStatus, Key, Pod, Shared, Str, Time};
 
@@ -189,17 +191,6 @@ fn attempt(
         )));
     }
     Ok(None)
-}
-
-/// Returns the attempt of `lastState`: the one before the latest start, or the latest itself while
-/// the container waits for a restart. Source: the kubelet, which reads the log of
-/// `lastState.terminated`.
-fn last_terminated_attempt(status: &ContainerStatus) -> Option<u32> {
-    let starts = u32::try_from(status.restart_count.0).ok()?;
-    if status.state.waiting.is_some() {
-        return status.last_state.terminated.is_some().then_some(starts);
-    }
-    starts.checked_sub(1)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::fence::LeaseFence;
 use super::health::Monitors;
 use super::metrics::Metrics;
 use super::panic_monitor::{MonitoredSpawner, PanicMonitor};
+use super::pod_logs::PodLogs;
 use super::pressure::NodePressure;
 use super::volumes::{Storage, StoragePorts};
 use super::{AgentConfig, AgentLogs, AgentPorts, Ended, Stop, heartbeat, images, pods, shutdown};
@@ -18,6 +19,7 @@ use steersman_application::pod_certificates::KeyGenerator;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::Uid;
 use steersman_domain::csi::VolumeDrivers;
+use steersman_domain::pod_logs::NodeLogs;
 use steersman_domain::ports::HealthMonitor;
 use tokio::sync::{Semaphore, watch};
 
@@ -93,6 +95,7 @@ impl Agent {
             fence: Arc::new(LeaseFence::new(core.clock.clone())),
             metrics: Arc::new(Metrics::new(&core, ports.metrics)),
             monitors: Arc::new(Monitors::new(&core, wrap)),
+            pod_logs: Arc::new(PodLogs::new(&core, None)),
             pressure: Arc::new(NodePressure::new(&core)),
             storage: Arc::new(Storage::new(&core, storage_ports.clone())),
             traffic: ports.traffic,
@@ -146,6 +149,15 @@ impl Agent {
         self.with_storage(ports)
     }
 
+    /// Sets the archive in which the runtimes keep logs. Without one, logs are deleted with their pods.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_node_logs(mut self, logs: Option<Arc<dyn NodeLogs>>) -> Self {
+        let features = Arc::make_mut(&mut self.features);
+        features.pod_logs = Arc::new(PodLogs::new(&features.core, logs));
+        self
+    }
+
     fn with_storage(mut self, storage_ports: StoragePorts) -> Self {
         let features = Arc::make_mut(&mut self.features);
         features.storage = Arc::new(Storage::new(&features.core, storage_ports.clone()));
@@ -174,8 +186,9 @@ impl Agent {
         let node = core.spawner.spawn("agent-node", Box::pin(heartbeats));
         let directories = features.storage.start_directories();
         let _collections = images::start_collection(core);
+        let _log_rounds = features.pod_logs.start();
         let _disk_monitor = features.pressure.disks.start();
-        let evictions = features.pressure.start_evictions(self.eviction.clone());
+        let evictions = features.pressure.start_evictions(self.eviction.clone(), Arc::clone(&features.pod_logs));
         let request = tokio::select! {
             biased;
             request = stop_requested(&mut stop) => request,

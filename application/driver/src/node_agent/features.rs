@@ -7,6 +7,7 @@ use super::health::Monitors;
 use super::images::PodImages;
 use super::metrics::Metrics;
 use super::network::{RouterLink, TrafficDrain};
+use super::pod_logs::PodLogs;
 use super::pressure::NodePressure;
 use super::volumes::{PodCertificates, Storage};
 use std::sync::{Arc, Mutex};
@@ -20,6 +21,7 @@ pub(super) struct Features {
     pub(super) fence: Arc<LeaseFence>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) monitors: Arc<Monitors>,
+    pub(super) pod_logs: Arc<PodLogs>,
     pub(super) pressure: Arc<NodePressure>,
     pub(super) storage: Arc<Storage>,
     pub(super) traffic: Arc<dyn TrafficDrain>,

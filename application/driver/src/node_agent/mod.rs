@@ -10,7 +10,7 @@
 //! | Modules | Job |
 //! |---|---|
 //! | `core` | the pods of the node and the writes of their statuses; it knows no feature |
-//! | `fence`, `health`, `images`, `metrics`, `network`, `pressure`, `volumes` | the features, each with its state |
+//! | `fence`, `health`, `images`, `metrics`, `network`, `pod_logs`, `pressure`, `volumes` | the features, each with its state |
 //! | `features` | the list of the features, through which the tasks reach them |
 //! | `pods`, `worker`, `heartbeat`, `requests`, `shutdown` | the tasks, which `agent` starts |
 
@@ -25,6 +25,7 @@ mod images;
 mod metrics;
 mod network;
 mod panic_monitor;
+mod pod_logs;
 mod pods;
 mod pressure;
 mod requests;

@@ -23,6 +23,7 @@ use steersman_application::sandbox::AllowedSysctl;
 use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
+use steersman_domain::pod_logs::NodeLogs;
 use steersman_domain::ports::{Clock, Entropy, Meter, Runtime, VolumeDirectories};
 use steersman_domain::{AddressRange, NodeAddress, Str};
 use steersman_driver::api::logs::LogRegistry;
@@ -94,6 +95,7 @@ struct NodeRuntimes {
     traffic: Arc<dyn TrafficDrain>,
     directories: Option<Arc<dyn VolumeDirectories>>,
     drivers: Option<Arc<dyn VolumeDrivers>>,
+    logs: Option<Arc<dyn NodeLogs>>,
 }
 
 /// Returns volume directories for simulated pods, which store nothing in them.
@@ -110,7 +112,7 @@ impl NodePorts {
         let directories = share.declared.as_ref().map(|_| simulated_directories());
         self.start(
             self.machine_config(share, Path::new("/")),
-            NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories, drivers: None },
+            NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories, drivers: None, logs: None },
             stop,
         )
     }
@@ -200,6 +202,7 @@ impl NodePorts {
             traffic: Arc::new(NoTraffic),
             directories: Some(simulated_directories()),
             drivers: None,
+            logs: None,
         };
         self.start(agent, node, stop)
     }

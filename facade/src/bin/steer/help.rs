@@ -10,6 +10,9 @@ const COMMANDS: [(&str, &[&str]); 7] = [
         "Deploy",
         &[
             "apply -f app.yaml --wait",
+            "deploy",
+            "releases",
+            "rollback 3",
             "compose up -d",
             "convert -f compose.yaml",
             "get pods -o wide",
@@ -63,7 +66,7 @@ const OPTIONS: [(&str, &str); 11] = [
     ("Compose", "profile env-file no-compose watch"),
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
-    ("Resources", "eviction system-reserved devices metrics usage horizontal rebalance"),
+    ("Resources", "eviction pod-log system-reserved devices metrics usage horizontal rebalance"),
     ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),
     ("Images", "image registry insecure"),
     ("Storage", "store encryption history event continue backup restore"),

@@ -12,6 +12,7 @@ mod eviction_flags;
 pub(crate) mod findings_flags;
 pub(crate) mod host_check;
 pub(crate) mod image_flags;
+mod log_flags;
 pub(crate) mod network;
 pub(crate) mod node_store;
 pub(crate) mod parent;

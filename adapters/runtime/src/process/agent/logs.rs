@@ -1,9 +1,9 @@
 //! Log queries: reads the log of one container attempt to its end, or follows it until the
 //! container has ended.
 
-use super::log_reader::{LineFormat, LogReader, Step};
 use crate::process::layout;
 use crate::process::log_format;
+use crate::process::log_reader::{LineFormat, LogReader, Step};
 use crate::process::sys::readable::readable;
 use async_trait::async_trait;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
@@ -42,6 +42,7 @@ pub(super) fn open(pod: &Path, query: &LogQuery) -> Result<Log, RuntimeError> {
     let format = LineFormat {
         tail: query.tail,
         since: query.since.map(|t| log_format::format_time(i128::from(t.micros()) * 1000)),
+        until: None,
         timestamps: query.timestamps,
         limit_bytes: query.limit_bytes,
     };

@@ -13,7 +13,6 @@ mod kept_files;
 mod kubelet_mounts;
 mod launch;
 mod log_mounts;
-mod log_reader;
 mod logs;
 mod lookup;
 mod low_ports;
@@ -121,6 +120,12 @@ impl ProcessRuntime {
         let last = fs::read_to_string(config.data_dir.join("next-address")).ok();
         let last = last.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         let detected = cgroup::detect(&config.cgroup_parent);
+        if let Some(logs) = &node.logs {
+            logs.add_runtime(&pods_dir);
+            if let Some(images) = &images {
+                images.take_space_from(logs);
+            }
+        }
         let inner = Arc::new(Inner {
             addresses: Mutex::new(AddressPool::new(last)),
             _roots: cgroup::Roots::hold(&detected.cgroups),

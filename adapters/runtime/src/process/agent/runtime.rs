@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use steersman_domain::pod_logs::RunId;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
@@ -190,6 +191,11 @@ impl Runtime for ProcessRuntime {
         launch::add_binary_variables(&pod, options, &mut launch)?;
         block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
         devices::add(&self.inner, &pod, &options.devices, &mut launch).await?;
+        if let Some(logs) = &self.inner.node.logs {
+            let directory = pod.dir.clone();
+            let next = RunId { uid: spec.pod.clone(), container: spec.name.clone(), attempt: spec.attempt };
+            logs.in_thread(move |logs| logs.prepare_start(&directory, &next)).await?;
+        }
         let has_sub_path = launch.mounts.iter().any(|mount| !mount.sub_path.as_os_str().is_empty());
         let mounting = if has_sub_path { Some(pod.file_updates.read().await) } else { None };
         let reply = pod.request(&self.inner, Request::Start(Box::new(launch))).await;

@@ -253,6 +253,9 @@ impl Inner {
             let dir = &pod_.dir;
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
+            if let Some(logs) = &inner.node.logs {
+                logs.keep_pod(dir);
+            }
             PodLogs::new(dir, &pod_.sandbox.spec).remove();
             // The record is deleted first. Directories without one are cleaned up at the next
             // start.

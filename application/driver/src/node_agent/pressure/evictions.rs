@@ -4,6 +4,7 @@
 
 use crate::node_agent::core::{Core, PodView};
 use crate::node_agent::images;
+use crate::node_agent::pod_logs::PodLogs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ const CLEANUP_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Evictor {
     core: Arc<Core>,
+    logs: Arc<PodLogs>,
     pressure: watch::Sender<Pressure>,
     monitor: PressureMonitor,
     has_reserved_memory: bool,
@@ -36,13 +38,19 @@ struct Evictor {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(core: Arc<Core>, pressure: watch::Sender<Pressure>, settings: EvictionSettings) {
+pub(super) async fn run(
+    core: Arc<Core>,
+    pressure: watch::Sender<Pressure>,
+    settings: EvictionSettings,
+    logs: Arc<PodLogs>,
+) {
     let mut evictor = Evictor {
         has_reserved_memory: settings.system_reserved.memory_bytes > 0,
         monitor: PressureMonitor::new(settings),
         limits_due: Duration::ZERO,
         disk_due: Duration::ZERO,
         core: core.clone(),
+        logs,
         pressure,
     };
     // Without a host, only the usage of pods changes anything.
@@ -118,12 +126,13 @@ impl Evictor {
         views.filter_map(|view| self.core.runtimes.get(view.handler?).map(|runtime| (view, &**runtime))).collect()
     }
 
-    /// Removes unused images and the logs of ended pods, and evicts a pod if that is not enough.
+    /// Removes the logs of deleted pods, unused images and the logs of ended pods, and evicts a pod if that is not enough.
     async fn relieve_disk(&mut self, signal: Signal) -> bool {
         let started = self.core.clock.monotonic();
         if started < self.disk_due {
             return false;
         }
+        self.delete_kept_logs(signal).await;
         for store in self.core.runtimes.values().filter_map(|runtime| runtime.images()) {
             images::collect(&*store).await;
         }
@@ -135,6 +144,8 @@ impl Evictor {
                     tracing::warn!(pod = %view.pod.metadata.name, %error, "cannot remove the files of an ended pod");
                 }
             }
+            // The runtimes have kept the logs of those pods.
+            self.delete_kept_logs(signal).await;
         }
         let Some(shortage) = self.shortage_of(signal).await else { return false };
         let is_relieved = self.relieve(&shortage).await;
@@ -142,6 +153,10 @@ impl Evictor {
             self.disk_due = self.next_scan(started);
         }
         is_relieved
+    }
+
+    async fn delete_kept_logs(&mut self, signal: Signal) {
+        while self.shortage_of(signal).await.is_some() && self.logs.give_way().await {}
     }
 
     async fn shortage_of(&mut self, signal: Signal) -> Option<Shortage> {

@@ -4,6 +4,7 @@ mod disks;
 mod evictions;
 
 use super::core::Core;
+use super::pod_logs::PodLogs;
 use crate::spawner::SpawnHandle;
 use disks::DiskMonitor;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ impl NodePressure {
         NodePressure { core: Arc::clone(core), disks, shortages: watch::Sender::default() }
     }
 
-    pub(crate) fn start_evictions(&self, settings: EvictionSettings) -> SpawnHandle {
-        let task = evictions::run(Arc::clone(&self.core), self.shortages.clone(), settings);
+    pub(crate) fn start_evictions(&self, settings: EvictionSettings, logs: Arc<PodLogs>) -> SpawnHandle {
+        let task = evictions::run(Arc::clone(&self.core), self.shortages.clone(), settings, logs);
         self.core.spawner.spawn("agent-evictions", Box::pin(task))
     }
 

@@ -1,6 +1,8 @@
 //! Opens streams into the node's pods.
 
+use crate::api::logs::runs::RunCommand;
 use crate::api::saves::FilesCommand;
+use crate::api::sent_images::command::SentCommand;
 use crate::api::streams::VolumeCommand as _;
 use crate::node_agent::features::Features;
 use crate::node_agent::images;
@@ -20,12 +22,18 @@ pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest
         if let Some(command) = FilesCommand::of(&request.target) {
             return features.storage.open_files(command).await;
         }
+        if let Some(command) = RunCommand::of(&request.target) {
+            return features.pod_logs.open(command).await;
+        }
+        let store = core.runtimes.values().find_map(|runtime| runtime.images());
+        let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()));
+        if let Some(command) = SentCommand::of(&request.target) {
+            return Ok(images::receive::open(store?, command));
+        }
         let Some(command) = ImageCommand::of(&request.target) else {
             return trials::open(core, &*features.traffic, request).await;
         };
-        let store = core.runtimes.values().find_map(|runtime| runtime.images());
-        let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()))?;
-        return images::supply::open(&*store, command).await;
+        return images::supply::open(&*store?, command).await;
     }
     let not_running = || {
         ApiError::BadRequest(match request.target.container() {

@@ -5,6 +5,7 @@ use crate::node_agent::core::{
     Context, Core, DEPENDENCY_RETRY_INTERVAL, EventRecord, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL, guarded,
 };
 use crate::node_agent::network;
+use crate::node_agent::pod_logs::main_container;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,10 @@ pub(super) async fn run_sandbox(input: EffectInput, lost: Option<Arc<dyn Runtime
         context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
     }
     let address = sandbox.as_ref().ok().map(|(_, address)| *address);
+    // The origin precedes the first container, which may end and be deleted at once.
+    if sandbox.is_ok() {
+        input.features.pod_logs.record_origin(&context.pod).await;
+    }
     input.state.link.reset().await;
     context.inbox.push(Observation::Sandbox(sandbox));
     // Overlaps with the preparation of volumes and images.
@@ -157,12 +162,6 @@ async fn cluster_dns(context: &Context) -> Result<Option<Str>, Block> {
 fn steersman_annotations(pod: &Pod) -> Map<Str> {
     let matching = pod.metadata.annotations.iter().filter(|(key, _)| key.starts_with(OWN_PREFIX));
     matching.map(|(key, value)| (key.clone(), value.clone())).collect()
-}
-
-fn main_container(pod: &Pod) -> Str {
-    let named = pod.metadata.annotations.get("kubectl.kubernetes.io/default-container");
-    let named = named.filter(|name| pod.spec.containers.iter().any(|c| c.name == **name)).cloned();
-    named.or_else(|| pod.spec.containers.first().map(|c| c.name.clone())).unwrap_or_default()
 }
 
 /// Removes the sandbox with all its containers.

@@ -188,6 +188,7 @@ pub(super) async fn start_nodes(
         mailboxes: Mailboxes { board: cluster.functions.board.clone(), remote: None, open: None },
         images: options.server.images.clone(),
         pod_max_pids: options.pod_max_pids,
+        log_retention: options.server.log_retention,
         devices: options.server.devices.clone(),
         program_name: options.program_name.clone(),
     };

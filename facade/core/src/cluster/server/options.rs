@@ -10,6 +10,7 @@ use std::time::Duration;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_backup::BackupRepository;
 use steersman_data_path::NetworkSettings;
+use steersman_domain::pod_logs::LogRetention;
 use steersman_gateway::acme::AcmeSettings;
 #[cfg(feature = "replication")]
 use steersman_http::JoinToken;
@@ -23,6 +24,7 @@ pub(crate) struct ServerOptions {
     pub(super) network: NetworkSettings,
     pub(super) devices: Vec<DeviceSetting>,
     pub(super) images: ImageSettings,
+    pub(super) log_retention: LogRetention,
     pub(super) backups: Option<Backups>,
     pub(super) backup_repository: Option<BackupRepository>,
     pub(super) tokens: TokenTable,
@@ -148,8 +150,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the interval of the diagnosis for `/metrics`, and the webhooks that get its findings as alerts. All servers of
-    /// a cluster need the same.
+    /// Sets the interval of the diagnosis for `/metrics`, and the webhooks that get its findings as alerts. Servers without
+    /// a webhook take over the settings of another server, as they do for [`Self::acme`] and [`Self::backup_repository`].
     ///
     /// ```
     /// let mut findings = steersman::http::FindingsSettings::default();
@@ -231,6 +233,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn pod_max_pids(mut self, pids: u32) -> Self {
         self.pod_max_pids = Some(pids);
+        self
+    }
+
+    /// Sets for how long and in how much space each node of this process keeps the logs of deleted pods. By default a
+    /// week and 1 GiB.
+    #[must_use]
+    pub fn log_retention(mut self, retention: LogRetention) -> Self {
+        self.server.log_retention = retention;
         self
     }
 

@@ -14,12 +14,14 @@ use steersman_data_path::CONTAINERS_DIR;
 use steersman_domain::Str;
 use steersman_domain::container_network::container_subnet;
 use steersman_domain::csi::VolumeDrivers;
+use steersman_domain::pod_logs::LogRetention;
 use steersman_domain::ports::{Messenger, Runtime};
 use steersman_driver::node_agent::{NoTraffic, Stop, TrafficDrain};
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_runtime::process::UsageSource;
 use steersman_runtime::{
-    CsiDrivers, DeviceSetting, Directories, ImageSettings, LocalImages, NodeConfig, OpenError, ProcessConfig,
+    CsiDrivers, DeviceSetting, Directories, ImageSettings, LocalImages, LogArchive, NodeConfig, OpenError,
+    ProcessConfig,
 };
 use tokio::sync::watch;
 
@@ -67,6 +69,7 @@ pub(crate) struct ProcessSettings {
     pub(crate) images: ImageSettings,
     /// Maximum number of processes and threads per container; 0: no limit.
     pub(crate) pod_max_pids: Option<u32>,
+    pub(crate) log_retention: LogRetention,
     /// The devices of the first node.
     pub(crate) devices: Vec<DeviceSetting>,
     /// Name by which pods run this program. `None`: its file name.
@@ -129,9 +132,14 @@ impl NodePorts {
         let drivers = open_drivers(&config.data_dir);
         // Each node assigns its devices by itself, so two nodes would give the same one twice.
         let devices = if share.index == 0 { settings.devices.clone() } else { Vec::new() };
-        let containers = self.containers(data_dir, &config, &settings.images, devices).await?;
+        let logs = LogArchive::new(&config.data_dir, settings.log_retention);
+        let mut of_node = NodeConfig::default();
+        of_node.logs = Some(logs.clone());
+        let containers = self.containers(data_dir, &config, &settings.images, devices, of_node.clone()).await?;
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
-            true => Some(settings.mailboxes.wrap(steersman_runtime::open(config, None).await?, mailboxes)),
+            true => {
+                Some(settings.mailboxes.wrap(steersman_runtime::open_in_node(config, None, of_node).await?, mailboxes))
+            }
             false => None,
         };
         let directories = Directories::open(&volumes);
@@ -152,7 +160,13 @@ impl NodePorts {
         let runtimes = processes.into_iter().chain(containers.map(|(runtime, _)| runtime)).chain(others).collect();
         Ok(self.start(
             agent,
-            NodeRuntimes { runtimes, traffic, directories: Some(Arc::new(directories)), drivers },
+            NodeRuntimes {
+                runtimes,
+                traffic,
+                directories: Some(Arc::new(directories)),
+                drivers,
+                logs: Some(Arc::new(logs)),
+            },
             stop,
         ))
     }
@@ -164,6 +178,7 @@ impl NodePorts {
         processes: &ProcessConfig,
         settings: &ImageSettings,
         devices: Vec<DeviceSetting>,
+        mut node: NodeConfig,
     ) -> Result<Option<(Arc<dyn Runtime>, LocalImages)>, OpenError> {
         if !self.offers("container") {
             if !devices.is_empty() {
@@ -178,7 +193,6 @@ impl NodePorts {
         let pod_subnet = container_subnet(processes.pod_subnet);
         share_logs(&data_dir).map_err(|source| OpenError::Directory { path: data_dir.clone(), source })?;
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
-        let mut node = NodeConfig::default();
         node.data_dir = Some(processes.data_dir.clone());
         node.devices = devices;
         Ok(Some((steersman_runtime::open_in_node(config, Some(images.clone()), node).await?, images)))

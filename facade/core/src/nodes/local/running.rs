@@ -65,6 +65,7 @@ impl NodePorts {
         let clock = self.clock.clone();
         let supervisor = self.supervisor.clone();
         let drivers = node.drivers;
+        let node_logs = node.logs;
         let start_turns = self.start_turns.clone();
         let keys = self.keys.clone();
         let process_metrics = self.process_metrics.clone();
@@ -78,6 +79,7 @@ impl NodePorts {
             .with_eviction(eviction.clone())
             .with_start_turns(start_turns.clone())
             .with_unsafe_sysctls(sysctls.clone())
+            .with_node_logs(node_logs.clone())
             .with_volume_drivers(drivers.clone());
             keys.iter().cloned().fold(agent, Agent::with_key_generator)
         };

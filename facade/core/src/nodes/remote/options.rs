@@ -11,6 +11,7 @@ use steersman_application::eviction::EvictionSettings;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_data_path::NetworkSettings;
 use steersman_domain::Str;
+use steersman_domain::pod_logs::LogRetention;
 use steersman_http::JoinToken;
 use steersman_runtime::{DeviceSetting, ImageSettings};
 
@@ -50,6 +51,8 @@ pub struct NodeSettings {
     pub max_pods: Option<u16>,
     /// See [`crate::ClusterBuilder::pod_max_pids`].
     pub pod_max_pids: Option<u32>,
+    /// See [`crate::ClusterBuilder::log_retention`].
+    pub log_retention: LogRetention,
     /// See [`crate::ClusterBuilder::allowed_unsafe_sysctls`].
     pub allowed_unsafe_sysctls: Vec<AllowedSysctl>,
     /// See [`crate::ClusterBuilder::devices`].
@@ -80,6 +83,7 @@ pub(super) fn process_settings(
         mailboxes,
         images: settings.images.clone(),
         pod_max_pids: settings.pod_max_pids,
+        log_retention: settings.log_retention,
         devices: settings.devices.clone(),
         program_name: settings.program_name.as_deref().map(Str::from),
     }

@@ -4,6 +4,7 @@ use crate::config::Start;
 use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
+use crate::server::log_flags::LogFlags;
 use crate::server::network::NetworkFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, metrics, seconds};
 use crate::server::sysctl_flags::SysctlFlags;
@@ -81,6 +82,8 @@ pub(crate) struct Agent {
     #[command(flatten)]
     eviction: EvictionFlags,
     #[command(flatten)]
+    pod_logs: LogFlags,
+    #[command(flatten)]
     sysctls: SysctlFlags,
     #[command(flatten)]
     devices: DeviceFlags,
@@ -123,6 +126,7 @@ pub(crate) struct AgentOptions {
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
     pub(crate) sysctls: SysctlFlags,
+    pub(crate) pod_logs: LogFlags,
     pub(crate) devices: DeviceFlags,
     /// Fate of the pods when the agent stops.
     pub(crate) pods: PodShutdown,
@@ -189,6 +193,7 @@ impl Agent {
             images: self.images.settings()?,
             eviction: self.eviction.settings(),
             sysctls: self.sysctls,
+            pod_logs: self.pod_logs,
             devices: self.devices,
             pods,
             detach: self.detach,
@@ -221,6 +226,7 @@ pub(crate) fn run_agent(options: AgentOptions, start: Option<Start>) -> anyhow::
     };
     let mut settings = NodeSettings::default();
     settings.pod_max_pids = Some(options.pod_max_pids);
+    settings.log_retention = options.pod_logs.retention();
     settings.network = options.network.settings();
     settings.max_pods = Some(options.max_pods);
     (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);

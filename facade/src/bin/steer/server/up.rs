@@ -9,6 +9,7 @@ use crate::server::device_flags::DeviceFlags;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::host_check;
 use crate::server::image_flags::{self, ImageFlags};
+use crate::server::log_flags::LogFlags;
 use crate::server::network::NetworkFlags;
 use crate::server::node_store::NodeStore;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
@@ -103,6 +104,8 @@ pub(crate) struct Up {
     #[command(flatten)]
     eviction: EvictionFlags,
     #[command(flatten)]
+    pod_logs: LogFlags,
+    #[command(flatten)]
     sysctls: SysctlFlags,
     #[command(flatten)]
     devices: DeviceFlags,
@@ -129,6 +132,7 @@ pub(crate) struct UpOptions {
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
     pub(crate) sysctls: SysctlFlags,
+    pub(crate) pod_logs: LogFlags,
     pub(crate) devices: DeviceFlags,
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
@@ -193,6 +197,7 @@ impl Up {
             images,
             eviction: self.eviction.settings(),
             sysctls: self.sysctls,
+            pod_logs: self.pod_logs,
             devices: self.devices,
             metrics_source,
             simulated_nodes,
@@ -243,7 +248,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
     let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
     let flags = flags.chain(eviction_flags::to_flags(&options.eviction)).chain(options.sysctls.to_flags());
     let flags = flags.chain([format!("--pod-max-pids={}", options.pod_max_pids).into()]);
-    let flags = flags.chain(options.network.to_flags());
+    let flags = flags.chain(options.network.to_flags()).chain(options.pod_logs.to_flags());
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
         // Builds precede the start, so that `--detach` shows their output and fails with them.
@@ -256,6 +261,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         let (in_process, provisioned) = options.nodes;
         let builder = builder
             .pod_max_pids(options.pod_max_pids)
+            .log_retention(options.pod_logs.retention())
             .network(options.network.settings())
             .max_pods(options.max_pods)
             .images(options.images.clone())

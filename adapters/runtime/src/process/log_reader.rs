@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use steersman_domain::pod_logs::LogPosition;
 
 /// Number of bytes per read.
 const CHUNK: usize = 64 * 1024;
@@ -16,6 +17,8 @@ pub(super) struct LineFormat {
     pub(super) tail: Option<u64>,
     /// In the timestamp format of entries, whose byte order is the order in time.
     pub(super) since: Option<[u8; TIME]>,
+    /// The time of the newest line, in the same format. `tail` counts from there.
+    pub(super) until: Option<[u8; TIME]>,
     pub(super) timestamps: bool,
     pub(super) limit_bytes: Option<u64>,
 }
@@ -63,7 +66,7 @@ impl LogReader {
         match reader.format.tail {
             None => reader.file = reader.open_file(first)?,
             Some(lines) => {
-                let (sequence, offset) = find_tail(dir, &sequences, lines)?;
+                let (sequence, offset) = find_tail(dir, &sequences, lines, reader.format.until)?;
                 reader.sequence = sequence;
                 reader.file = reader.open_file(sequence)?;
                 if let Some(file) = &mut reader.file {
@@ -72,6 +75,26 @@ impl LogReader {
             }
         }
         Ok(reader)
+    }
+
+    /// Opens the log at the [`position`](Self::position) of an earlier reader. If a rotation has deleted that file,
+    /// it goes on with the oldest one.
+    pub(super) fn resume(dir: &Path, format: LineFormat, position: LogPosition) -> io::Result<Self> {
+        let mut reader = Self::open(dir, LineFormat { tail: None, ..format })?;
+        if let Some(mut file) = reader.open_file(position.file)? {
+            file.seek(SeekFrom::Start(position.offset))?;
+            reader.sequence = position.file;
+            reader.file = Some(file);
+            reader.at_line_start = position.at_line_start;
+        }
+        Ok(reader)
+    }
+
+    /// Returns the place of the next entry.
+    pub(super) fn position(&mut self) -> io::Result<LogPosition> {
+        let read = self.file.as_mut().map_or(Ok(0), Seek::stream_position)?;
+        let offset = read.saturating_sub(self.rest.len() as u64);
+        Ok(LogPosition { file: self.sequence, offset, at_line_start: self.at_line_start })
     }
 
     fn open_file(&self, sequence: u64) -> io::Result<Option<File>> {
@@ -121,7 +144,7 @@ impl LogReader {
         let complete_len = rest.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
         for line in rest[..complete_len].split_inclusive(|b| *b == b'\n') {
             let Some((time, ends, text)) = log_format::parse_entry(&line[..line.len() - 1]) else { continue };
-            if self.format.since.as_ref().is_some_and(|since| time < &since[..]) {
+            if self.format.since.as_ref().is_some_and(|since| time < &since[..]) || is_after(time, self.format.until) {
                 continue;
             }
             if self.format.timestamps && self.at_line_start {
@@ -142,10 +165,14 @@ impl LogReader {
     }
 }
 
+fn is_after(time: &[u8], until: Option<[u8; TIME]>) -> bool {
+    until.is_some_and(|until| time > &until[..])
+}
+
 /// Finds the start of the last lines by reading backwards. Returns the file and the offset.
-fn find_tail(dir: &Path, sequences: &[u64], lines: u64) -> io::Result<(u64, u64)> {
+fn find_tail(dir: &Path, sequences: &[u64], lines: u64, until: Option<[u8; TIME]>) -> io::Result<(u64, u64)> {
     let last = sequences.last().copied().unwrap_or(0);
-    let mut counter = TailCounter { wanted: lines, seen: 0, later_text: false };
+    let mut counter = TailCounter { wanted: lines, until, seen: 0, later_text: false };
     for sequence in sequences.iter().rev() {
         let Ok(file) = File::open(log_format::file(dir, *sequence)) else { continue };
         let length = file.metadata()?.len();
@@ -163,6 +190,7 @@ fn find_tail(dir: &Path, sequences: &[u64], lines: u64) -> io::Result<(u64, u64)
 /// entry is a line, too.
 struct TailCounter {
     wanted: u64,
+    until: Option<[u8; TIME]>,
     seen: u64,
     /// There is text after the entry that is examined next.
     later_text: bool,
@@ -204,7 +232,11 @@ impl TailCounter {
     /// Counts the entry before all earlier ones. Returns true if the text after it is all that was
     /// requested.
     fn entry(&mut self, line: &[u8]) -> bool {
-        let ends = log_format::parse_entry(line).is_some_and(|(_, ends, _)| ends);
+        let entry = log_format::parse_entry(line);
+        if entry.is_some_and(|(time, _, _)| is_after(time, self.until)) {
+            return false;
+        }
+        let ends = entry.is_some_and(|(_, ends, _)| ends);
         if ends && self.later_text {
             self.seen += 1;
             if self.seen == self.wanted {

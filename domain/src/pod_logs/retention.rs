@@ -1,0 +1,110 @@
+//! Decides which kept runs a node deletes. When room is short, the namespace that uses the most loses its oldest run.
+//! So a noisy namespace may fill all room that the others leave, but pushes out none that uses less than itself.
+
+use super::LogRun;
+use crate::{MicroTime, Time, Uid};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// The space of a run beside its text: a directory, a record, and the rest of the last block of its log.
+const OVERHEAD_BYTES: u64 = 12 * 1024;
+/// The number of runs that a node keeps. It limits their inodes, their records in memory, and the replies that list them.
+const MAX_RUNS: u64 = 5000;
+
+/// The time and the space for which a node keeps the logs of deleted pods, and of earlier runs of containers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogRetention {
+    /// The time after the deletion of the pod, or after the restart of the container. By default a week.
+    pub age: Duration,
+    /// The size of all kept logs of the node. By default 1 GiB.
+    pub bytes: u64,
+}
+
+impl Default for LogRetention {
+    fn default() -> Self {
+        LogRetention::new(Duration::from_secs(7 * 24 * 3600), 1 << 30)
+    }
+}
+
+/// A run in the archive of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptRun {
+    /// The run.
+    pub run: LogRun,
+    /// The time from which its age counts.
+    pub kept: MicroTime,
+}
+
+impl KeptRun {
+    fn size(&self) -> u64 {
+        self.run.bytes.saturating_add(OVERHEAD_BYTES)
+    }
+}
+
+impl LogRetention {
+    /// Creates a retention. If either value is zero, nothing is kept.
+    pub fn new(age: Duration, bytes: u64) -> Self {
+        LogRetention { age, bytes }
+    }
+
+    /// Removes the runs that exceed the retention from a list, and returns them.
+    #[doc(hidden)]
+    pub fn take_surplus(&self, runs: &mut Vec<KeptRun>, now: Time) -> Vec<KeptRun> {
+        // A run that can never fit must not push out the other runs of its namespace first.
+        let is_beyond = |run: &mut KeptRun| now.since(run.kept.0) >= self.age || run.size() > self.bytes;
+        let mut surplus: Vec<KeptRun> = runs.extract_if(.., is_beyond).collect();
+        surplus.extend(take_above(runs, self.bytes, KeptRun::size));
+        surplus.extend(take_above(runs, MAX_RUNS, |_| 1));
+        surplus
+    }
+}
+
+/// Removes at least a quarter of the size of a list, and returns those runs.
+pub fn take_portion(runs: &mut Vec<KeptRun>) -> Vec<KeptRun> {
+    let size: u64 = runs.iter().map(KeptRun::size).sum();
+    take_above(runs, size / 4 * 3, KeptRun::size)
+}
+
+/// The runs of one namespace.
+#[derive(Default)]
+struct Share {
+    weight: u64,
+    /// Their indexes, oldest first.
+    runs: VecDeque<usize>,
+}
+
+/// Removes runs until the weight of the rest is within a limit, and returns them.
+fn take_above(runs: &mut Vec<KeptRun>, limit: u64, weight: fn(&KeptRun) -> u64) -> Vec<KeptRun> {
+    let mut total: u64 = runs.iter().map(weight).sum();
+    if total <= limit {
+        return Vec::new();
+    }
+    runs.sort_by_key(|run| (run.kept, run.run.first));
+    let mut shares: BTreeMap<&Uid, Share> = BTreeMap::new();
+    for (index, run) in runs.iter().enumerate() {
+        let share = shares.entry(&run.run.origin.namespace_uid).or_default();
+        share.weight += weight(run);
+        share.runs.push_back(index);
+    }
+    let mut victims = BTreeSet::new();
+    while total > limit
+        && let Some(share) = shares.values_mut().max_by_key(|it| (it.weight, Reverse(it.runs.front().copied())))
+        && let Some(index) = share.runs.pop_front()
+    {
+        share.weight -= weight(&runs[index]);
+        total -= weight(&runs[index]);
+        victims.insert(index);
+    }
+    let mut taken = Vec::new();
+    for (index, run) in std::mem::take(runs).into_iter().enumerate() {
+        if victims.contains(&index) {
+            taken.push(run);
+        } else {
+            runs.push(run);
+        }
+    }
+    taken
+}
