@@ -31,6 +31,8 @@ pub mod backups;
 #[doc(hidden)]
 pub mod claims;
 pub mod client;
+#[doc(hidden)]
+pub mod cluster_settings;
 pub mod controllers;
 #[doc(hidden)]
 pub mod csi;
@@ -56,6 +58,8 @@ pub mod pod;
 #[doc(hidden)]
 pub mod pod_certificates;
 pub mod pod_security;
+#[doc(hidden)]
+pub mod releases;
 #[doc(hidden)]
 pub mod sandbox;
 pub mod scheduling;

@@ -15,7 +15,7 @@ mod repository;
 pub use folder::{Backup, BackupFolder, FolderStore, VolumeArchives};
 pub use objects::objects_of;
 pub use queue::DiskQueue;
-pub use repository::{BackupRepository, BackupRepositoryError, ClusterArchive, ResticStore};
+pub use repository::{BackupRepository, BackupRepositoryError, ClusterArchive, ResticStore, SharedRepository};
 
 use std::io;
 use std::path::Path;

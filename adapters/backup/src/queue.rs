@@ -33,7 +33,7 @@ const EXTENSIONS: [(FillStage, &str); 7] = [
 pub struct DiskQueue {
     directory: PathBuf,
     /// The repository of new entries; `None` if their snapshots are the paths of archives.
-    repository: Option<BackupRepository>,
+    repository: Mutex<Option<BackupRepository>>,
     /// Held during a change, since the last entry takes the directory with it.
     changing: Mutex<()>,
 }
@@ -57,7 +57,12 @@ fn remove_file(path: &Path) -> io::Result<()> {
 impl DiskQueue {
     /// Returns the queue of a data directory, which takes snapshots of a repository, or without one archives of a folder.
     pub fn new(data_dir: &Path, repository: Option<BackupRepository>) -> Self {
-        DiskQueue { directory: data_dir.join(DIRECTORY), repository, changing: Mutex::new(()) }
+        DiskQueue { directory: data_dir.join(DIRECTORY), repository: Mutex::new(repository), changing: Mutex::new(()) }
+    }
+
+    /// Sets the repository of new entries. The present entries name their own.
+    pub fn set_repository(&self, repository: BackupRepository) {
+        *self.repository.lock() = Some(repository);
     }
 
     /// Returns the path of its directory, which exists only while it has entries.
@@ -98,7 +103,7 @@ impl DiskQueue {
     fn write(&self, directory: &Path, fill: &Fill, stage: FillStage) -> io::Result<()> {
         write_whole(&details_of(directory, &fill.volume), |file| Ok(serde_json::to_writer(file, fill)?))?;
         let to = file_of(directory, &fill.volume, stage);
-        if let Some(repository) = &self.repository {
+        if let Some(repository) = &*self.repository.lock() {
             let source = SnapshotSource::new(repository, &fill.snapshot);
             return write_whole(&to, |file| Ok(serde_json::to_writer(file, &source)?));
         }

@@ -24,7 +24,9 @@ mod tests;
 pub use dns::{Dns, DnsName, InvalidDnsName, InvalidTsigKey, TsigKey};
 use issuer::Issuer;
 use network::HostNetwork;
-pub use settings::{AcmeSettings, InvalidExternalKey, allows_wildcard, directory, with_dns, with_external_account};
+pub use settings::{
+    AcmeSettings, InvalidExternalKey, allows_wildcard, directory, dns_program, summary, with_dns, with_external_account,
+};
 use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_domain::ports::Clock;

@@ -29,7 +29,7 @@ use crate::wire::query::Query;
 use futures_util::future::{BoxFuture, join, join_all};
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::{Identity, User};
 use steersman_apiserver::status::Failure;
@@ -131,7 +131,7 @@ pub(crate) struct Shared {
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
     mirrored: OnceLock<Mirrored>,
-    backups: OnceLock<Arc<dyn BackupRequests>>,
+    backups: Mutex<Option<Arc<dyn BackupRequests>>>,
 }
 
 impl Shared {
@@ -165,7 +165,7 @@ impl Shared {
             local_nodes: OnceLock::new(),
             dashboard: OnceLock::new(),
             mirrored: OnceLock::new(),
-            backups: OnceLock::new(),
+            backups: Mutex::new(None),
         }
     }
 }
@@ -328,14 +328,20 @@ impl ApiService {
         coverage.lost.is_some().then_some(coverage.seen)
     }
 
-    /// Sets the receiver of the requests about the repository for backups. Later calls have no effect.
+    /// Sets the receiver of the requests about the repository for backups.
     #[doc(hidden)]
     pub fn set_backups(&self, backups: Arc<dyn BackupRequests>) {
-        self.0.backups.get_or_init(|| backups);
+        *self.0.backups.lock().unwrap_or_else(PoisonError::into_inner) = Some(backups);
+    }
+
+    /// Removes that receiver.
+    #[doc(hidden)]
+    pub fn unset_backups(&self) {
+        *self.0.backups.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     pub(crate) fn backups(&self) -> Option<Arc<dyn BackupRequests>> {
-        self.0.backups.get().cloned()
+        self.0.backups.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the metrics of this service, of other components in the process, and of the agents

@@ -16,6 +16,8 @@ pub mod api;
 mod background_write;
 #[doc(hidden)]
 pub mod backups;
+#[doc(hidden)]
+pub mod cluster_settings;
 pub mod controllers;
 mod deprecated;
 mod events;

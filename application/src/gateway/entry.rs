@@ -228,7 +228,7 @@ pub trait Certificates: fmt::Debug + Send + Sync {
     }
 
     /// Returns the URL of the ACME directory at which this server orders certificates, if it orders any.
-    fn acme_directory(&self) -> Option<&str> {
+    fn acme_directory(&self) -> Option<Str> {
         None
     }
 

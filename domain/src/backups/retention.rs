@@ -2,6 +2,7 @@
 
 use crate::Time;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::str::FromStr;
 
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -27,6 +28,13 @@ pub struct InvalidBackupRetention;
 impl Default for BackupRetention {
     fn default() -> Self {
         BackupRetention { last: 5, daily: 7, weekly: 4, monthly: 6 }
+    }
+}
+
+impl fmt::Display for BackupRetention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let BackupRetention { last, daily, weekly, monthly } = self;
+        write!(f, "last={last},daily={daily},weekly={weekly},monthly={monthly}")
     }
 }
 

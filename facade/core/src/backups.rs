@@ -15,6 +15,8 @@ use steersman_domain::cron::{Cron, CronError};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backups {
     pub(crate) schedule: Cron,
+    /// The text of the schedule.
+    pub(crate) line: String,
     pub(crate) retention: usize,
     pub(crate) folder: Option<PathBuf>,
 }
@@ -30,7 +32,12 @@ impl Backups {
     /// # Errors
     /// When the cron line is invalid.
     pub fn at(line: &str) -> Result<Self, CronError> {
-        Ok(Backups { schedule: Cron::parse(line)?, retention: Self::RETENTION, folder: None })
+        Ok(Backups {
+            schedule: Cron::parse(line)?,
+            line: line.trim().to_owned(),
+            retention: Self::RETENTION,
+            folder: None,
+        })
     }
 
     /// Sets the number of backups to keep, at least one. Default: 5.

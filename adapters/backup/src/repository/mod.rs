@@ -5,12 +5,14 @@
 //! - [`restic`], [`process`], [`upload`]: the program.
 //! - [`catalog`], [`cluster_archive`], [`volume_stream`]: the snapshots that make up a backup.
 //! - [`store`]: the port.
+//! - [`shared`]: the settings, as other servers get them.
 
 mod catalog;
 mod cluster_archive;
 mod error;
 mod process;
 mod restic;
+mod shared;
 mod store;
 mod upload;
 mod volume_stream;
@@ -19,6 +21,7 @@ use crate::DiskQueue;
 pub use cluster_archive::ClusterArchive;
 pub use error::BackupRepositoryError;
 use restic::Restic;
+pub use shared::SharedRepository;
 use std::path::{Path, PathBuf};
 use steersman_domain::backups::{BackupRetention, Fill, FillStage, RepositoryBackup, VolumeCopy};
 pub use store::ResticStore;

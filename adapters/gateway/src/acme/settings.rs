@@ -4,10 +4,13 @@ use super::dns::Dns;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use instant_acme::ExternalAccountKey;
+use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::path::Path;
 
-/// The authority, and the contact of the account.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The authority, and the contact of the account. Its serialized form has the keys.
+// Servers of other releases read that form, so the fields here and in the parts keep their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeSettings {
     pub(super) directory: String,
     pub(super) email: Option<String>,
@@ -43,7 +46,7 @@ impl AcmeSettings {
 }
 
 /// A customer of the authority, to which a new account is bound (RFC 8555, section 7.3.4).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ExternalAccount {
     id: String,
     key: Vec<u8>,
@@ -64,6 +67,20 @@ pub struct InvalidExternalKey;
 /// Returns the URL of the directory in the settings.
 pub fn directory(settings: &AcmeSettings) -> &str {
     &settings.directory
+}
+
+/// Describes the settings without their keys.
+pub fn summary(settings: &AcmeSettings) -> String {
+    let mut parts = vec![settings.directory.clone()];
+    parts.extend(settings.email.as_ref().map(|email| format!("contact {email}")));
+    parts.extend(settings.external_account.as_ref().map(|_| "with an external account".to_owned()));
+    parts.extend(settings.dns.as_ref().map(Dns::summary));
+    parts.join(", ")
+}
+
+/// Returns the program that writes the records of DNS-01, if the settings have one.
+pub fn dns_program(settings: &AcmeSettings) -> Option<&Path> {
+    settings.dns.as_ref()?.program()
 }
 
 /// Returns whether the settings let a namespace order a certificate for a wildcard.

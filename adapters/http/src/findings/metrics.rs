@@ -14,7 +14,7 @@ const FAILURES: Family<'_> =
 
 impl Meter for Monitor {
     fn read(&self, page: &mut dyn Page) {
-        if !self.settings.webhooks.is_empty() {
+        if !self.settings.borrow().webhooks.is_empty() {
             page.family(&FAILURES, &mut |series| series.put(&[], Value::Count(self.failed_deliveries.get())));
         }
         let known = self.known();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use steersman_diagnosis::Tracker;
 use steersman_domain::Time;
 use steersman_domain::meter::Counter;
+use tokio::sync::watch;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -18,8 +19,14 @@ pub(super) struct MonitorState {
     pub(super) updated: Option<Duration>,
 }
 
+impl MonitorState {
+    fn new(interval: Duration) -> Self {
+        MonitorState { tracker: Tracker::new(interval.saturating_mul(2)), as_of: None, updated: None }
+    }
+}
+
 pub(crate) struct Monitor {
-    pub(super) settings: FindingsSettings,
+    pub(super) settings: watch::Sender<FindingsSettings>,
     pub(super) failed_deliveries: Counter,
     known: Mutex<MonitorState>,
     /// The earliest time of the next diagnosis, on the monotonic clock. It is locked during a diagnosis.
@@ -29,9 +36,33 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn new(mut settings: FindingsSettings) -> Self {
         settings.interval = settings.interval.max(MIN_INTERVAL);
-        let tracker = Tracker::new(settings.interval.saturating_mul(2));
-        let known = Mutex::new(MonitorState { tracker, as_of: None, updated: None });
-        Monitor { settings, failed_deliveries: Counter::default(), known, due: Arc::default() }
+        let known = Mutex::new(MonitorState::new(settings.interval));
+        Monitor {
+            settings: watch::Sender::new(settings),
+            failed_deliveries: Counter::default(),
+            known,
+            due: Arc::default(),
+        }
+    }
+
+    /// Replaces the settings, unless they are the same.
+    pub(super) fn set(&self, mut settings: FindingsSettings) {
+        settings.interval = settings.interval.max(MIN_INTERVAL);
+        let former = self.settings.borrow().clone();
+        if former.interval != settings.interval {
+            *self.known() = MonitorState::new(settings.interval);
+            // The next diagnosis may have been planned for an hour ahead. One that runs now plans with the new interval.
+            if let Ok(mut due) = self.due.try_lock() {
+                *due = Duration::ZERO;
+            }
+        }
+        if former != settings {
+            self.settings.send_replace(settings);
+        }
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        self.settings.borrow().interval
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, MonitorState> {

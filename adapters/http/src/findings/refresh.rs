@@ -37,7 +37,7 @@ impl ApiService {
         let clock = self.api().clock();
         let began = clock.monotonic();
         // This time stands if the diagnosis panics.
-        *due = began.saturating_add(monitor.settings.interval);
+        *due = began.saturating_add(monitor.interval());
         // A mirror without its source has nothing new, and without logs it would name other causes.
         let lost_since = self.source_lost_since();
         if lost_since.is_some() && monitor.known().as_of.is_some() {
@@ -51,7 +51,7 @@ impl ApiService {
         };
         let ended = clock.monotonic();
         let pause = (ended.saturating_sub(began) * PAUSE_PER_WORK).min(MAX_PAUSE);
-        *due = (*due).max(ended + pause);
+        *due = began.saturating_add(monitor.interval()).max(ended + pause);
         if survey.has_read() {
             let mut known = monitor.known();
             known.tracker.update(survey, began);

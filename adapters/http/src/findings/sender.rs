@@ -1,7 +1,7 @@
 //! Sends the alerts of one webhook. Among several servers, the leader does that.
 
 use super::outbox::Outbox;
-use super::settings::FindingsWebhook;
+use super::settings::{AlertLabel, FindingsSettings, FindingsWebhook};
 use crate::service::ApiService;
 use crate::webhook::tls;
 use bytes::Bytes;
@@ -37,15 +37,36 @@ impl ApiService {
     pub fn send_findings(&self, consensus: Arc<dyn Consensus>) -> Task {
         let service = self.clone();
         Box::pin(async move {
-            let webhooks = &service.findings().settings.webhooks;
-            join_all(webhooks.iter().map(|webhook| Sender::new(&service, webhook).run(&*consensus))).await;
+            let mut changes = service.findings().settings.subscribe();
+            loop {
+                let FindingsSettings { webhooks, labels, .. } = changes.borrow_and_update().clone();
+                let senders = webhooks.iter().map(|webhook| Sender::new(&service, webhook, &labels).run(&*consensus));
+                let senders = join_all(senders);
+                tokio::select! {
+                    _ = changes.changed() => {}
+                    _ = senders, if !webhooks.is_empty() => {}
+                }
+            }
         })
+    }
+
+    /// Replaces the settings for findings while the service runs.
+    #[doc(hidden)]
+    pub fn set_findings(&self, settings: FindingsSettings) {
+        self.findings().set(settings);
+    }
+
+    /// Returns the settings for findings that are in effect.
+    #[doc(hidden)]
+    pub fn findings_settings(&self) -> FindingsSettings {
+        self.findings().settings.borrow().clone()
     }
 }
 
 struct Sender<'a> {
     service: &'a ApiService,
     webhook: &'a FindingsWebhook,
+    labels: &'a [AlertLabel],
     client: Client,
     outbox: Outbox,
     /// Findings from before this monotonic time are in the outbox already, or date from the term of another leader.
@@ -53,18 +74,17 @@ struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    fn new(service: &'a ApiService, webhook: &'a FindingsWebhook) -> Self {
+    fn new(service: &'a ApiService, webhook: &'a FindingsWebhook, labels: &'a [AlertLabel]) -> Self {
         // An empty bundle stands for the authorities of the system.
         let client =
             Client::builder(|| tls::config(Some(&[]), None).map(Arc::new).map_err(outbound::Error::Configuration));
         let client = client.proxies(Proxies::from_environment()).build();
-        Sender { service, webhook, client, outbox: Outbox::default(), taken: None }
+        Sender { service, webhook, labels, client, outbox: Outbox::default(), taken: None }
     }
 
     async fn run(mut self, consensus: &dyn Consensus) {
         let clock = self.service.api().clock();
-        // The path of a URL may be a secret.
-        let receiver = self.webhook.url.authority().map(ToString::to_string).unwrap_or_default();
+        let receiver = self.webhook.receiver();
         let mut failures = 0_u32;
         loop {
             // While there is no leader, the last one repeats its alerts, so that they do not look resolved.
@@ -102,7 +122,7 @@ impl<'a> Sender<'a> {
     async fn deliver(&mut self) -> Result<(), DeliveryError> {
         let now = self.service.api().now();
         loop {
-            let alerts = self.outbox.batch(&self.service.findings().settings.labels, now);
+            let alerts = self.outbox.batch(self.labels, now);
             if alerts.is_empty() {
                 return Ok(());
             }

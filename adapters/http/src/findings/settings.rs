@@ -4,12 +4,15 @@ use super::labels::LABELS;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// The settings by which a server reports its findings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The settings by which a server reports its findings. Their serialized form has the passwords of the webhooks.
+// Servers of other releases read that form, so the fields keep their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FindingsSettings {
     /// The shortest time between two diagnoses for metrics and webhooks. Default: 30 seconds. Less than a second counts
@@ -24,6 +27,23 @@ pub struct FindingsSettings {
 impl Default for FindingsSettings {
     fn default() -> Self {
         FindingsSettings { interval: Duration::from_secs(30), webhooks: Vec::new(), labels: Vec::new() }
+    }
+}
+
+impl FindingsSettings {
+    /// Describes the settings without the accounts and the paths of the webhooks, which may be secrets.
+    #[doc(hidden)]
+    pub fn summary(&self) -> String {
+        let receivers: Vec<&str> = self.webhooks.iter().map(FindingsWebhook::receiver).collect();
+        let mut parts = vec![receivers.join(" "), format!("interval {} s", self.interval.as_secs())];
+        parts.extend(self.labels.iter().map(|label| format!("label {}={}", label.name, label.value)));
+        parts.join(", ")
+    }
+
+    /// Returns the receivers on the host of the sender, each as `HOST:PORT`.
+    #[doc(hidden)]
+    pub fn loopback_receivers(&self) -> Vec<String> {
+        self.webhooks.iter().filter_map(FindingsWebhook::loopback_address).collect()
     }
 }
 
@@ -52,6 +72,25 @@ pub struct FindingsWebhook {
 }
 
 impl FindingsWebhook {
+    /// Returns the host and the port. The path of a URL may be a secret.
+    pub(super) fn receiver(&self) -> &str {
+        self.url.authority().map_or("", |authority| authority.as_str())
+    }
+
+    fn loopback_address(&self) -> Option<String> {
+        let host = self.url.host()?;
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        let port = self.url.port_u16().unwrap_or(if self.url.scheme_str() == Some("https") { 443 } else { 80 });
+        (host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())).then(|| format!("{host}:{port}"))
+    }
+
+    /// Returns the account for the text of a URL, with the final `@`.
+    fn account(&self) -> Option<String> {
+        let encoded = self.authorization.as_ref()?.as_bytes().strip_prefix(b"Basic ")?;
+        let credentials = STANDARD.decode(encoded).ok()?;
+        Some(format!("{}@", percent_encode(&credentials, NON_ALPHANUMERIC)).replace("%3A", ":"))
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let url: Uri = text.parse().ok()?;
         let scheme = url.scheme_str().filter(|scheme| ["http", "https"].contains(scheme))?;
@@ -90,8 +129,21 @@ impl FromStr for FindingsWebhook {
     }
 }
 
+impl Serialize for FindingsWebhook {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let before_host = format!("://{}", self.account().unwrap_or_default());
+        serializer.serialize_str(&self.url.to_string().replacen("://", &before_host, 1))
+    }
+}
+
+impl<'de> Deserialize<'de> for FindingsWebhook {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
 /// A label of alerts, written as `NAME=VALUE`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertLabel {
     pub(super) name: String,
     pub(super) value: String,

@@ -66,7 +66,7 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
     }
     // Any of the others is the cause of this one.
     if findings.is_empty() && health.overdue_at.is_some() && view.is_older(health.overdue_at, LONG_GRACE) {
-        let remedy = "Check that every server has the setting backup-repository, and see the log of the leader. If \
+        let remedy = "Check that `steer cluster status` shows the repository, and see the log of the leader. If \
             the cluster no longer has a repository, delete this ConfigMap.";
         let cause = format!("{last}, and two more were due");
         findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));

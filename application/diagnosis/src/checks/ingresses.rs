@@ -1,6 +1,6 @@
 //! Ingresses: their Services, their certificates, and the controller that should serve them.
 
-use super::{network_policies, routes};
+use super::{acme, network_policies, routes};
 use crate::finding::{Finding, named};
 use crate::view::{GRACE, View, last_seen};
 use steersman_application::gateway::{ENTRY_NAMESPACE, INGRESS_SERVICE, Problem};
@@ -33,7 +33,7 @@ pub(super) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let key = object.key();
     let spec: IngressSpec = spec_of(object);
     let status: StoredIngressStatus = status_of(object);
-    let mut findings = reported_by_gateway(view, &key);
+    let mut findings = reported_by_gateway(view, object);
     // None of its rules is served, so their backends do not matter.
     if findings.iter().any(|finding| finding.reason == TOO_LARGE) {
         return findings;
@@ -52,7 +52,15 @@ pub(super) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
     }
     if should_have_certificates(view, object) {
         for tls in &spec.tls {
-            findings.extend(missing_certificate(view, &key, tls));
+            let Some(missing) = missing_certificate(view, &key, tls) else { continue };
+            // A user who may not read the routing table has only the class to go by.
+            let has_own_class = spec.ingress_class_name.as_deref().is_none_or(|class| class == "steersman");
+            let may_be_on_gateway = is_on_gateway || has_own_class && !view.knows(Kind::Secret, ENTRY_NAMESPACE);
+            findings.push(if may_be_on_gateway {
+                acme::of_missing_secret(view, object, &tls.hosts, missing)
+            } else {
+                missing
+            });
         }
     }
     // A conflict about a host already explains why the Ingress has no address.
@@ -84,7 +92,8 @@ fn missing_certificate(view: &View<'_>, ingress: &Key, tls: &IngressTls) -> Opti
 }
 
 /// Returns the problems that only Steersman's gateway can see.
-fn reported_by_gateway(view: &View<'_>, ingress: &Key) -> Vec<Finding> {
+fn reported_by_gateway(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    let ingress = &object.key();
     // The problems are in the Secrets of the routing table. Only a cluster with the gateway's Service has those.
     if view.get::<Service>(ENTRY_NAMESPACE, INGRESS_SERVICE).is_some() {
         view.load(Kind::Secret, ENTRY_NAMESPACE);
@@ -94,9 +103,12 @@ fn reported_by_gateway(view: &View<'_>, ingress: &Key) -> Vec<Finding> {
     for problem in problems {
         // The other checks of an Ingress find missing objects too, and can suggest a similar name.
         let is_missing_object = problem.reason == "BackendNotFound" || problem.message.contains("does not exist");
-        if !is_missing_object {
-            findings.push(of_problem(ingress, problem));
+        if is_missing_object {
+            continue;
         }
+        let finding = of_problem(ingress, problem);
+        let is_certificate = problem.reason == "InvalidCertificate";
+        findings.push(if is_certificate { acme::of_invalid_certificate(view, object, finding) } else { finding });
     }
     findings
 }

@@ -6,6 +6,7 @@
 //! as soon as one applies.
 
 mod access;
+mod acme;
 mod addresses;
 mod backups;
 mod batch;
@@ -52,6 +53,7 @@ mod scaling;
 mod selectors;
 mod servers;
 mod services;
+mod settings;
 mod standbys;
 mod storage;
 mod target_ports;
@@ -108,6 +110,7 @@ pub(crate) fn check_all(view: &View<'_>, namespace: &str) -> Vec<Finding> {
         }
     }
     findings.extend(backups::check_backups(view, namespace));
+    findings.extend(settings::check_settings(view, namespace));
     findings
 }
 
@@ -179,7 +182,9 @@ fn check_by_kind(view: &View<'_>, object: &Object) -> Vec<Finding> {
         Object::PersistentVolume(volume) => Vec::from_iter(storage::check_volume(view, volume)),
         Object::HorizontalPodAutoscaler(scaler) => scaling::check_autoscaler(view, scaler),
         Object::PodDisruptionBudget(budget) => budgets::check_budget(view, budget),
-        Object::ConfigMap(map) => backups::check_backup_record(view, map),
+        Object::ConfigMap(map) => {
+            [backups::check_backup_record(view, map), settings::check_settings_record(map)].concat()
+        }
         Object::ResourceQuota(quota) => creation::exhausted(quota),
         _ if object.key().is_dynamic() => check_dynamic(view, object),
         _ => Vec::new(),
@@ -197,6 +202,7 @@ fn check_dynamic(view: &View<'_>, object: &Object) -> Vec<Finding> {
             extensions::check_webhooks(view, object)
         }
         ("gateway.networking.k8s.io", kind) if kind.ends_with("Route") => routes::check_route(view, object),
+        ("gateway.networking.k8s.io", "Gateway" | "ListenerSet") => acme::check_listeners(view, object),
         _ => conditions::by_conventions(view, object),
     }
 }

@@ -2,6 +2,7 @@
 
 use super::view::View;
 use crate::authority::announcement;
+use crate::cluster_settings::record_key;
 use crate::gateway::limits::MAX_BYTES;
 use crate::gateway::{Certificates, ISSUED_BY, KeyPair, Order, Problem, ServiceRef, Source, Validity, hosts};
 use base64::Engine as _;
@@ -128,6 +129,9 @@ impl View<'_> {
         loaded: &Loaded,
         mut may_keep: impl FnMut(&mut Self, &str) -> bool,
     ) -> Option<Order> {
+        // The read has this object reconciled again when the server takes over other settings for ACME.
+        let settings = record_key();
+        self.get::<ConfigMap>(&settings.namespace, &settings.name);
         order.hosts.retain(|host| self.can_order(host));
         let uses_cert_manager = meta.annotations.keys().any(|name| name.starts_with("cert-manager.io/"));
         if order.hosts.is_empty() || uses_cert_manager {
@@ -140,7 +144,7 @@ impl View<'_> {
         }
         let issued_by = secret.and_then(|secret| secret.metadata.annotations.get(ISSUED_BY));
         let directory = self.certificates.as_ref().and_then(|certificates| certificates.acme_directory());
-        if issued_by.zip(directory).is_some_and(|(old, new)| old.as_str() != new) {
+        if issued_by.zip(directory).is_some_and(|(old, new)| *old != new) {
             return Some(order);
         }
 

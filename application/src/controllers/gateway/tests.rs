@@ -37,8 +37,8 @@ impl Certificates for Fake {
         })
     }
 
-    fn acme_directory(&self) -> Option<&str> {
-        Some("directory")
+    fn acme_directory(&self) -> Option<Str> {
+        Some("directory".into())
     }
 
     fn allows_wildcard(&self, namespace: &str, wildcard: &str) -> bool {

@@ -6,11 +6,13 @@ use steersman_application::client::Client;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::gateway::{Certificates, KeyPair, Validity};
 use steersman_application::pod_certificates::PodSigner;
+use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Task};
 use steersman_driver::api::Api;
 use steersman_gateway::acme::{self, AcmeSettings};
 use steersman_http::PodAuthority;
 use steersman_http::auth::pki::{Authority, Identity};
+use tokio::sync::watch;
 
 type Orders = Box<dyn Fn(Arc<dyn Client>, Arc<dyn Clock>) -> Task + Send + Sync>;
 
@@ -19,8 +21,8 @@ type Orders = Box<dyn Fn(Arc<dyn Client>, Arc<dyn Clock>) -> Task + Send + Sync>
 pub(crate) struct Authorities {
     /// Its own, if it has one. It signs the approved CertificateSigningRequests, and the authority for pods follows from it.
     pub(crate) authority: Option<Arc<Authority>>,
-    /// The one at which it orders certificates, if any.
-    pub(crate) acme: Option<AcmeSettings>,
+    /// The one at which it orders certificates, which another server may change. A simulation has no such channel.
+    pub(crate) acme: Option<watch::Sender<Option<AcmeSettings>>>,
 }
 
 impl Authorities {
@@ -37,10 +39,29 @@ impl Authorities {
         Some(Arc::new(PodAuthority::new(self.authority.clone()?)))
     }
 
-    /// Returns a function that starts the orders of certificates, if there are any.
+    /// Returns a function that starts the orders of certificates, if the cluster can have any.
     pub(super) fn orders(&self) -> Option<Orders> {
         let settings = self.acme.clone()?;
-        Some(Box::new(move |client, clock| Box::pin(acme::run(settings.clone(), client, clock))))
+        Some(Box::new(move |client, clock| Box::pin(order(settings.clone(), client, clock))))
+    }
+}
+
+/// Serves the orders with the present settings, and begins again when they change.
+async fn order(settings: watch::Sender<Option<AcmeSettings>>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+    let mut changes = settings.subscribe();
+    loop {
+        let present = changes.borrow_and_update().clone();
+        let serve = async {
+            if let Some(present) = present {
+                Box::pin(acme::run(present, client.clone(), clock.clone())).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            _ = changes.changed() => {}
+            () = serve => {}
+        }
     }
 }
 
@@ -59,11 +80,12 @@ impl Certificates for Authorities {
         self.authority.as_ref().is_none_or(|authority| authority.has_issued(&pair.chain))
     }
 
-    fn acme_directory(&self) -> Option<&str> {
-        self.acme.as_ref().map(acme::directory)
+    fn acme_directory(&self) -> Option<Str> {
+        self.acme.as_ref()?.borrow().as_ref().map(|settings| acme::directory(settings).into())
     }
 
     fn allows_wildcard(&self, namespace: &str, wildcard: &str) -> bool {
-        self.acme.as_ref().is_some_and(|settings| acme::allows_wildcard(settings, namespace, wildcard))
+        let Some(settings) = &self.acme else { return false };
+        settings.borrow().as_ref().is_some_and(|settings| acme::allows_wildcard(settings, namespace, wildcard))
     }
 }

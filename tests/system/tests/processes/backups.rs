@@ -1,7 +1,7 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
 mod moments;
-mod repository;
+pub(super) mod repository;
 mod stores;
 mod volumes;
 

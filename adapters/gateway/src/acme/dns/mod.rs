@@ -24,7 +24,7 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A name that one namespace may prove by DNS-01, written as `NAME=NAMESPACE`. A wildcard includes the names that its
 /// certificate is valid for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsName {
     name: Str,
     namespace: Str,
@@ -69,14 +69,14 @@ enum Change {
     Remove,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Provider {
     Rfc2136 { server: String, key: TsigKey },
     Program(PathBuf),
 }
 
 /// The settings of DNS-01.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dns {
     names: Vec<DnsName>,
     provider: Provider,
@@ -94,6 +94,23 @@ impl Dns {
     /// Writes the records by a program, which gets `present` or `cleanup`, the name and the value as its arguments.
     pub fn by_program(program: PathBuf, names: Vec<DnsName>, wait: Duration) -> Self {
         Dns { names, provider: Provider::Program(program), wait }
+    }
+
+    pub(super) fn program(&self) -> Option<&Path> {
+        match &self.provider {
+            Provider::Rfc2136 { .. } => None,
+            Provider::Program(program) => Some(program),
+        }
+    }
+
+    /// Describes the settings without the key.
+    pub(super) fn summary(&self) -> String {
+        let names: Vec<String> = self.names.iter().map(|name| format!("{}={}", name.name, name.namespace)).collect();
+        let provider = match &self.provider {
+            Provider::Rfc2136 { server, .. } => server.clone(),
+            Provider::Program(program) => program.display().to_string(),
+        };
+        format!("DNS-01 by {provider} for {}", names.join(" "))
     }
 
     pub(super) fn allows(&self, namespace: &str, name: &str) -> bool {

@@ -8,6 +8,7 @@ use dns_wire::base::message_builder::AdditionalBuilder;
 use dns_wire::base::{Header, HeaderCounts, Message, Name, Ttl};
 use dns_wire::rdata::tsig::{Time48, Tsig};
 use ring::hmac;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
@@ -29,6 +30,22 @@ pub struct TsigKey {
 impl fmt::Debug for TsigKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TsigKey").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Serialize for TsigKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let algorithm = self.algorithm_name.to_string();
+        let algorithm = algorithm.trim_end_matches('.');
+        let secret = STANDARD.encode(&self.secret);
+        let text = format!("key \"{}\" {{ algorithm {algorithm}; secret \"{secret}\"; }};", self.name);
+        serializer.serialize_str(&text)
+    }
+}
+
+impl<'de> Deserialize<'de> for TsigKey {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }
 

@@ -6,6 +6,7 @@ mod addresses;
 mod backup;
 mod backup_tasks;
 mod cluster_cidr;
+mod cluster_settings;
 mod data_dir_lease;
 mod endpoint;
 mod former_nodes;
@@ -14,6 +15,7 @@ mod listener;
 mod nodes;
 mod old_state;
 mod options;
+mod repository_task;
 mod restore;
 #[cfg(feature = "replication")]
 mod several_servers;

@@ -8,6 +8,7 @@ use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage};
 use crate::DataDirError;
 #[cfg(feature = "replication")]
 use crate::replication;
+use steersman_application::cluster_settings::Setting;
 use steersman_backup::DiskQueue;
 use steersman_domain::Time;
 use steersman_store::{InitialState, KeyRing, StateFile};
@@ -59,6 +60,8 @@ impl ClusterBuilder {
         let keys = crate::cluster::storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "replication"))]
         let state = &super::shared_config::without_shared_config(state);
+        let restored = is_other.then(|| without_declarations(state));
+        let state = restored.as_ref().unwrap_or(state);
         let initial = state.beginning(&keys)?;
         if self.store.is_some() || matches!(self.storage, Storage::Memory) {
             return Err(StartError::NoPlace);
@@ -110,6 +113,15 @@ impl ClusterBuilder {
         let _unused = keys;
         Vec::new()
     }
+}
+
+/// Returns a state without the settings that its servers have handed to each other. A restore may be a trial beside the
+/// running cluster, so it must not send alerts to its receivers, or write to its repository.
+fn without_declarations(state: &StateFile) -> StateFile {
+    let keys = Setting::ALL.map(Setting::secret_key);
+    let mut state = state.clone();
+    state.objects.retain(|object| !keys.contains(&object.key));
+    state
 }
 
 /// Removes the archives that an earlier restore has left for the server. They belong to another state.

@@ -5,6 +5,7 @@ use super::addresses::advertised_url;
 use super::backup::StoreAdmin;
 use super::backup_tasks::BackupTasks;
 use super::cluster_cidr;
+use super::cluster_settings::Settings;
 use super::endpoint::{open, show_wait};
 use super::kubeconfig::Kubeconfig;
 use super::nodes::start_nodes;
@@ -56,7 +57,8 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, &*servers.heartbeats, &clock).await?;
     let ports = live_ports(servers.heartbeats.clone(), repositories, consensus, clock);
-    let core = core(&options, data_dir.as_ref(), authority.as_ref(), ports).await?;
+    let settings = Settings::new(&options);
+    let core = core(&options, data_dir.as_ref(), authority.as_ref(), &settings, ports).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
     let cluster_cidr = create_initial_objects(&core, &options).await?;
     let functions = functions(&options, &core);
@@ -77,21 +79,24 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     });
     let (api, kubeconfig) = opened.transpose()?.unzip();
     let access = api.as_ref().map(|api| EndpointPublisher::new(api, &core));
+    // Before the controllers start, which decide by the settings for ACME.
+    let settings_loops = Box::pin(settings.start(&core, &service, &options, data_dir.as_ref(), &server)).await;
     let provisioned = ProvisionedNodes::default();
     let parts = Server { admin, service, provisioned, data_path: None, endpoint: api, authority, data_dir };
     let mut cluster = Cluster::new(&core, &options, &server, functions, storage, parts);
     cluster.membership.clone_from(&membership);
     cluster.loops.extend(spawn_loops(&core, servers, membership, kubeconfig));
+    cluster.loops.extend(settings_loops);
     watch_servers(&mut cluster, &core);
     // Before any pod of this process gets a token.
     Box::pin(cluster.server.service.agree_on_signatures()).await;
-    let backups = Box::pin(BackupTasks::prepare(&cluster, &core, &options, &server)).await;
+    let backups = Box::pin(BackupTasks::prepare(&cluster, &core, &server)).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.server.service.clone())));
-    send_findings(&mut cluster, &core, &options);
-    backups.start(&mut cluster, &core, &options)?;
+    sample_requests(&mut cluster, &core);
+    backups.start(&mut cluster, &core, &options, &settings)?;
     await_nodes(&cluster).await;
     if let Some(tls) = &options.server.tls {
         cluster.serve_with(tls).await;
@@ -133,14 +138,11 @@ fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiSe
     tokio::spawn(core.supervised("endpoints", move |core| access.clone().run(core, service.clone())))
 }
 
-/// Starts to send findings to the webhooks, if there are any.
-fn send_findings(cluster: &mut Cluster, core: &Arc<Core>, options: &ClusterBuilder) {
-    if !options.server.findings.webhooks.is_empty() {
-        let service = cluster.server.service.clone();
-        cluster
-            .loops
-            .push(spawn(core.supervised("findings", move |core| service.send_findings(core.consensus.clone()))));
-    }
+/// Starts to give the counts of the gateways to the controller of releases.
+fn sample_requests(cluster: &mut Cluster, core: &Arc<Core>) {
+    let service = cluster.server.service.clone();
+    let sample = move |core: Arc<Core>| steersman_http::sample_requests(service.clone(), core.api_access.clone());
+    cluster.loops.push(spawn(core.supervised("requests", sample)));
 }
 
 /// Reports the state of the servers in the log and in `/readyz`.
@@ -213,6 +215,7 @@ async fn core(
     options: &ClusterBuilder,
     data_dir: Option<&DataDirLease>,
     authority: Option<&Arc<Authority>>,
+    settings: &Settings,
     ports: CorePorts,
 ) -> Result<Arc<Core>, StartError> {
     let service_cidr = match (data_dir, authority) {
@@ -235,7 +238,7 @@ async fn core(
         (Some(data_dir), _) => ServiceCidr::new(data_dir.addresses.services(), 20)?,
         (None, _) => unserved_cidr(options)?,
     };
-    let authorities = Authorities { authority: authority.cloned(), acme: options.server.acme.clone() };
+    let authorities = Authorities { authority: authority.cloned(), acme: Some(settings.acme.clone()) };
     let is_mirror = options.server.mirror.is_some();
     // The webhooks of a mirror's definitions are in the network of its source.
     let ports = CorePorts { authorities, has_network: !is_mirror, ..ports };

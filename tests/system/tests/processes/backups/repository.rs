@@ -22,14 +22,14 @@ use tempfile::TempDir;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A repository, and a `restic` that fails as the file `fault` says.
-pub(super) struct Repository {
+pub(crate) struct Repository {
     dir: TempDir,
     pub(super) address: String,
 }
 
 impl Repository {
     /// Copies an empty repository whose key has the cheapest parameters of scrypt, which `restic init` never chooses.
-    pub(super) fn in_directory() -> Self {
+    pub(crate) fn in_directory() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let address = text(&dir.path().join("repository"));
         let empty = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/backups/empty-repository");
@@ -88,7 +88,7 @@ exec '{real}' "$@"
         repository
     }
 
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
@@ -96,13 +96,13 @@ exec '{real}' "$@"
         fs::write(self.file("fault"), fault).expect("written");
     }
 
-    pub(super) fn path(&self) -> OsString {
+    pub(crate) fn path(&self) -> OsString {
         let installed = std::env::var_os("PATH").unwrap_or_default();
         let all = std::iter::once(self.dir.path().to_owned()).chain(std::env::split_paths(&installed));
         std::env::join_paths(all).expect("no path has a colon")
     }
 
-    fn flags(&self) -> [String; 3] {
+    pub(crate) fn flags(&self) -> [String; 3] {
         [
             format!("--backup-repository={}", self.address),
             format!("--backup-key-file={}", self.file("key").display()),
