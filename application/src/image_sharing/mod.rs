@@ -4,6 +4,7 @@
 //! nodes to describe theirs. [`Sources`] then decides between the node's own image, an offer and the registry. Blobs
 //! take the same way as the offers.
 
+pub mod sent;
 mod sources;
 mod suppliers;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use sources::{Provision, Sources, Start};
 use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
+use steersman_domain::sent_images::{owner, written_name};
 use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
 pub use suppliers::Suppliers;
 
@@ -110,6 +112,10 @@ pub fn is_trusted(node: &Node) -> bool {
 
 /// Returns whether a container of a pod runs an image, or mounts it.
 pub fn uses_image(pod: &Pod, image: &ImageReference) -> bool {
+    if let Some(namespace) = owner(image) {
+        let written = written_name(image).filter(|written| owner(written).is_none());
+        return pod.metadata.namespace == namespace && written.is_some_and(|written| uses_image(pod, &written));
+    }
     let spec = &pod.spec;
     if let Some(pin) = spec.containers.first().and_then(|container| ImagePin::of(pod, container))
         && (pin.name == *image || pin.in_registry.as_ref() == Some(image))

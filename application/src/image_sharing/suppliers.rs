@@ -2,7 +2,7 @@
 
 use super::{Search, is_trusted, trust};
 use std::sync::Arc;
-use steersman_domain::Node;
+use steersman_domain::{Node, Str};
 
 /// The value of the trust label for a node that is never asked.
 pub(super) const IGNORED: &str = "ignored";
@@ -31,6 +31,25 @@ impl Suppliers {
             }
         }
         suppliers
+    }
+
+    /// Returns the nodes that keep the images of namespaces.
+    pub fn keepers(&self) -> &[Arc<Node>] {
+        &self.trusted[..self.trusted.len().min(MAX_ASKED_NODES)]
+    }
+
+    /// Returns the keepers, and some nodes that may have copies. Successive rounds reach all of those.
+    pub fn to_visit(&self, round: usize) -> Vec<Arc<Node>> {
+        let start = round.wrapping_mul(MAX_ASKED_NODES).checked_rem(self.others.len()).unwrap_or(0);
+        let (wrapped, others) = self.others.split_at(start);
+        self.keepers().iter().chain(others.iter().chain(wrapped).take(MAX_ASKED_NODES)).cloned().collect()
+    }
+
+    /// Returns the architecture of the nodes, if all have the same.
+    pub fn architecture(&self) -> Option<Str> {
+        let mut all = self.trusted.iter().chain(&self.others).map(|node| &node.status.node_info.architecture);
+        let first = all.next()?;
+        (!first.is_empty() && all.all(|other| other == first)).then(|| first.clone())
     }
 
     /// Returns the nodes to ask on behalf of the node `asker`, the trusted ones first. Where not all others can be

@@ -4,6 +4,7 @@
 use super::observation::Block;
 use std::time::Duration;
 use steersman_domain::ports::{Image, ImageError};
+use steersman_domain::sent_images::owner;
 use steersman_domain::{Backoff, Container, ImageReference, ImageVolumeSource, PullPolicy, Str};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
@@ -112,7 +113,7 @@ impl PullFailures {
 /// Returns the name of a container's image, or the state of a container without a valid one.
 pub fn image_reference(container: &Container) -> Result<ImageReference, Block> {
     let parsed = match container.has_image() {
-        true => container.image.parse().map_err(|error| format!("{error}")),
+        true => parse_name(&container.image),
         false => Err("the container has no image, but its pod runs in containers: name an image".to_owned()),
     };
     // A change of the image may come at any time.
@@ -121,8 +122,17 @@ pub fn image_reference(container: &Container) -> Result<ImageReference, Block> {
 
 /// Returns the name of a volume's image, or the state of a container that mounts a volume without a valid one.
 pub fn volume_image_reference(volume: &str, source: &ImageVolumeSource) -> Result<ImageReference, Block> {
-    let parsed = source.reference.parse::<ImageReference>();
+    let parsed = parse_name(&source.reference);
     parsed.map_err(|error| Block::new(INVALID_NAME, format!("volume {volume:?}: {error}"), LOOKUP_INTERVAL))
+}
+
+/// Refuses the names under which nodes store the images of namespaces, since a pod could name those of another one.
+fn parse_name(text: &str) -> Result<ImageReference, String> {
+    let name = text.parse::<ImageReference>().map_err(|error| error.to_string())?;
+    if owner(&name).is_some() {
+        return Err(format!("the registry of {text:?} is reserved: write the name under which the image was sent"));
+    }
+    Ok(name)
 }
 
 /// Returns the next action. `present` is the image on the node, and `now` the monotonic time.

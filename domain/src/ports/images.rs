@@ -1,5 +1,6 @@
 //! Port for the container images of a node.
 
+use super::image_uploads::ImageUploads;
 use super::streams::StreamReceiver;
 use crate::{ImageReference, MicroTime, Probe, Str, canonical_registry};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,8 @@ pub struct Image {
 }
 
 /// The settings of an image by which a node can tell that its container serves, and where it stores data.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct ImageDetails {
     /// The `HEALTHCHECK`, as a probe.
@@ -262,6 +264,12 @@ pub trait ImageStore: Send + Sync {
 
     /// Removes unused images if the disk is nearly full, and returns them.
     async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError>;
+
+    /// Returns the part of the store that receives images through the API, if it has one.
+    #[doc(hidden)]
+    fn uploads(&self) -> Option<&dyn ImageUploads> {
+        None
+    }
 
     /// Describes an image if the node has it. This does not count as a use.
     async fn describe(&self, _reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {

@@ -10,6 +10,7 @@ mod disk;
 mod headroom;
 mod healer;
 mod health;
+pub(crate) mod image_uploads;
 mod images;
 mod membership;
 mod messenger;

@@ -48,6 +48,11 @@ impl ApiRequest {
         Self::new(Method::POST, path).body("application/json", body)
     }
 
+    /// Creates a request that posts bytes as they are.
+    pub(crate) fn post_bytes(path: impl Into<String>, content_type: &'static str, body: Bytes) -> Self {
+        Self { body: Some((content_type, body)), ..Self::new(Method::POST, path) }
+    }
+
     /// Creates a request that patches a path; `content_type` selects the patch type.
     pub fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
         Self::new(Method::PATCH, path).body(content_type, body)

@@ -214,10 +214,14 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
 }
 
 /// Reads the files. As with `docker compose down`, the volumes of a project stay.
-fn sources(delete: &Delete) -> anyhow::Result<Sources> {
+async fn sources(delete: &Delete, api: &Api) -> anyhow::Result<Sources> {
     let namespace = delete.scope.target.namespace.as_deref();
     let mut sources = Sources::read(&delete.files, delete.recursive, &delete.compose, namespace)?;
     if let Some(compose) = &mut sources.compose {
+        // A user who may not read Secrets can still delete a project without any.
+        if compose.keep_registry_auth(api).await.is_ok() {
+            compose.translate()?;
+        }
         let translation = &mut compose.translation;
         if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
             let selector = steersman_compose::project_selector(&compose.project);
@@ -249,7 +253,7 @@ async fn prepare_project(how: &DeleteFlags, api: &Arc<Api>, compose: &mut Compos
 }
 
 async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
-    let mut sources = sources(delete)?;
+    let mut sources = sources(delete, api).await?;
     if let Some(compose) = &mut sources.compose {
         Box::pin(prepare_project(&delete.how, api, compose)).await?;
     }

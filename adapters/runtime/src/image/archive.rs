@@ -56,7 +56,12 @@ struct LoadReservation<'a> {
     layers: Vec<String>,
 }
 
-impl LoadReservation<'_> {
+impl<'a> LoadReservation<'a> {
+    fn new(disk: &'a Disk, collection_threshold: u8) -> Result<Self, ImageError> {
+        let protected = Some(disk.protect()?);
+        Ok(LoadReservation { disk, collection_threshold, protected, blobs: Vec::new(), layers: Vec::new() })
+    }
+
     /// Runs a step, and if it lacks space, once more after the removal of unused images.
     fn retry(&mut self, step: impl Fn() -> Result<(), ImageError>) -> Result<(), ImageError> {
         let shortage = match step() {
@@ -81,13 +86,7 @@ pub(super) fn load(
     archive: impl Read,
     name: Option<&ImageReference>,
 ) -> Result<Vec<Image>, ImageError> {
-    let mut room = LoadReservation {
-        disk,
-        collection_threshold,
-        protected: Some(disk.protect()?),
-        blobs: Vec::new(),
-        layers: Vec::new(),
-    };
+    let mut room = LoadReservation::new(disk, collection_threshold)?;
     let loaded = add_images(&mut room, archive, name);
     drop(room);
     sweep(disk, Duration::ZERO)?;
@@ -95,11 +94,30 @@ pub(super) fn load(
     loaded
 }
 
+/// Adds only the blobs of an archive, and returns the records that a load would add.
+pub(super) fn read(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Record>, ImageError> {
+    read_records(&mut LoadReservation::new(disk, 100)?, archive, name)
+}
+
 fn add_images(
     room: &mut LoadReservation<'_>,
     archive: impl Read,
     name: Option<&ImageReference>,
 ) -> Result<Vec<Image>, ImageError> {
+    let disk = room.disk;
+    let records = read_records(room, archive, name)?;
+    for record in &records {
+        room.layers.extend(disk.config(&record.image.id)?.diff_ids().iter().cloned());
+        room.retry(|| disk.unpack_all(&record.manifest))?;
+    }
+    records.into_iter().map(|record| disk.put_record(&record).map(|()| record.image)).collect()
+}
+
+fn read_records(
+    room: &mut LoadReservation<'_>,
+    archive: impl Read,
+    name: Option<&ImageReference>,
+) -> Result<Vec<Record>, ImageError> {
     let disk = room.disk;
     let files = add_blobs(room, archive).map_err(|error| match error.kind() {
         io::ErrorKind::StorageFull => ImageError::NoSpace(error.to_string()),
@@ -140,14 +158,12 @@ fn add_images(
         if !is_chosen {
             config.check_platform(&names.join(", "))?;
         }
-        room.layers.extend(config.diff_ids().iter().cloned());
-        room.retry(|| disk.unpack_all(&manifest))?;
         for name in names {
             let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
             records.push(Record::new(&reference, &digest, manifest.clone(), true, origin.clone()));
         }
     }
-    records.into_iter().map(|record| disk.put_record(&record).map(|()| record.image)).collect()
+    Ok(records)
 }
 
 /// Resolves `.` and `..` in a path within an archive.

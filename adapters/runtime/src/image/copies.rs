@@ -36,7 +36,7 @@ pub(super) fn describe(record: Record) -> HeldImage {
 }
 
 /// Reverses [`describe`], for a description from another node.
-fn record_of(held: &HeldImage) -> Result<Record, ImageError> {
+pub(super) fn record_of(held: &HeldImage) -> Result<Record, ImageError> {
     let name = held.image.name.parse::<ImageReference>().map_err(|error| ImageError::Invalid(error.to_string()))?;
     let digest = held.image.digest.to_string();
     let mut blobs = Vec::new();

@@ -14,6 +14,11 @@ impl FileLock {
         file.lock_shared().map(|()| FileLock(file))
     }
 
+    /// Waits for an exclusive lock.
+    pub(super) fn exclusive(file: File) -> io::Result<Self> {
+        file.lock().map(|()| FileLock(file))
+    }
+
     /// Takes an exclusive lock if there is no other.
     pub(super) fn try_exclusive(file: File) -> Result<Self, TryLockError> {
         file.try_lock().map(|()| FileLock(file))

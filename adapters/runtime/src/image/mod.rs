@@ -5,7 +5,7 @@
 //! `unpack`s the `entries` of each layer once, into a directory that all containers share through
 //! overlayfs. The name is recorded last, so an image is either complete or absent. `archive` loads and
 //! saves images without a registry, `copies` exchanges them with other nodes, and `collection` removes
-//! unused ones.
+//! unused ones. The images of namespaces come from the `spool` of their sender, as `uploads`.
 //!
 //! Several processes may use one store: nodes, and `steer image`. `disk` describes its files and
 //! locks.
@@ -28,9 +28,12 @@ pub(crate) mod manifest;
 mod pull;
 mod registry;
 mod settings;
+mod spool;
 mod store;
 mod trust;
 pub(crate) mod unpack;
+mod uploads;
 
 pub use settings::{ImageSettings, RegistryMirror};
+pub use spool::spool_archive;
 pub use store::LocalImages;

@@ -6,11 +6,16 @@ use super::{blame, workloads};
 use crate::finding::{Finding, named};
 use crate::view::View;
 use std::fmt;
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::{ImageReference, Key, Kind, Node, Str};
 
 const ACCESS_DENIED: &str = "ImageAccessDenied";
 const UNREACHABLE: &str = "RegistryUnreachable";
 const NOT_FOUND: &str = "ImageNotFound";
+
+/// The remedy for a denied pull of a Compose service, whose file cannot name a pull secret.
+const PASS_ON_ACCOUNT: &str = "Check the image's name. For a private one, run `docker login`, and apply the Compose file \
+                               again with --with-registry-auth.";
 
 /// The failures of a pull, in the words of registries and container runtimes. The first one that matches counts.
 const PULL_FAILURES: &[KnownFailure] = &[
@@ -140,7 +145,9 @@ pub(super) fn failed_pull(view: &View<'_>, container: Observed<'_>, message: &st
         return missing.evidence(error);
     }
     let cause = format!("cannot pull the image {image}: {}", failure.cause);
-    let mut remedy = failure.remedy.to_owned();
+    let is_of_project = container.pod.metadata.labels.contains_key(PROJECT_LABEL);
+    let mut remedy =
+        if failure.reason == ACCESS_DENIED && is_of_project { PASS_ON_ACCOUNT } else { failure.remedy }.to_owned();
     // The pull of an image that was only ever loaded fails in one of these ways.
     if [ACCESS_DENIED, UNREACHABLE, NOT_FOUND].contains(&failure.reason)
         && let Some(advice) = advice_on_lost_images(view)

@@ -16,6 +16,7 @@ use steersman_application::image_sharing::{
     ImageCommand, Offer, Search, Suppliers, is_trusted, secret_name, uses_image,
 };
 use steersman_domain::ports::{PodStream, Scope, StreamRequest};
+use steersman_domain::sent_images::{namespace_secret, owner};
 use steersman_domain::{ImageReference, Key, Kind, Node, Pod, Str, Uid};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -78,7 +79,8 @@ impl Api {
         match ImageCommand::of(&request.target) {
             Some(ImageCommand::Offers { image, search }) => {
                 let secrets = self.pull_secrets(node, pod, &image).await?;
-                let offers = self.offers(node, search, &ImageCommand::Describe { image, secrets }).await?;
+                let is_sent = image.parse::<ImageReference>().is_ok_and(|name| owner(&name).is_some());
+                let offers = self.offers(node, search, is_sent, &ImageCommand::Describe { image, secrets }).await?;
                 Ok(replies::json(&offers))
             }
             Some(ImageCommand::Fetch { image, node: holder, digest, is_optional }) => {
@@ -104,7 +106,9 @@ impl Api {
         };
         match stored.as_ref().and_then(|stored| stored.typed::<Pod>()) {
             Some(pod) if pod.spec.node_name == node && uses_image(pod, &reference) => {
-                Ok(pod.spec.image_pull_secrets().iter().map(|secret| secret_name(pod, secret)).collect())
+                let mut secrets = vec![namespace_secret(&pod.metadata.namespace)];
+                secrets.extend(pod.spec.image_pull_secrets().iter().map(|secret| secret_name(pod, secret)));
+                Ok(secrets)
             }
             _ => {
                 let message = format!("node {node} gets only the images that its own pods use");
@@ -113,7 +117,7 @@ impl Api {
         }
     }
 
-    async fn suppliers(&self) -> Result<Arc<Suppliers>, ApiError> {
+    pub(super) async fn suppliers(&self) -> Result<Arc<Suppliers>, ApiError> {
         let now = self.clock.monotonic();
         if let Some(suppliers) = self.image_relay.recent_suppliers(now) {
             return Ok(suppliers);
@@ -126,7 +130,13 @@ impl Api {
     }
 
     /// Asks other nodes at the same time, and returns the offers that arrive in time.
-    async fn offers(&self, asker: &str, mut search: Search, command: &ImageCommand) -> Result<Vec<Offer>, ApiError> {
+    async fn offers(
+        &self,
+        asker: &str,
+        mut search: Search,
+        is_sent: bool,
+        command: &ImageCommand,
+    ) -> Result<Vec<Offer>, ApiError> {
         let stored = self.get_local(&Key::cluster(Kind::Node, asker)).await?;
         let Some(asker) = stored.typed::<Node>() else { return Ok(Vec::new()) };
         let suppliers = self.suppliers().await?;
@@ -134,8 +144,15 @@ impl Api {
         if search == Search::All && turn.is_none() {
             search = Search::Trusted;
         }
+        let mut asked = suppliers.to_ask(asker, &search, self.entropy.random());
+        if is_sent {
+            // A keeper has the image that was sent, whatever its own architecture.
+            let architecture = &asker.status.node_info.architecture;
+            let keepers = suppliers.keepers().iter().map(|keeper| &**keeper);
+            asked.extend(keepers.filter(|keeper| keeper.status.node_info.architecture != *architecture));
+        }
         let mut pending = Vec::new();
-        for node in suppliers.to_ask(asker, &search, self.entropy.random()) {
+        for node in asked {
             let limit = if search == Search::All && !is_trusted(node) { STAND_IN_TIMEOUT } else { OFFER_TIMEOUT };
             pending.push(Box::pin(self.offer_within(limit, node, command)));
         }
@@ -172,7 +189,7 @@ impl Api {
         Ok(Offer::new(node, held, self.now()))
     }
 
-    async fn command_node(&self, node: &str, command: &ImageCommand) -> Result<PodStream, ApiError> {
+    pub(super) async fn command_node(&self, node: &str, command: &ImageCommand) -> Result<PodStream, ApiError> {
         let request = StreamRequest { pod: Uid::default(), target: command.target() };
         self.dial(node, &Key::cluster(Kind::Node, node), &request).await
     }

@@ -15,6 +15,8 @@ mod prediction;
 pub(crate) mod read;
 #[doc(hidden)]
 pub mod saves;
+#[doc(hidden)]
+pub mod sent_images;
 mod standby_metrics;
 mod state_metrics;
 pub mod streams;

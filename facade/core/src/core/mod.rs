@@ -29,7 +29,7 @@ use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Consensus, Entropy, Spawner, Store};
 use steersman_domain::{Key, Str};
 use steersman_driver::api::logs::LogRegistry;
-use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts};
+use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, sent_images};
 use steersman_driver::controllers::{self, ControllerHost, ControllerMeter, ReasonLog};
 use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
@@ -253,6 +253,7 @@ impl Core {
             let spawner = spawner.clone();
             let jobs = self.supervised("volume-jobs", move |core| core.volume_jobs(Some(term), spawner.clone()));
             tasks.push(("volume-jobs", jobs));
+            tasks.push(("sent-images", self.supervised("sent-images", |core| sent_images::keep_up(core.api.clone()))));
             if let Some(order) = self.authorities.orders() {
                 let acme = self.supervised("acme", move |core| {
                     order(core.control_client(CONTROLLER_USER, Some(term)), core.clock.clone())

@@ -51,13 +51,13 @@ cp {dir}/id "$id_file"
         self.0.path()
     }
 
-    fn set_result(&self, image: &Image) {
+    pub(crate) fn set_result(&self, image: &Image) {
         fs::write(self.dir().join("image.tar"), image.docker_archive(&["result:1"])).unwrap();
         fs::write(self.dir().join("id"), digest(&image.config())).unwrap();
     }
 
     /// Returns a `PATH` that begins with this program.
-    fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("{}:{}", self.dir().display(), std::env::var("PATH").unwrap())
     }
 }

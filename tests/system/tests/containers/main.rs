@@ -42,6 +42,7 @@ mod rootless;
 mod routed;
 mod router;
 mod runtime;
+mod sent_images;
 mod sharing;
 mod tutorial;
 mod why;

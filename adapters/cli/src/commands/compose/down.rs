@@ -143,6 +143,8 @@ async fn remove_images(
     store: &dyn NodeImages,
 ) -> anyhow::Result<()> {
     let written = found.written.as_ref().context("--rmi needs the Compose file: name it with -f")?;
+    let stand_in = store.stand_in(&found.project.namespace);
+    let store = stand_in.as_deref().unwrap_or(store);
     for (key, service) in &written.services {
         if (named.is_empty() || named.contains(key)) && (which == RemovedImages::All || service.image.is_none()) {
             let name = reference(written, key)?;

@@ -1,4 +1,5 @@
 //! `compose pull` and `build`. Both put images into the store of the node on this machine, and change no service.
+//! Without such a node, a build goes to the namespace of the project.
 
 use super::exec::assignment;
 use super::target::{IfStopped, ProjectFlags};
@@ -105,6 +106,8 @@ impl Build {
             service.pull_policy = Some("build".to_owned());
         }
         flags.connect(IfStopped::Create, &[]).await?;
+        let stand_in = store.stand_in(&flags.namespace_of(&project.name));
+        let store = stand_in.as_deref().unwrap_or(store);
         build_services(&project, &select(&project, &self.services, self.with_dependencies), store).await
     }
 }

@@ -122,7 +122,7 @@ impl ProjectFlags {
             _ => self.load(services).map(|project| (project.name.clone(), Some(project)))?,
         };
         let Some(api) = self.connect(if_stopped, &[]).await? else { return Ok(None) };
-        let namespace = self.namespace.clone().unwrap_or_else(|| namespace_of(&name));
+        let namespace = self.namespace_of(&name);
         let project = Project { api, name, namespace };
         let found = Found { services: project.services().await?, project, written };
         if found.written.is_none() {
@@ -131,6 +131,11 @@ impl ProjectFlags {
             }
         }
         Ok(Some(found))
+    }
+
+    /// Returns the namespace of the project with a name.
+    pub(super) fn namespace_of(&self, project: &str) -> String {
+        self.namespace.clone().unwrap_or_else(|| namespace_of(project))
     }
 
     /// Like [`find`](Self::find), for a verb that needs the container of a service.

@@ -31,6 +31,8 @@ pub(crate) async fn build_images(
     builds: Builds,
     services: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
+    let stand_in = images.stand_in(&compose.translation.namespace);
+    let images = stand_in.as_deref().unwrap_or(images);
     let mut needed = BTreeSet::new();
     for service in services {
         needed.insert(image_name(&compose.project, service));
@@ -92,6 +94,8 @@ fn bases(service: &Service) -> impl Iterator<Item = &str> {
 /// Records the images of earlier builds, for a dry run.
 pub(crate) async fn find_images(sources: &mut Sources, images: &dyn NodeImages) {
     let Some(compose) = &mut sources.compose else { return };
+    let stand_in = images.stand_in(&compose.translation.namespace);
+    let images = stand_in.as_deref().unwrap_or(images);
     for service in build_order(&compose.project) {
         out::eprintln(format!("note: a dry run does not build the image of {service}"));
         if let Ok(name) = reference(&compose.project, &service)
@@ -172,8 +176,14 @@ pub(super) async fn build_image(
     }
     // A missing node shows before the build, which may take minutes.
     let present = images.find(&name).await.with_context(failed)?;
+    let mut build = build.clone();
+    if let Some(platform) = images.platform().await.with_context(failed)?
+        && (build.platforms.is_empty() || build.platforms.iter().any(|listed| listed.starts_with(&platform)))
+    {
+        build.platforms = vec![platform];
+    }
     out::eprintln(format!("building {written_name} with {}", builder.name));
-    let id = builder.build(project, service, build).await.with_context(failed)?;
+    let id = builder.build(project, service, &build).await.with_context(failed)?;
     // Docker names the digest of the manifest if it keeps its images in containerd.
     if let Some(image) = present.filter(|image| image.id.as_str() == id || image.digest.as_str() == id) {
         out::eprintln(format!("image {written_name} unchanged"));

@@ -2,6 +2,8 @@
 
 use crate::out;
 use anyhow::{Context as _, bail, ensure};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,23 @@ const SHORT_NAMES: &str = "If a short name does not resolve, write the registry 
 
 /// The wait for a builder to name an image. The registry is asked after that.
 const INSPECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// The parts of `docker image inspect` that tell a build from a pull.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DockerImage {
+    id: String,
+    /// The registries that have the image. With the store of containerd, a build has an entry too.
+    repo_digests: Option<Vec<IgnoredAny>>,
+    /// Only recent releases with that store have it.
+    identity: Option<DockerIdentity>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DockerIdentity {
+    build: Option<Vec<IgnoredAny>>,
+}
 
 /// An installed builder.
 #[derive(Debug)]
@@ -89,6 +108,22 @@ impl Builder {
         let output = tokio::time::timeout(INSPECT_TIMEOUT, command.kill_on_drop(true).output()).await.ok()?.ok()?;
         let id = format!("sha256:{}", std::str::from_utf8(&output.stdout).ok()?.trim().trim_start_matches("sha256:"));
         (output.status.success() && steersman_domain::is_digest(&id)).then_some(id)
+    }
+
+    /// Like [`Self::image_id`], but only for an image that was built here. A pulled one is left to the nodes, whose
+    /// registry may have a later one, and one for their architecture.
+    pub(super) async fn built_image_id(&self, name: &str) -> Option<String> {
+        if self.name != "docker" {
+            // These builders put `localhost` before the name of a build that has no registry.
+            return self.image_id(&format!("localhost/{}", name.trim_start_matches("localhost/"))).await;
+        }
+        let mut command = tokio::process::Command::from(self.command());
+        command.args(["image", "inspect", name]).kill_on_drop(true);
+        let output = tokio::time::timeout(INSPECT_TIMEOUT, command.output()).await.ok()?.ok()?;
+        let [image]: [DockerImage; 1] = serde_json::from_slice(&output.stdout).ok()?;
+        let builds = image.identity.and_then(|identity| identity.build).unwrap_or_default();
+        let is_built = image.repo_digests.unwrap_or_default().is_empty() || !builds.is_empty();
+        (is_built && steersman_domain::is_digest(&image.id)).then_some(image.id)
     }
 
     /// Returns the command that writes the result of a build to its standard output, as an archive.

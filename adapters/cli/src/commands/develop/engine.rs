@@ -12,6 +12,47 @@ use steersman_domain::ports::Image;
 /// Stands for a namespace in the further name that marks an image as the builder's. No namespace has a capital letter.
 const MARK: &str = "Builder";
 
+/// An image that the nodes keep for a namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinnedImage {
+    /// The name in the manifest.
+    pub name: ImageReference,
+    pub id: String,
+    /// The `image` for the container, which stands for this ID only. Its pull policy must not be `Always`.
+    pub pinned: ImageReference,
+}
+
+/// Gives a namespace the image that the builder has built under a name in a manifest. Returns `None` if it has built
+/// none, which leaves the name to the nodes.
+///
+/// # Errors
+/// When the image cannot be saved, or the cluster refuses it.
+pub async fn pin_built_image(
+    written_name: &str,
+    namespace: &str,
+    images: &dyn NodeImages,
+) -> anyhow::Result<Option<PinnedImage>> {
+    // The node reports a name that is not valid, and a digest is a pin already.
+    let name = written_name.parse::<ImageReference>().ok().filter(|name| name.digest().is_none());
+    let (Some(name), Some(builder)) = (name, Builder::find()?) else { return Ok(None) };
+    let Some(id) = builder.built_image_id(written_name).await else { return Ok(None) };
+    let stand_in = images.stand_in(namespace);
+    let images = stand_in.as_deref().unwrap_or(images);
+    let failed = || format!("cannot take the image {written_name} from {}", builder.name);
+    let present = images.find(&name).await.with_context(failed)?;
+    let image = match present.filter(|image| image.id == id || image.digest == id) {
+        Some(image) => image,
+        None => {
+            let image = load(&builder, written_name, &id, &name, images).await.with_context(failed)?;
+            out::eprintln(format!("image {written_name} loaded from {}", builder.name));
+            image
+        }
+    };
+    let pinned = pinned_name(&name, namespace, &image.id).with_context(failed)?;
+    images.add_name(&name, &image.id, &pinned).await.with_context(failed)?;
+    Ok(Some(PinnedImage { name, id: image.id.to_string(), pinned }))
+}
+
 /// Returns the image that the builder has under a name, or else `present`. An image that has come to the node in another
 /// way stays, since the builder's may be older.
 pub(crate) async fn from_builder(

@@ -9,13 +9,27 @@ use serde::Deserialize;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use steersman_domain::ImageReference;
-use steersman_domain::ports::{Image, ImageDetails};
+use steersman_domain::ports::{HeldImage, Image, ImageDetails, ImageError};
+
+/// Reads the images of an archive, and writes their configurations and uncompressed layers to `blobs` in a directory, each
+/// under the digits of its digest. The name replaces those of the only image. Blocks.
+pub type ReadArchive = fn(Box<dyn Read + Send>, Option<&ImageReference>, &Path) -> Result<Vec<HeldImage>, ImageError>;
 
 /// The images of a node on this machine. The binary implements this trait, since the client has no code of nodes.
 #[async_trait::async_trait]
 pub trait NodeImages: Send + Sync {
     /// Returns whether this machine has such a node, and this user may change its images.
     fn is_available(&self) -> bool;
+
+    /// Returns the store that takes the builds for a namespace in place of this one, if this machine has no such node.
+    fn stand_in(&self, _namespace: &str) -> Option<Box<dyn NodeImages>> {
+        None
+    }
+
+    /// Returns the platform of the nodes, if it is not that of this machine.
+    async fn platform(&self) -> anyhow::Result<Option<String>> {
+        Ok(None)
+    }
 
     /// Returns an image if the node has it.
     async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>>;
@@ -65,9 +79,8 @@ pub fn node_dir_of(flags: &ClientFlags) -> anyhow::Result<PathBuf> {
         // The parent of a bare file name is empty.
         Some(dir) => Ok(std::path::absolute(dir.join("."))?),
         None => bail!(
-            "the cluster at {} has no node on this machine that could take an image. Run this command on a node, as \
-             its user, and set STEERSMAN_DATA_DIR if its data directory is not the default. Or push the image to a \
-             registry, and give the service that `image` and `pull_policy: always`",
+            "the cluster at {} has no node on this machine. Run this command on a node, as its user, and set \
+             STEERSMAN_DATA_DIR if its data directory is not the default",
             cluster["server"].as_str().unwrap_or_default()
         ),
     }

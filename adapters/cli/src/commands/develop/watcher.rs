@@ -202,6 +202,8 @@ impl Watcher {
         compose: &mut Compose,
         images: &dyn NodeImages,
     ) -> BTreeSet<String> {
+        let stand_in = images.stand_in(&compose.translation.namespace);
+        let images = stand_in.as_deref().unwrap_or(images);
         let mut rebuilt = BTreeSet::new();
         for service in build_order(&self.project) {
             let Some(plan) = plans.get(&service).filter(|plan| plan.rebuilds) else { continue };

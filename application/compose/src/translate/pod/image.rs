@@ -3,9 +3,10 @@
 use super::mounts::{last_part, mount};
 use super::{Kind, Pod};
 use crate::translate::object::set_field;
-use crate::translate::{Edition, databases, names, shared};
+use crate::translate::{Edition, databases, names, pull_secret, shared};
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
+use steersman_domain::IMAGE_PULL_SECRETS;
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
 
 /// Maximum number of claims for one image, which may declare any number. A node warns of the other directories.
@@ -15,6 +16,11 @@ impl Pod<'_> {
     pub(super) fn add_image(&mut self) {
         self.add_pull_policy();
         self.add_platform();
+        if let Some(image) = &self.service.image
+            && let Some(secret) = pull_secret::reference(self.project, self.options, image)
+        {
+            set_field(&mut self.spec.extra, IMAGE_PULL_SECRETS, [secret]);
+        }
         let Some(image) = self.options.images.get(self.key) else { return };
         if let Some(id) = &image.id {
             self.annotate(IMAGE_ID, id);

@@ -5,8 +5,9 @@ use crate::node_agent::core::{Context, EventRecord, RETRY_INTERVAL};
 use crate::supervision::catch_async;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::pod::{image_reference, tcp_ports};
-use steersman_domain::compose::{CheckTimings, ImagePin};
+use steersman_application::image_sharing::sent::names_on_node;
+use steersman_application::pod::tcp_ports;
+use steersman_domain::compose::CheckTimings;
 use steersman_domain::ports::{ImageDetails, ImageError, ImageStore, Runtime};
 use steersman_domain::{Container, Pod};
 
@@ -85,8 +86,7 @@ pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, co
 }
 
 async fn inspect(store: &dyn ImageStore, pod: &Pod, container: &Container) -> Result<ImageDetails, ImageError> {
-    let pinned = ImagePin::of(pod, container).map(|pin| pin.name);
-    for name in pinned.into_iter().chain(image_reference(container).ok()) {
+    for name in names_on_node(pod, container) {
         if let Some(image) = store.find(&name).await? {
             return store.details(&image).await;
         }

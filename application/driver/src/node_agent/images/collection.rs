@@ -4,9 +4,10 @@ use crate::node_agent::core::Core;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::pod::{image_reference, volume_image_reference};
-use steersman_domain::compose::ImagePin;
+use steersman_application::image_sharing::sent::names_on_node;
+use steersman_application::pod::volume_image_reference;
 use steersman_domain::ports::ImageStore;
+use steersman_domain::sent_images::stored_name;
 
 /// Interval at which the images of the pods are marked as used. A store keeps an image for two minutes after a use.
 const USE_INTERVAL: Duration = Duration::from_secs(60);
@@ -30,10 +31,11 @@ async fn mark_as_used(core: &Core, store: &dyn ImageStore) {
     let mut images = BTreeSet::new();
     for (_, pod) in core.registry.all().into_iter().filter(|(_, pod)| !pod.is_terminal()) {
         for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
-            images.extend(image_reference(container).ok());
-            images.extend(ImagePin::of(&pod, container).map(|pin| pin.name));
+            images.extend(names_on_node(&pod, container));
             for (volume, source) in pod.spec.image_volumes(container) {
-                images.extend(volume_image_reference(volume, &source).ok());
+                let Ok(name) = volume_image_reference(volume, &source) else { continue };
+                images.extend(stored_name(&pod.metadata.namespace, &name));
+                images.insert(name);
             }
         }
     }

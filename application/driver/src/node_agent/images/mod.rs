@@ -5,6 +5,8 @@ mod collection;
 mod peers;
 mod pinned;
 mod provide;
+pub(crate) mod receive;
+mod sources;
 pub(crate) mod supply;
 mod unkept_volumes;
 

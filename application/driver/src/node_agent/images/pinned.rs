@@ -7,6 +7,7 @@ use steersman_application::image_sharing::{Search, Sources};
 use steersman_application::pod::Block;
 use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::{Image, ImageOrigin, ImageStore};
+use steersman_domain::sent_images::{owner, stored_name};
 use steersman_domain::{ImageReference, PullPolicy};
 
 /// Looks for the image on this node, then on the others, and then in its registry. `wanted` has the name in the pod.
@@ -17,7 +18,8 @@ pub(super) async fn provide(
     wanted: &Wanted<'_>,
     pin: &ImagePin,
 ) -> Result<Image, Block> {
-    for name in [&pin.name, wanted.reference] {
+    let sent = if pin.in_registry.is_none() { stored_name(&context.pod.metadata.namespace, &pin.name) } else { None };
+    for name in sent.iter().chain([&pin.name, wanted.reference]) {
         let found = provide::guarded(store.find(name)).await;
         let found = found.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
         if let Some(image) = found.filter(|image| is_pinned(image, pin)) {
@@ -25,8 +27,10 @@ pub(super) async fn provide(
             return Ok(keep(store, name, image, pin).await);
         }
     }
-    if let Some(image) = copy_from_peer(context, store, wanted, pin).await {
-        return Ok(image);
+    for name in sent.iter().chain([&pin.name]) {
+        if let Some(image) = copy_from_peer(context, store, wanted, pin, name).await {
+            return Ok(image);
+        }
     }
     let by_digest = pin.in_registry.as_ref().map(|reference| Wanted { reference, ..*wanted });
     let wanted = by_digest.as_ref().unwrap_or(wanted);
@@ -51,9 +55,12 @@ fn is_pinned(image: &Image, pin: &ImagePin) -> bool {
     image.id == pin.id || !image.is_loaded && digest == Some(image.digest.as_str())
 }
 
-/// Stores an image under its pinned name too, since the next build or pull takes `name` from it.
+/// Stores an image under its pinned name too, since the next build or pull takes `name` from it. A sent image must
+/// not get that name, which the pods of every namespace can write.
 async fn keep(store: &dyn ImageStore, name: &ImageReference, image: Image, pin: &ImagePin) -> Image {
-    if *name != pin.name
+    let is_sent = image.name.parse().is_ok_and(|name: ImageReference| owner(&name).is_some());
+    if !is_sent
+        && *name != pin.name
         && let Err(error) = provide::guarded(store.add_name(name, &image.id, &pin.name)).await
     {
         tracing::warn!(%error, image = %name, "cannot keep an image under its ID");
@@ -66,12 +73,13 @@ async fn copy_from_peer(
     store: &dyn ImageStore,
     wanted: &Wanted<'_>,
     pin: &ImagePin,
+    name: &ImageReference,
 ) -> Option<Image> {
-    let mut offers = peers::offers(context, &pin.name, Search::All).await;
+    let mut offers = peers::offers(context, name, Search::All).await;
     // The first blob is the configuration, and the copy verifies its digest.
     offers.retain(|offer| offer.held.blobs.first().is_some_and(|blob| blob.digest == pin.id));
     let sources = Sources {
-        reference: pin.name.clone(),
+        reference: name.clone(),
         policy: PullPolicy::IfNotPresent,
         is_confined: provide::is_confined(context),
         present: None,
@@ -79,11 +87,10 @@ async fn copy_from_peer(
         offers,
     };
     let offer = sources.best_copy()?;
-    let wanted = Wanted { reference: &pin.name, ..*wanted };
     let copied = tokio::select! {
         biased;
         () = context.inbox.terminating() => return None,
-        copied = provide::fetch_with_reports(context, store, &wanted, &sources, Some(offer)) => copied,
+        copied = provide::fetch_with_reports(context, store, wanted, &sources, Some(offer)) => copied,
     };
     if let Err(error) = &copied {
         let message = format!("failed to pull image {:?}: {error}", wanted.name);

@@ -1,7 +1,7 @@
 //! Provides the images of a container: its own, and those of its volumes.
 
 use super::peers::{self, Peer};
-use super::{PodImages, pinned, unkept_volumes};
+use super::{PodImages, pinned, sources, unkept_volumes};
 use crate::node_agent::core::{Context, EventRecord, RETRY_INTERVAL};
 use crate::supervision::catch_async;
 use std::time::Duration;
@@ -111,7 +111,7 @@ pub(super) async fn find_or_pull(
     let reference = wanted.reference;
     let clock = &context.core.clock;
     let mut failures = state.pull_failures(reference);
-    let sources = sources(context, store, wanted, &failures).await;
+    let sources = Box::pin(sources::find(context, store, wanted, &failures)).await;
     let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let already_present = wanted.already_present();
     let offer = match sources.next(&failures, clock.monotonic()) {
@@ -153,29 +153,6 @@ pub(super) async fn find_or_pull(
     Ok(image)
 }
 
-/// Looks for an image on the node, and on the others.
-async fn sources(
-    context: &Context,
-    store: &dyn ImageStore,
-    wanted: &Wanted<'_>,
-    failures: &PullFailures,
-) -> Result<Sources, ImageError> {
-    let present = guarded(store.find(wanted.reference)).await?;
-    let held = if present.is_some() { guarded(store.describe(wanted.reference)).await? } else { None };
-    let mut sources = Sources {
-        reference: wanted.reference.clone(),
-        policy: wanted.policy,
-        is_confined: is_confined(context),
-        present,
-        origin: held.map(|held| held.origin).unwrap_or_default(),
-        offers: Vec::new(),
-    };
-    if let Some(search) = sources.search(wanted.start, failures, context.core.clock.monotonic()) {
-        sources.offers = peers::offers(context, wanted.reference, search).await;
-    }
-    Ok(sources)
-}
-
 /// Copies an offer, or else pulls the image, with events and with the progress in the pod's status.
 pub(super) async fn fetch_with_reports(
     context: &Context,
@@ -192,7 +169,7 @@ pub(super) async fn fetch_with_reports(
     let record = |now: PullProgress| _ = progress.send_replace(now);
     let mut fetching = Box::pin(async {
         match offer {
-            Some(offer) => copy(context, store, wanted.reference, offer, &record).await,
+            Some(offer) => copy(context, store, &sources.reference, offer, &record).await,
             None => pull(context, store, sources, &record).await,
         }
     });

@@ -1,16 +1,19 @@
 //! `steer image`: the container images of the nodes on this machine. It works on their directory,
-//! whether they run or not.
+//! whether they run or not. Without a node, `load`, `list` and `remove` work on the images of a namespace.
 
+use super::image_place::{self, Place};
 use crate::server::image_flags::ImageFlags;
 use crate::server::node_store;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::path::{Path, PathBuf};
 use steersman::LocalImages;
 use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageStore as _, PullProgress, PullRequest};
+use steersman_cli::client::TargetFlags;
+use steersman_cli::commands::develop::NodeImages as _;
 use steersman_cli::commands::rollout::offer_after_load;
 use steersman_cli::local;
 use steersman_cli::out;
@@ -30,7 +33,7 @@ pub(crate) enum ImageCommand {
     Save(Save),
     /// Remove images; running containers keep their files
     #[command(visible_alias = "rm")]
-    Remove(Names),
+    Remove(Remove),
 }
 
 /// Location and settings of the store.
@@ -43,7 +46,26 @@ pub(crate) struct StoreArgs {
     images: ImageFlags,
 }
 
-/// Arguments of `image pull` and `image remove`.
+/// The store of a node, or the images of a namespace.
+#[derive(Debug, Args)]
+pub(crate) struct PlaceArgs {
+    #[command(flatten)]
+    store: StoreArgs,
+    #[command(flatten)]
+    target: TargetFlags,
+}
+
+/// Arguments of `image remove`.
+#[derive(Debug, Args)]
+pub(crate) struct Remove {
+    /// Names of images, such as nginx:1.27
+    #[arg(value_name = "IMAGE", required = true)]
+    names: Vec<ImageReference>,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+/// Arguments of `image pull` and `image save`.
 #[derive(Debug, Args)]
 pub(crate) struct Names {
     /// Names of images, such as nginx:1.27
@@ -60,7 +82,7 @@ pub(crate) struct List {
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json", "name"])]
     output: Option<String>,
     #[command(flatten)]
-    store: StoreArgs,
+    place: PlaceArgs,
 }
 
 /// Arguments of `image load`.
@@ -73,7 +95,7 @@ pub(crate) struct Load {
     #[arg(long, value_name = "IMAGE")]
     name: Option<ImageReference>,
     #[command(flatten)]
-    store: StoreArgs,
+    place: PlaceArgs,
 }
 
 /// Arguments of `image save`.
@@ -88,8 +110,30 @@ pub(crate) struct Save {
 
 impl StoreArgs {
     fn open(self) -> anyhow::Result<LocalImages> {
-        let data_dir = local::node_dir(self.data_dir)?;
-        node_store::open(&data_dir, self.images.or_configured(&data_dir)?.settings()?)
+        let data_dir = local::node_dir(self.data_dir.clone())?;
+        self.open_in(&data_dir)
+    }
+
+    fn open_in(self, data_dir: &Path) -> anyhow::Result<LocalImages> {
+        node_store::open(data_dir, self.images.or_configured(data_dir)?.settings()?)
+    }
+
+    fn names_directory(&self) -> bool {
+        self.data_dir.is_some() || self.images.has_directory()
+    }
+}
+
+impl PlaceArgs {
+    async fn find(&self) -> anyhow::Result<Place> {
+        if let Some(place) = image_place::named(&self.target)? {
+            ensure!(!self.store.names_directory(), "name either a directory or a cluster, not both");
+            return Ok(place);
+        }
+        let data_dir = local::node_dir(self.store.data_dir.clone())?;
+        if self.store.names_directory() {
+            return Ok(Place::Node(data_dir));
+        }
+        image_place::by_default(&self.target, data_dir).await
     }
 }
 
@@ -103,28 +147,37 @@ pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
     let _installed = logger.log_internal_errors(false).with_ansi(false).without_time().with_target(false).try_init();
     match command {
         ImageCommand::Pull(Names { names, store }) => pull(&store.open()?, names).await,
-        ImageCommand::List(List { output, store }) => list(&store.open()?.list().await?, output.as_deref()),
-        ImageCommand::Load(Load { archive, name, store }) => {
-            let data_dir = local::node_dir(store.data_dir.clone())?;
-            let loaded = load(&store.open()?, &archive, name.as_ref())?;
-            offer_after_load(&data_dir, &loaded).await;
-            Ok(())
+        ImageCommand::List(List { output, place }) => {
+            let images = match place.find().await? {
+                Place::Node(data_dir) => place.store.open_in(&data_dir)?.list().await?,
+                Place::Namespace(images) => images.list().await?,
+            };
+            list(&images, output.as_deref())
         }
+        ImageCommand::Load(arguments) => Box::pin(load(arguments)).await,
         ImageCommand::Save(Save { output, images }) => save(&images.store.open()?, &images.names, &output),
-        ImageCommand::Remove(Names { names, store }) => {
-            let store = store.open()?;
-            let mut failures = Vec::new();
-            for name in names {
-                match store.remove(&name).await? {
-                    true => out::println(format!("removed {name}"))?,
-                    false => {
-                        failures.push(anyhow::anyhow!("image {name} not found: use a NAME from `steer image list`"))
-                    }
-                }
+        ImageCommand::Remove(Remove { names, place }) => match place.find().await? {
+            Place::Node(data_dir) => {
+                let store = place.store.open_in(&data_dir)?;
+                remove(&names, async |name| Ok(store.remove(name).await?)).await
             }
-            steersman_cli::errors::combine_errors(failures)
+            Place::Namespace(images) => remove(&names, async |name| images.remove(name).await).await,
+        },
+    }
+}
+
+async fn remove(
+    names: &[ImageReference],
+    remove_one: impl AsyncFn(&ImageReference) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    let mut failures = Vec::new();
+    for name in names {
+        match remove_one(name).await? {
+            true => out::println(format!("removed {name}"))?,
+            false => failures.push(anyhow::anyhow!("image {name} not found: use a NAME from `steer image list`")),
         }
     }
+    steersman_cli::errors::combine_errors(failures)
 }
 
 async fn pull(store: &LocalImages, names: Vec<ImageReference>) -> anyhow::Result<()> {
@@ -162,18 +215,42 @@ fn list(images: &[Image], output: Option<&str>) -> anyhow::Result<()> {
     }
 }
 
-fn load(store: &LocalImages, archive: &Path, name: Option<&ImageReference>) -> anyhow::Result<Vec<Image>> {
-    let loaded = if archive == Path::new("-") {
+async fn load(Load { archive, name, place }: Load) -> anyhow::Result<()> {
+    let content: Box<dyn Read + Send> = if archive == Path::new("-") {
         ensure!(!io::stdin().is_terminal(), "name an archive, or pipe one in: docker save IMAGE | steer image load");
-        store.load(io::stdin().lock(), name)
+        Box::new(io::stdin())
     } else {
-        store.load(File::open(archive).with_context(|| format!("cannot open {}", archive.display()))?, name)
+        Box::new(File::open(&archive).with_context(|| format!("cannot open {}", archive.display()))?)
     };
-    let loaded = loaded?;
-    for image in &loaded {
-        out::println(format!("loaded {}", image.name))?;
+    match place.find().await? {
+        Place::Node(data_dir) => {
+            let is_unused = !place.store.names_directory() && !image_place::has_node(&data_dir);
+            let loaded = place.store.open_in(&data_dir)?.load(content, name.as_ref())?;
+            for image in &loaded {
+                out::println(format!("loaded {}", image.name))?;
+            }
+            if is_unused {
+                out::eprintln(format!(
+                    "Warning: no node uses {} until `steer up` runs here. For a cluster elsewhere, add --kubeconfig FILE",
+                    data_dir.display()
+                ));
+            }
+            offer_after_load(&data_dir, &loaded).await;
+        }
+        Place::Namespace(images) => {
+            let earlier = images.list().await?;
+            let namespace = images.namespace();
+            for image in images.send(content, name.as_ref()).await? {
+                out::println(format!("loaded {} into the namespace {namespace}", image.name))?;
+                if earlier.iter().any(|other| other.name == image.name && other.id != image.id) {
+                    out::eprintln(format!(
+                        "note: pods keep the earlier image until `steer rollout restart deployment/NAME -n {namespace}`"
+                    ));
+                }
+            }
+        }
     }
-    Ok(loaded)
+    Ok(())
 }
 
 fn save(store: &LocalImages, names: &[ImageReference], output: &Path) -> anyhow::Result<()> {

@@ -2,4 +2,5 @@
 
 pub(crate) mod backup;
 pub(crate) mod image;
+mod image_place;
 pub(crate) mod state;

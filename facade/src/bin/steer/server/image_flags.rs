@@ -31,6 +31,11 @@ pub(crate) struct ImageFlags {
 }
 
 impl ImageFlags {
+    /// Returns whether the flags name the directory of a store.
+    pub(crate) fn has_directory(&self) -> bool {
+        self.image_dir.is_some()
+    }
+
     /// Applies the defaults.
     ///
     /// # Errors

@@ -9,7 +9,8 @@ use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest};
 use steersman::{ImageSettings, LocalImages};
 use steersman_cli::client::ClientFlags;
-use steersman_cli::commands::develop::{NodeImages, node_dir_of};
+use steersman_cli::commands::develop::{NodeImages, RemoteImages, node_dir_of};
+use steersman_runtime::spool_archive;
 use tokio::task::spawn_blocking;
 
 /// Opens the store of a data directory.
@@ -53,6 +54,15 @@ impl NodeImages for NodeStore {
         match self {
             NodeStore::OfCluster(flags) if !node_dir_of(flags).is_ok_and(is_own) => false,
             NodeStore::OfCluster(_) | NodeStore::Own { .. } => self.open().is_ok(),
+        }
+    }
+
+    fn stand_in(&self, namespace: &str) -> Option<Box<dyn NodeImages>> {
+        match self {
+            NodeStore::OfCluster(flags) if self.open().is_err() => {
+                Some(Box::new(RemoteImages::new(flags.clone(), namespace, spool_archive)))
+            }
+            NodeStore::OfCluster(_) | NodeStore::Own { .. } => None,
         }
     }
 

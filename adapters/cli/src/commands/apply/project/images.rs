@@ -1,22 +1,23 @@
 //! The image of each service, known by its ID.
 //!
 //! The store of the node on this machine decides what a name stands for. The image also gets a name with its ID there,
-//! which stays for as long as a revision of a workload refers to it.
+//! which stays for as long as a revision of a workload refers to it. Without such a node, only the results of builds
+//! are known, which the namespace has.
 
 use super::Intent;
-use crate::commands::develop::{NodeImages, from_builder, reference};
+use crate::commands::develop::{ImageEndpoint, NodeImages, from_builder, reference};
 use crate::out;
+use crate::project::Project;
 use crate::project::services::{Service, status_of};
-use crate::project::{Project, list};
 use crate::sources::Compose;
 use anyhow::Context as _;
 use futures_util::future::join_all;
-use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_compose::{Edition, ImageCheck, ServiceImage, image_claim, image_name, object_name};
-use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, ImagePin, pinned_name, pinning_namespace};
+use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, pinned_name, pinning_namespace};
 use steersman_domain::ports::Image;
-use steersman_domain::{ControllerRevision, ImageReference, Job, Map, Pod, PodSpec, PodTemplateSpec, ReplicaSet, Str};
+use steersman_domain::sent_images::owner;
+use steersman_domain::{ImageReference, PodSpec, Str};
 
 /// The images that an apply pulls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -84,6 +85,8 @@ pub(super) async fn resolve(
 ) -> anyhow::Result<()> {
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
     let has_store = compose.options.node.is_some() && store.is_available();
+    let stand_in = store.stand_in(&compose.translation.namespace);
+    let store = stand_in.as_deref().unwrap_or(store);
     let mut resolved = BTreeMap::new();
     let mut by_name: BTreeMap<ImageReference, Vec<Wanted<'_>>> = BTreeMap::new();
     for (key, service) in &compose.project.services {
@@ -225,8 +228,11 @@ pub(crate) async fn prune(project: &Project, store: &dyn NodeImages, in_use: &BT
     let pruning = async {
         let mut unused: BTreeSet<ImageReference> = store.names().await?.into_iter().collect();
         unused.retain(|name| pinning_namespace(name) == Some(&project.namespace) && !in_use.contains(name));
+        // The server removes the images that were sent through the API.
+        unused.retain(|name| owner(name).is_none());
         if !unused.is_empty() {
-            for name in &unused - &pinned_in(project).await? {
+            let endpoint = ImageEndpoint { api: &project.api, namespace: &project.namespace };
+            for name in &unused - &endpoint.in_use().await? {
                 store.remove(&name).await?;
             }
         }
@@ -235,41 +241,4 @@ pub(crate) async fn prune(project: &Project, store: &dyn NodeImages, in_use: &BT
     if let Err(error) = pruning.await {
         out::eprintln(format!("note: the images of earlier revisions stay on the node: {error:#}"));
     }
-}
-
-/// The `data` of a ControllerRevision.
-#[derive(Deserialize)]
-struct RevisionData {
-    spec: RevisionSpec,
-}
-
-#[derive(Deserialize)]
-struct RevisionSpec {
-    template: PodTemplateSpec,
-}
-
-/// Returns the pinned names of all pods and revisions in the namespace, which several projects may share.
-async fn pinned_in(project: &Project) -> anyhow::Result<BTreeSet<ImageReference>> {
-    let api = &project.api;
-    let namespace = project.namespace.as_str();
-    let mut names = BTreeSet::new();
-    let mut add = |annotations: &Map<Str>, spec: &PodSpec| {
-        let pin = spec.containers.first().and_then(|it| ImagePin::parse(namespace, annotations, &it.image));
-        names.extend(pin.map(|pin| pin.name));
-    };
-    for pod in list::<Pod>(api, Some(namespace), "").await? {
-        add(&pod.metadata.annotations, &pod.spec);
-    }
-    for set in list::<ReplicaSet>(api, Some(namespace), "").await? {
-        add(&set.spec.template.metadata.annotations, &set.spec.template.spec);
-    }
-    for job in list::<Job>(api, Some(namespace), "").await? {
-        add(&job.spec.template.metadata.annotations, &job.spec.template.spec);
-    }
-    for revision in list::<ControllerRevision>(api, Some(namespace), "").await? {
-        if let Some(Ok(RevisionData { spec })) = revision.extra.get("data").map(serde_json::from_str) {
-            add(&spec.template.metadata.annotations, &spec.template.spec);
-        }
-    }
-    Ok(names)
 }

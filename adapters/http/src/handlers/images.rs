@@ -1,0 +1,87 @@
+//! `/apis/steersman.io/v1/namespaces/NAMESPACE/images`: the images that users send to a namespace. A user who may create
+//! pods there chooses their programs anyway, so that right admits to all steps.
+
+use crate::routing::path::PathParams;
+use crate::service::Call;
+use crate::wire::body::Body;
+use bytes::Bytes;
+use flate2::read::GzDecoder;
+use futures_util::stream;
+use http::{HeaderValue, Method, Response, StatusCode, header};
+use serde_json::json;
+use std::io::Read as _;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::status::Failure;
+use steersman_application::client::ApiError;
+use steersman_application::image_sharing::sent::Upload;
+use steersman_domain::ports::ImageBlob;
+use steersman_domain::sent_images::{CHUNK_BYTES, UploadError};
+use steersman_driver::api::sent_images::NamespaceImages;
+
+fn failure(error: UploadError) -> Failure {
+    match error {
+        UploadError::Quota { .. } => Failure::forbidden(error.to_string()),
+        UploadError::Refused(message) => Failure::bad_request(message),
+        UploadError::Unavailable(message) => ApiError::Unavailable(message).into(),
+    }
+}
+
+async fn read_upload(body: Body) -> Result<Upload, Failure> {
+    serde_json::from_slice(&body.read().await?)
+        .map_err(|error| Failure::bad_request(format!("invalid upload: {error}")))
+}
+
+/// Returns the part of a layer that a body has in the format of gzip.
+async fn read_chunk(body: Body) -> Result<Bytes, Failure> {
+    let packed = body.read().await?;
+    let mut chunk = Vec::new();
+    match GzDecoder::new(&packed[..]).take(CHUNK_BYTES as u64 + 1).read_to_end(&mut chunk) {
+        Ok(..=CHUNK_BYTES) => Ok(chunk.into()),
+        Ok(_) => Err(Failure::bad_request(format!("a part of a layer may have at most {CHUNK_BYTES} bytes"))),
+        Err(error) => Err(Failure::bad_request(format!("a part of a layer must be compressed with gzip: {error}"))),
+    }
+}
+
+impl Call<'_> {
+    /// Serves the list, or the step that follows it in the path.
+    pub(crate) async fn images(&self, path: &PathParams, body: Body) -> Result<Response<Body>, Failure> {
+        let namespace = path.get("namespace");
+        let attributes = Attributes { verb: "create", resource: "pods", namespace, ..Attributes::default() };
+        if let Decision::Denied(reason) = self.server().decide(self.user, &attributes).await? {
+            return Err(self.user.forbidden(&attributes, &reason));
+        }
+        if steersman_domain::names::label(namespace).is_err() {
+            return Err(Failure::bad_request(format!("{namespace:?} is not the name of a namespace")));
+        }
+        let images = NamespaceImages::new(self.api().clone(), namespace);
+        let node = self.query.get("node");
+        let response = match (*self.method == Method::POST, path.get("step")) {
+            (false, "") => images.list().await.map(|list| json!(list)),
+            (false, "used") => images.in_use().await.map(|names| names.iter().map(ToString::to_string).collect()),
+            (false, "details") => images.details(self.query.get("id")).await.map(|details| json!(details)),
+            (true, "begin") => images.begin(&read_upload(body).await?).await.map(|begun| json!(begun)),
+            (true, "write") => {
+                let blob = ImageBlob::new(self.query.get("digest"), self.byte_count("size")?);
+                let offset = self.byte_count("offset")?;
+                images.write(node, blob, offset, read_chunk(body).await?).await.map(|()| json!(null))
+            }
+            (true, "finish") => return Ok(finish(images, node.to_owned(), read_upload(body).await?)),
+            (true, "remove") => images.remove(self.query.get("name")).await.map(|existed| json!(existed)),
+            _ => return Err(Failure::no_such_path()),
+        };
+        Ok(self.json(StatusCode::OK, &response.map_err(failure)?))
+    }
+
+    fn byte_count(&self, parameter: &str) -> Result<u64, Failure> {
+        let count = self.query.number(parameter)?.and_then(|number| u64::try_from(number).ok());
+        count.ok_or_else(|| Failure::bad_request(format!("the query parameter {parameter} must be a number of bytes")))
+    }
+}
+
+/// Sends the headers at once and the result in the body, since a large image takes longer than clients wait for headers.
+fn finish(images: NamespaceImages, node: String, upload: Upload) -> Response<Body> {
+    let result = async move { Ok(Bytes::from(json!(images.finish(&node, upload).await).to_string())) };
+    let mut response = Response::new(Body::stream(stream::once(result)));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}

@@ -1,0 +1,137 @@
+//! The images that some nodes have of one namespace, and the steps that bring those nodes into agreement.
+
+use super::command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, unreachable, within};
+use crate::api::Api;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use steersman_application::image_sharing::{ImageCommand, is_trusted};
+use steersman_domain::ports::{HeldImage, ImageBlob, StreamInput, StreamOutput};
+use steersman_domain::sent_images::{MissingBlob, UploadError, namespace_secret};
+use steersman_domain::{Node, Str};
+
+/// The images of a namespace on one node.
+pub(super) struct Holder {
+    pub(super) node: Str,
+    /// True for a trusted node. It keeps every image of the namespace, while other nodes have only copies for their pods.
+    pub(super) is_keeper: bool,
+    pub(super) images: Vec<HeldImage>,
+}
+
+impl Holder {
+    /// Returns the bytes of some blobs that the node has.
+    pub(super) fn bytes_of(&self, blobs: &[ImageBlob]) -> u64 {
+        let present = blobs.iter().filter(|blob| self.images.iter().any(|image| image.blobs.contains(blob)));
+        present.fold(0, |sum, blob| sum.saturating_add(blob.size))
+    }
+}
+
+/// The replies of some nodes for a namespace.
+pub(super) struct Holdings<'a> {
+    api: &'a Api,
+    namespace: &'a str,
+    pub(super) holders: Vec<Holder>,
+    /// The errors of the nodes that have not replied.
+    pub(super) failures: Vec<UploadError>,
+}
+
+/// Runs futures at the same time, and returns their results in order.
+pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let mut slots: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
+    poll_fn(|context| {
+        for (future, result) in slots.iter_mut().filter(|(_, result)| result.is_none()) {
+            if let Poll::Ready(output) = future.as_mut().poll(context) {
+                *result = Some(output);
+            }
+        }
+        if slots.iter().all(|(_, result)| result.is_some()) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    slots.into_iter().filter_map(|(_, result)| result).collect()
+}
+
+impl<'a> Holdings<'a> {
+    pub(super) async fn ask(api: &'a Api, namespace: &'a str, nodes: &[Arc<Node>]) -> Self {
+        let command = SentCommand::List { namespace: namespace.into() };
+        let mut asking = Vec::new();
+        for node in nodes {
+            asking.push(command.run::<Vec<HeldImage>>(api, &node.metadata.name));
+        }
+        let mut holdings = Holdings { api, namespace, holders: Vec::new(), failures: Vec::new() };
+        for (node, reply) in nodes.iter().zip(join_all(asking).await) {
+            let name = node.metadata.name.clone();
+            match reply {
+                Ok(images) => holdings.holders.push(Holder { node: name, is_keeper: is_trusted(node), images }),
+                Err(error) => holdings.failures.push(error),
+            }
+        }
+        holdings
+    }
+
+    /// Returns the latest image of each name on the keepers, with a node that has it.
+    pub(super) fn latest(&self) -> BTreeMap<&str, (&str, &HeldImage)> {
+        let mut latest: BTreeMap<&str, (&str, &HeldImage)> = BTreeMap::new();
+        for holder in self.holders.iter().filter(|holder| holder.is_keeper) {
+            // A copy has its name from another node, which may not be trusted.
+            for image in holder.images.iter().filter(|image| image.origin.copied_from.is_none()) {
+                let name = image.image.name.as_str();
+                if latest.get(name).is_none_or(|(_, earlier)| earlier.origin.loaded_at < image.origin.loaded_at) {
+                    latest.insert(name, (&holder.node, image));
+                }
+            }
+        }
+        latest
+    }
+
+    /// Removes some images from all nodes, and returns whether there were any.
+    pub(super) async fn remove(&mut self, is_unwanted: impl Fn(&HeldImage) -> bool) -> Reply<bool> {
+        let mut result = Ok(false);
+        for holder in &mut self.holders {
+            for image in std::mem::take(&mut holder.images) {
+                if is_unwanted(&image) {
+                    let removed = SentCommand::Remove { image }.run::<()>(self.api, &holder.node).await;
+                    result = result.and(removed).map(|()| true);
+                } else {
+                    holder.images.push(image);
+                }
+            }
+        }
+        result
+    }
+
+    /// Copies an image from the node `source` to the keepers that lack it. Returns the errors.
+    pub(super) async fn spread(&self, source: &str, image: &HeldImage, quota: u64) -> Vec<UploadError> {
+        let mut copies = Vec::new();
+        for holder in &self.holders {
+            if holder.is_keeper && holder.node != source && !holder.images.contains(image) {
+                copies.push(self.copy(source, &holder.node, image, quota));
+            }
+        }
+        join_all(copies).await.into_iter().filter_map(Result::err).collect()
+    }
+
+    async fn copy(&self, source: &str, target: &str, image: &HeldImage, quota: u64) -> Reply<()> {
+        let copying = async {
+            let begin = SentCommand::Begin { namespace: self.namespace.into(), blobs: image.blobs.clone(), quota };
+            for missing in begin.run::<Vec<MissingBlob>>(self.api, target).await? {
+                within(self.api, target, WORK_TIMEOUT, self.copy_blob(source, target, image, missing.blob)).await?;
+            }
+            SentCommand::Finish { image: image.clone() }.run::<()>(self.api, target).await
+        };
+        copying.await.map_err(|error| UploadError::Unavailable(format!("cannot copy it to node {target}: {error}")))
+    }
+
+    async fn copy_blob(&self, source: &str, target: &str, image: &HeldImage, blob: ImageBlob) -> Reply<()> {
+        let secrets = vec![namespace_secret(self.namespace)];
+        let send = ImageCommand::Send { image: image.image.name.clone(), secrets, digest: blob.digest.clone() };
+        let mut from = self.api.command_node(source, &send).await.map_err(|error| unreachable(source, error))?;
+        let write = SentCommand::Write { namespace: self.namespace.into(), blob, offset: 0 };
+        let mut to = write.open(self.api, target).await?;
+        while let StreamOutput::Data(bytes) = from.output.next().await.map_err(|error| unreachable(source, error))? {
+            to.input.send(StreamInput::Data(bytes)).await;
+        }
+        to.input.send(StreamInput::End).await;
+        read_reply(target, to).await
+    }
+}

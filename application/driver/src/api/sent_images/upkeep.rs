@@ -1,0 +1,53 @@
+//! The leader's periodic visit to the sent images. It removes the unused ones, and gives the others to the keepers that
+//! lack them, such as the node of a server that has joined later or was down.
+
+use super::NamespaceImages;
+use super::command::{Reply, SentCommand};
+use super::holdings::{Holdings, join_all};
+use crate::api::Api;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::image_sharing::sent::GRACE;
+use steersman_domain::ports::Task;
+use steersman_domain::{Node, Str};
+
+/// The pause between two visits, each of which costs a stream to every keeper and to some other nodes.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Returns the task, which runs until it is dropped.
+pub fn keep_up(api: Arc<Api>) -> Task {
+    Box::pin(async move {
+        for round in 0.. {
+            api.clock.sleep(INTERVAL).await;
+            let Ok(suppliers) = api.suppliers().await else { continue };
+            let nodes = suppliers.to_visit(round);
+            for namespace in namespaces_on(&api, &nodes).await {
+                let images = NamespaceImages::new(Arc::clone(&api), &namespace);
+                if let Err(error) = visit(&images, &nodes).await {
+                    tracing::warn!(%error, %namespace, "cannot keep up the images of a namespace");
+                }
+            }
+        }
+    })
+}
+
+async fn namespaces_on(api: &Api, nodes: &[Arc<Node>]) -> BTreeSet<Str> {
+    let command = SentCommand::Namespaces;
+    let mut asking = Vec::new();
+    for node in nodes {
+        asking.push(command.run::<BTreeSet<Str>>(api, &node.metadata.name));
+    }
+    join_all(asking).await.into_iter().flatten().flatten().collect()
+}
+
+async fn visit(images: &NamespaceImages, nodes: &[Arc<Node>]) -> Reply<()> {
+    let mut holdings = Holdings::ask(&images.api, &images.namespace, nodes).await;
+    images.remove_unused(&mut holdings, GRACE).await?;
+    let quota = images.quota().await?;
+    let mut errors = Vec::new();
+    for (source, image) in holdings.latest().into_values() {
+        errors.extend(holdings.spread(source, image, quota).await);
+    }
+    errors.pop().map_or(Ok(()), Err)
+}

@@ -1,0 +1,74 @@
+//! Finds the sources of an image. One that was sent to the namespace of the pod comes before any other of its name.
+
+use super::peers;
+use super::provide::{Wanted, guarded, is_confined};
+use crate::node_agent::core::Context;
+use steersman_application::image_sharing::{Search, Sources, Start};
+use steersman_application::pod::PullFailures;
+use steersman_domain::ports::{ImageError, ImageStore};
+use steersman_domain::sent_images::stored_name;
+use steersman_domain::{ImageReference, PullPolicy};
+
+/// Looks for an image on the node, and on the others. The result is for the image of the pod's namespace, if that has one.
+pub(super) async fn find(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+    failures: &PullFailures,
+) -> Result<Sources, ImageError> {
+    let mut sources = sources_on_node(context, store, wanted.reference, wanted.policy).await?;
+    let sent = sent_on_node(context, store, wanted).await?;
+    if sent.as_ref().is_some_and(|sent| sent.present.is_some()) {
+        return Ok(with_offers_of_keepers(context, sent, wanted.start).await.unwrap_or(sources));
+    }
+    let Some(search) = sources.search(wanted.start, failures, context.core.clock.monotonic()) else {
+        return Ok(sources);
+    };
+    let (offers, sent) = tokio::join!(biased; peers::offers(context, wanted.reference, search), with_offers_of_keepers(context, sent, wanted.start));
+    sources.offers = offers;
+    Ok(sent.unwrap_or(sources))
+}
+
+/// Returns the sources of an image without any offers.
+async fn sources_on_node(
+    context: &Context,
+    store: &dyn ImageStore,
+    reference: &ImageReference,
+    policy: PullPolicy,
+) -> Result<Sources, ImageError> {
+    let present = guarded(store.find(reference)).await?;
+    let held = if present.is_some() { guarded(store.describe(reference)).await? } else { None };
+    Ok(Sources {
+        reference: reference.clone(),
+        policy,
+        is_confined: is_confined(context),
+        present,
+        origin: held.map(|held| held.origin).unwrap_or_default(),
+        offers: Vec::new(),
+    })
+}
+
+/// Returns what the node has of the namespace's image, unless no sent image can serve the container.
+async fn sent_on_node(
+    context: &Context,
+    store: &dyn ImageStore,
+    wanted: &Wanted<'_>,
+) -> Result<Option<Sources>, ImageError> {
+    match stored_name(&context.pod.metadata.namespace, wanted.reference) {
+        Some(name) if wanted.policy.accepts_loaded(wanted.reference) => {
+            sources_on_node(context, store, &name, PullPolicy::IfNotPresent).await.map(Some)
+        }
+        Some(_) | None => Ok(None),
+    }
+}
+
+/// Adds the offers of the keepers. Returns `None` if the namespace has no such image.
+async fn with_offers_of_keepers(context: &Context, sources: Option<Sources>, start: Start) -> Option<Sources> {
+    let mut sources = sources?;
+    // Also a keeper asks for a new pod, since it may have been down when the image was sent again.
+    if sources.present.is_none() || start != Start::Restart {
+        sources.offers = peers::offers(context, &sources.reference, Search::Trusted).await;
+        sources.offers.retain(|offer| offer.is_trusted);
+    }
+    (sources.present.is_some() || sources.best_copy().is_some()).then_some(sources)
+}
