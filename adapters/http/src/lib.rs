@@ -57,6 +57,8 @@ pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
 #[doc(hidden)]
+pub use crate::node::request_counts::sample_requests;
+#[doc(hidden)]
 pub use crate::streams::volume::open_volume_restore;
 pub use crate::wire::REQUEST;
 pub use crate::wire::body::{Body, BoxError};

@@ -22,6 +22,7 @@ pub mod nodes;
 mod outcome;
 mod ownership;
 mod reconciler;
+mod releases;
 mod set_aside;
 mod settings;
 pub mod storage;
@@ -97,6 +98,8 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Bounded(Jobs::default())),
         Box::new(workloads::dependencies::Dependencies::default()),
         Box::new(workloads::dependents::Dependents::default()),
+        Box::new(releases::Releases::new(api.clone())),
+        Box::new(releases::Previews),
         Box::new(Bounded(disruption::Disruptions)),
         Box::new(storage::Storage::default()),
         Box::new(volume_moves::VolumeMoves::new(&runtime)),

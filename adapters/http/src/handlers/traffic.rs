@@ -6,7 +6,6 @@
 use crate::node::request_counts::RequestCounts;
 use crate::service::Call;
 use crate::wire::body::Body;
-use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -36,7 +35,7 @@ fn concerns(traffic: &RouteTraffic, object: &Source) -> bool {
 impl Call<'_> {
     pub(crate) async fn traffic(self) -> Result<Response<Body>, Failure> {
         if self.user.is_server() && self.query.flag("local")? {
-            return Ok(self.json(StatusCode::OK, &json!(RequestCounts::of(&self.service.metrics_snapshot()))));
+            return Ok(self.json(StatusCode::OK, &json!(RequestCounts::of_server(self.service))));
         }
         let objects: Option<Vec<Source>> = self.query.all("object").map(Source::parse).collect();
         let Some(objects) = objects.filter(|objects| (1..=MAX_OBJECTS).contains(&objects.len())) else {
@@ -98,17 +97,9 @@ impl Call<'_> {
     }
 
     async fn count_requests(&self, traffic: &mut Traffic) {
-        let mut counts = RequestCounts::of(&self.service.metrics_snapshot());
-        if let Some(peers) = &self.service.config().peers {
-            let others = peers.all_others().await;
-            let asked = others.iter().map(|(_, client)| async move { client.as_ref().ok()?.request_counts().await });
-            for ((server, _), response) in others.iter().zip(join_all(asked).await) {
-                if let Some(of_server) = response {
-                    counts.merge(of_server);
-                } else {
-                    traffic.gaps.insert(format!("server {server} does not respond, or runs an earlier release"));
-                }
-            }
+        let (mut counts, silent) = RequestCounts::of_cluster(self.service).await;
+        for server in silent {
+            traffic.gaps.insert(format!("server {server} does not respond, or runs an earlier release"));
         }
         for route in &mut traffic.routes {
             for (node, count) in counts.take(&route.route.to_string()) {

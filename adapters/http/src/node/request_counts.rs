@@ -1,18 +1,33 @@
-//! Picks the recent requests of each route from the metrics of the gateways.
+//! Picks the requests of each route from the metrics of the gateways, for `steer why` and for releases.
 
+use crate::service::ApiService;
+use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use steersman_domain::ports::{Family, Labels, Meter, Page, Series, Value};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::controllers::cluster::api_access::ApiBoard;
+use steersman_application::releases::{self, GatewayCounts, RequestSample};
+use steersman_domain::Str;
+use steersman_domain::ports::{Family, Labels, Meter as _, Page, Series, Value};
 
 /// The metric that every gateway has for a route with requests.
 const TOTAL: &str = "steersman_gateway_requests";
 /// The metric that the gateways of earlier releases lack.
 const RECENT: &str = "steersman_gateway_recent_requests";
+/// The interval of the samples while a release is in progress.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Count {
+    /// The requests of the last minutes.
     pub(crate) requests: u64,
     pub(crate) failures: u64,
+    /// The requests since the gateway has started. Servers of earlier releases do not report them.
+    #[serde(default)]
+    total: releases::Count,
+    #[serde(default)]
+    is_delayed: bool,
 }
 
 /// The counts of one route by node. `None` stands for a node that has served the route, and does not report when.
@@ -23,14 +38,8 @@ pub(crate) type ByNode = BTreeMap<String, Option<Count>>;
 pub(crate) struct RequestCounts(BTreeMap<String, ByNode>);
 
 impl RequestCounts {
-    pub(crate) fn of(metrics: &dyn Meter) -> Self {
-        let mut counts = RequestCounts::default();
-        metrics.read(&mut counts);
-        counts
-    }
-
     /// Adds the counts of another server. A node that has just changed its server is known to both, and counts once.
-    pub(crate) fn merge(&mut self, other: RequestCounts) {
+    fn merge(&mut self, other: RequestCounts) {
         for (route, nodes) in other.0 {
             self.0.entry(route).or_default().extend(nodes);
         }
@@ -39,34 +48,103 @@ impl RequestCounts {
     pub(crate) fn take(&mut self, route: &str) -> ByNode {
         self.0.remove(route).unwrap_or_default()
     }
+
+    /// Returns the counts of the gateways of a server and of its agents.
+    pub(crate) fn of_server(service: &ApiService) -> Self {
+        let mut own = Reader::default();
+        service.config().meters.record().read(&mut own);
+        let mut pushed = Reader { is_delayed: true, ..Reader::default() };
+        service.node_metrics().read(service.api().clock().monotonic(), &mut pushed);
+        let mut counts = pushed.finish();
+        counts.merge(own.finish());
+        counts
+    }
+
+    /// Returns the counts of all gateways, and the servers that have not responded in time.
+    pub(crate) async fn of_cluster(service: &ApiService) -> (Self, Vec<Str>) {
+        let mut counts = Self::of_server(service);
+        let mut silent = Vec::new();
+        let Some(peers) = &service.config().peers else { return (counts, silent) };
+        let others = peers.all_others().await;
+        let asked = others.iter().map(|(_, client)| async move { client.as_ref().ok()?.request_counts().await });
+        for ((server, _), response) in others.iter().zip(join_all(asked).await) {
+            match response {
+                Some(of_server) => counts.merge(of_server),
+                None => silent.push(server.clone()),
+            }
+        }
+        (counts, silent)
+    }
+
+    fn into_sample(self, is_partial: bool) -> RequestSample {
+        let of_gateway = |(node, count): (String, Option<Count>)| {
+            let Count { requests, failures, total, is_delayed } = count?;
+            Some((node, GatewayCounts { total, recent: releases::Count { requests, failures }, is_delayed }))
+        };
+        let routes =
+            self.0.into_iter().map(|(route, nodes)| (route, nodes.into_iter().filter_map(of_gateway).collect()));
+        RequestSample { routes: routes.collect(), is_partial }
+    }
 }
 
-impl Page for RequestCounts {
+/// Returns the loop that gives the counts of all gateways to the controller of releases, while it asks for them.
+#[doc(hidden)]
+pub fn sample_requests(service: ApiService, board: Arc<ApiBoard>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            if board.requests().take_demand() {
+                let (counts, silent) = RequestCounts::of_cluster(&service).await;
+                board.requests().put(counts.into_sample(!silent.is_empty()));
+            }
+            service.api().clock().sleep(SAMPLE_INTERVAL).await;
+        }
+    })
+}
+
+/// The sums of one metric, by route and node.
+#[derive(Default)]
+struct Sums(BTreeMap<(String, String), releases::Count>);
+
+#[derive(Default)]
+struct Reader {
+    total: Sums,
+    recent: Sums,
+    is_delayed: bool,
+}
+
+impl Reader {
+    fn finish(self) -> RequestCounts {
+        let mut counts = RequestCounts::default();
+        for (gateway, total) in self.total.0 {
+            let count = self.recent.0.get(&gateway).map(|recent| Count {
+                requests: recent.requests,
+                failures: recent.failures,
+                total,
+                is_delayed: self.is_delayed,
+            });
+            let (route, node) = gateway;
+            counts.0.entry(route).or_default().insert(node, count);
+        }
+        counts
+    }
+}
+
+impl Page for Reader {
     fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn Series)) {
-        if family.name == TOTAL || family.name == RECENT {
-            series(&mut Collector { counts: self, is_recent: family.name == RECENT });
+        match family.name {
+            TOTAL => series(&mut self.total),
+            RECENT => series(&mut self.recent),
+            _ => {}
         }
     }
 }
 
-struct Collector<'a> {
-    counts: &'a mut RequestCounts,
-    is_recent: bool,
-}
-
-impl Series for Collector<'_> {
+impl Series for Sums {
     fn put(&mut self, labels: &Labels<'_>, value: Value<'_>) {
+        let Value::Count(requests) = value else { return };
         let label = |wanted| labels.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value);
         let route = ["kind", "namespace", "name"].map(label).join("/");
-        let of_node = self.counts.0.entry(route).or_default().entry(label("node").to_owned()).or_default();
-        if self.is_recent
-            && let Value::Count(requests) = value
-        {
-            let count = of_node.get_or_insert_default();
-            count.requests = count.requests.saturating_add(requests);
-            if label("code") == "5xx" {
-                count.failures = requests;
-            }
-        }
+        let failures = if label("code") == "5xx" { requests } else { 0 };
+        self.0.entry((route, label("node").to_owned())).or_default().add(releases::Count { requests, failures });
     }
 }

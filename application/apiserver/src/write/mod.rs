@@ -10,6 +10,7 @@ mod device_taints;
 mod ingress;
 pub mod managed_fields;
 mod pod_certificates;
+mod releases;
 pub mod scale;
 
 use crate::access::user::Identity;

@@ -11,6 +11,7 @@ use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::fencing::Servers;
 use crate::gateway::Certificates;
 use crate::pod_certificates::PodSigner;
+use crate::releases::RequestBoard;
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,7 @@ pub struct ApiBoard {
     pod_signer: OnceLock<Arc<dyn PodSigner>>,
     service_cidr: OnceLock<String>,
     servers: Mutex<Option<Servers>>,
+    requests: RequestBoard,
 }
 
 impl ApiBoard {
@@ -118,6 +120,12 @@ impl ApiBoard {
     /// Returns the number of servers, if they have been counted.
     pub(crate) fn servers(&self) -> Option<Servers> {
         *self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the counts of the gateways, by which releases are judged.
+    #[doc(hidden)]
+    pub fn requests(&self) -> &RequestBoard {
+        &self.requests
     }
 
     /// Returns the current data.

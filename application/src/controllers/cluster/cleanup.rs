@@ -8,7 +8,7 @@ use steersman_domain::Object;
 /// next pass follows when the first deletions are observed.
 pub(super) const MAX_DELETES_PER_PASS: usize = 500;
 
-pub(super) fn delete(object: &Object) -> Write {
+pub(in crate::controllers) fn delete(object: &Object) -> Write {
     let options = DeleteOptions {
         uid: Some(object.meta().uid.clone()),
         propagation: Some(Propagation::Background),

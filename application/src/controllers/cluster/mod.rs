@@ -1,7 +1,7 @@
 //! Controllers for the cluster itself: namespaces, definitions, API access, tokens, housekeeping.
 
 pub mod api_access;
-mod cleanup;
+pub(super) mod cleanup;
 pub mod definitions;
 pub mod housekeeping;
 pub(super) mod migration;

@@ -1,0 +1,270 @@
+//! The state of one workload or Job of a release.
+
+use crate::pod::{INTERRUPTED, STATUS_UNKNOWN};
+use crate::releases::{ContainerName, Reference};
+use crate::snapshot::Snapshot;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::compose::{DEPENDENCIES_MET, RestartLimit, STOPPED};
+use steersman_domain::meta::condition;
+use steersman_domain::{
+    ContainerStateTerminated, ContainerStatus, Deployment, Job, Object, Pod, REVISION_HASH, ReplicaSet, StatefulSet,
+    Time,
+};
+
+const REVISION: &str = "deployment.kubernetes.io/revision";
+/// The seconds after which a service with a health check counts as unhealthy. The translation of Compose writes them.
+const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
+/// The reasons for which a container waits although time alone will hardly start it.
+const OBSTACLES: [&str; 6] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "CreateContainerConfigError",
+    "CreateContainerError",
+];
+/// The age of a pod from which an obstacle fails its release. A failed pull is repeated once within that time.
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The state of a workload.
+#[derive(Debug)]
+pub(super) struct Health {
+    /// The reason why it is not ready, or for a Job not complete.
+    pub(super) waits: Option<Problem>,
+    pub(super) failure: Option<Failure>,
+    /// True if others may fail only because this workload has no ready pod yet, as they do without their database.
+    pub(super) is_starting: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Problem {
+    pub(super) message: String,
+    pub(super) container: Option<ContainerName>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) problem: Problem,
+    /// The time of the last exit, for a container that starts again and so may still recover.
+    pub(super) retried_after: Option<Time>,
+}
+
+/// The numbers of a rollout, and the pods of its new template.
+struct Rollout<'a> {
+    is_observed: bool,
+    wanted: i32,
+    all: i32,
+    updated: i32,
+    available: i32,
+    pods: Vec<&'a Arc<Pod>>,
+}
+
+/// Judges a workload. Exits before `since`, the start of the release, do not count.
+pub(super) fn of(workload: &Object, snapshot: &Snapshot, since: Time, now: Time) -> Health {
+    let name = Reference::of(&workload.key());
+    let rollout = match workload {
+        Object::Job(job) => return of_job(job, &name, snapshot, now),
+        Object::Deployment(deployment) => of_deployment(deployment, snapshot),
+        Object::StatefulSet(set) => of_stateful_set(set, snapshot),
+        Object::DaemonSet(set) => {
+            let pods = snapshot.controlled::<Pod>(&set.metadata.uid);
+            Rollout {
+                is_observed: set.status.observed_generation >= set.metadata.generation,
+                wanted: set.status.desired_number_scheduled.0,
+                all: set.status.current_number_scheduled.0,
+                updated: match set.spec.update_strategy.kind.as_str() {
+                    "OnDelete" => set.status.current_number_scheduled.0,
+                    _ => set.status.updated_number_scheduled,
+                },
+                available: set.status.number_available,
+                pods: pods.filter(|pod| pod.metadata.creation_timestamp >= Some(since)).collect(),
+            }
+        }
+        _ => return Health { waits: None, failure: None, is_starting: false },
+    };
+    let Rollout { is_observed, wanted, all, updated, available, mut pods } = rollout;
+    pods.retain(|pod| is_observed && pod.is_active());
+    let healthy_within = workload.meta().annotations.get(HEALTHY_WITHIN).and_then(|seconds| seconds.parse().ok());
+    let failure = pods.iter().find_map(|pod| {
+        let unhealthy = || unhealthy(pod, Duration::from_secs(healthy_within?), now);
+        crash(pod, since).or_else(|| obstacle(pod, now)).or_else(unhealthy)
+    });
+    let failure = failure.map(|failure| Failure { problem: failure.problem.of(&name), ..failure });
+    let is_done = is_observed && updated >= wanted && all <= updated && available >= wanted;
+    let waits = (!is_done).then(|| match pods.iter().find(|pod| !pod.is_ready()) {
+        Some(pod) => why_unready(pod).of(&name),
+        None => {
+            let refusal = refusal(workload).map(|message| format!(": {message}")).unwrap_or_default();
+            Problem { message: format!("{name} is rolling out{refusal}"), container: None }
+        }
+    });
+    let is_starting = wanted > 0 && available == 0 && failure.is_none() && !pods.iter().any(|pod| awaits_others(pod));
+    Health { waits, failure, is_starting }
+}
+
+fn of_deployment<'a>(deployment: &Deployment, snapshot: &'a Snapshot) -> Rollout<'a> {
+    let revision = |set: &&Arc<ReplicaSet>| set.metadata.annotations.get(REVISION)?.parse::<i64>().ok();
+    let newest = snapshot.controlled::<ReplicaSet>(&deployment.metadata.uid).max_by_key(revision);
+    let status = &deployment.status;
+    Rollout {
+        is_observed: status.observed_generation >= deployment.metadata.generation,
+        wanted: deployment.replicas(),
+        all: status.replicas,
+        updated: status.updated_replicas,
+        available: status.available_replicas,
+        pods: newest.into_iter().flat_map(|set| snapshot.controlled::<Pod>(&set.metadata.uid)).collect(),
+    }
+}
+
+fn of_stateful_set<'a>(set: &StatefulSet, snapshot: &'a Snapshot) -> Rollout<'a> {
+    let status = &set.status;
+    let strategy = &set.spec.update_strategy;
+    // The pods that the strategy leaves at their old template are not awaited.
+    let held = match strategy.kind.as_str() {
+        "OnDelete" => status.replicas.0,
+        _ => strategy.rolling_update.as_ref().and_then(|update| update.partition).unwrap_or(0),
+    };
+    let is_updated = |pod: &&Arc<Pod>| pod.metadata.labels.get(REVISION_HASH) == Some(&status.update_revision);
+    Rollout {
+        is_observed: status.observed_generation >= set.metadata.generation,
+        wanted: set.replicas(),
+        all: status.replicas.0,
+        updated: status.updated_replicas.saturating_add(held).min(status.replicas.0),
+        available: status.available_replicas.0,
+        pods: snapshot.controlled::<Pod>(&set.metadata.uid).filter(is_updated).collect(),
+    }
+}
+
+/// The Job's own `backoffLimit` decides whether an exit is a failure.
+fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health {
+    let mut pods: Vec<&Arc<Pod>> = snapshot.controlled::<Pod>(&job.metadata.uid).collect();
+    pods.sort_by_key(|pod| std::cmp::Reverse(pod.metadata.creation_timestamp));
+    let last_exit = pods.iter().find_map(|pod| {
+        let (status, exit) = containers(pod).find_map(|status| Some((status, failed_exit(status)?)))?;
+        Some(exit_problem(pod, status, exit))
+    });
+    let waits = |problem: Problem| Some(problem.of(name));
+    match job.finished() {
+        Some(end) if end.kind == "Failed" => {
+            let problem = last_exit.unwrap_or_else(|| Problem { message: end.message.to_string(), container: None });
+            let failure = Failure { problem: problem.clone().of(name), retried_after: None };
+            Health { waits: waits(problem), failure: Some(failure), is_starting: false }
+        }
+        None if !job.is_suspended() => {
+            let failure = pods.iter().filter(|pod| pod.is_active()).find_map(|pod| obstacle(pod, now));
+            let failure = failure.map(|failure| Failure { problem: failure.problem.of(name), ..failure });
+            let problem = match pods.first() {
+                Some(pod) => last_exit.unwrap_or_else(|| why_incomplete(pod)),
+                None => Problem { message: "it has no pod yet".to_owned(), container: None },
+            };
+            Health { waits: waits(problem), failure, is_starting: !pods.iter().any(|pod| awaits_others(pod)) }
+        }
+        Some(_) | None => Health { waits: None, failure: None, is_starting: false },
+    }
+}
+
+impl Problem {
+    fn of(self, workload: &Reference) -> Self {
+        Problem { message: format!("{workload}: {}", self.message), ..self }
+    }
+
+    fn of_container(pod: &Pod, status: &ContainerStatus, message: &str) -> Self {
+        let container = ContainerName { pod: pod.metadata.name.clone(), container: status.name.clone() };
+        Problem { message: format!("pod {} {message}", pod.metadata.name), container: Some(container) }
+    }
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses)
+}
+
+fn awaits_others(pod: &Pod) -> bool {
+    condition(&pod.status.conditions, DEPENDENCIES_MET).is_some_and(|met| !met.is_true())
+}
+
+/// Returns the reason why a Deployment cannot create its pods.
+fn refusal(workload: &Object) -> Option<&str> {
+    let Object::Deployment(deployment) = workload else { return None };
+    let failure = condition(&deployment.status.conditions, "ReplicaFailure").filter(|failure| failure.is_true())?;
+    Some(&failure.message)
+}
+
+/// Returns the last exit of a container that does not run, unless it has succeeded or was stopped.
+fn failed_exit(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    if status.state.running.is_some() {
+        return None;
+    }
+    let exit = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref())?;
+    let is_looping = status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff");
+    let was_stopped = [INTERRUPTED, STATUS_UNKNOWN, STOPPED].contains(&exit.reason.as_str());
+    ((exit.exit_code.0 != 0 || is_looping) && !was_stopped).then_some(exit)
+}
+
+fn exit_problem(pod: &Pod, status: &ContainerStatus, exit: &ContainerStateTerminated) -> Problem {
+    let detail = match exit.reason.as_str() {
+        "" | "Error" | "Completed" => String::new(),
+        reason if exit.message.is_empty() => format!(" ({reason})"),
+        reason => format!(" ({reason}: {})", exit.message),
+    };
+    Problem::of_container(pod, status, &format!("exited with {}{detail}", exit.exit_code.0))
+}
+
+/// Finds a container that has ended for good with an error, or for the second time.
+fn crash(pod: &Pod, since: Time) -> Option<Failure> {
+    containers(pod).find_map(|status| {
+        let exit = failed_exit(status).filter(|exit| exit.finished_at.is_none_or(|end| end >= since))?;
+        let restarts = u32::try_from(status.restart_count.0).unwrap_or(0);
+        let problem = exit_problem(pod, status, exit);
+        if RestartLimit::of(pod).is_some_and(|limit| !limit.allows(exit.exit_code.0, restarts)) {
+            return Some(Failure { problem, retried_after: None });
+        }
+        (restarts > 0).then_some(Failure { problem, retried_after: exit.finished_at })
+    })
+}
+
+fn obstacle(pod: &Pod, now: Time) -> Option<Failure> {
+    let is_blocked = |status: &ContainerStatus| {
+        status.state.waiting.as_ref().is_some_and(|waiting| OBSTACLES.contains(&waiting.reason.as_str()))
+    };
+    let is_overdue = now.since(pod.metadata.creation_timestamp?) >= OBSTACLE_TIMEOUT;
+    (is_overdue && containers(pod).any(is_blocked)).then(|| Failure { problem: why_unready(pod), retried_after: None })
+}
+
+fn unhealthy(pod: &Pod, limit: Duration, now: Time) -> Option<Failure> {
+    let status = pod.status.container_statuses.iter().find(|status| !status.ready.0)?;
+    let started = status.state.running.as_ref()?.started_at?;
+    let message = format!("has not passed its health check within {}s", limit.as_secs());
+    let failure = Failure { problem: Problem::of_container(pod, status, &message), retried_after: None };
+    (now.since(started) > limit).then_some(failure)
+}
+
+fn why_incomplete(pod: &Pod) -> Problem {
+    match pod.status.container_statuses.iter().find(|status| status.state.waiting.is_none()) {
+        Some(status) => Problem::of_container(pod, status, "is running"),
+        None => why_unready(pod),
+    }
+}
+
+fn why_unready(pod: &Pod) -> Problem {
+    let plain = |message: &str| Problem { message: format!("pod {} {message}", pod.metadata.name), container: None };
+    if let Some(scheduled) = condition(&pod.status.conditions, "PodScheduled").filter(|it| !it.is_true()) {
+        return plain(&format!("has no node: {}", scheduled.message));
+    }
+    let Some(status) = containers(pod).find(|status| !status.ready.0) else { return plain("is starting") };
+    match (failed_exit(status), &status.state.waiting) {
+        (Some(exit), _) => exit_problem(pod, status, exit),
+        (None, Some(waiting)) if waiting.message.is_empty() => plain("is starting"),
+        (None, Some(waiting)) => plain(&format!("cannot start yet: {}", waiting.message)),
+        (None, None) => Problem::of_container(pod, status, "runs, but is not ready"),
+    }
+}
+
+/// Returns the pods of the new template of a Deployment or a StatefulSet.
+pub(super) fn new_pods<'a>(workload: &Object, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
+    match workload {
+        Object::Deployment(deployment) => of_deployment(deployment, snapshot).pods,
+        Object::StatefulSet(set) => of_stateful_set(set, snapshot).pods,
+        _ => Vec::new(),
+    }
+}

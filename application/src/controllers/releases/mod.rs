@@ -1,0 +1,133 @@
+//! The controller of releases (ADR 0062). It writes the objects of a release, judges the result, and undoes a failure.
+//!
+//! ```text
+//! Pending → RollingOut → Observing → Succeeded
+//!    ↓          ↓            ↓
+//! Failed  ←     Undoing      → Undone
+//! ```
+//!
+//! `start` saves the state before the release. `target` has the writes that lead to a state, which are the same for a
+//! release, a rollback and an undo. `health` and `requests` judge the pods and the gateway's counts, and `run` moves
+//! from phase to phase. Each step begins only when the snapshot shows the one before, so any leader can continue.
+
+mod health;
+mod previews;
+mod records;
+mod requests;
+mod run;
+mod start;
+mod target;
+
+use super::cluster::api_access::ApiBoard;
+use super::cluster::cleanup::delete;
+use super::{Moment, Outcome, Reconciler};
+use crate::client::{ApiError, Part, Write};
+use crate::releases::{RELEASE, RecordName, Release, current};
+use crate::snapshot::Snapshot;
+pub(super) use previews::Previews;
+use run::{Memory, Run};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::ports::Change;
+use steersman_domain::{Key, Kind, Object};
+
+/// The releases of a project that are kept, besides the one that runs.
+const RETAINED: usize = 10;
+/// The interval at which a release in progress reads the clock and the gateway's counts.
+const TICK: Duration = Duration::from_millis(500);
+
+/// The controller. Its keys are Releases.
+#[derive(Debug)]
+pub(super) struct Releases {
+    board: Arc<ApiBoard>,
+    /// The releases in progress.
+    active: BTreeMap<Key, Memory>,
+}
+
+impl Releases {
+    pub(super) fn new(board: Arc<ApiBoard>) -> Self {
+        Releases { board, active: BTreeMap::new() }
+    }
+}
+
+impl Reconciler for Releases {
+    fn name(&self) -> &'static str {
+        "release-controller"
+    }
+
+    fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
+        let key = change.key();
+        let mut keys = Vec::new();
+        if !matches!(key.kind, Kind::Event | Kind::Lease | Kind::EndpointSlice | Kind::Endpoints) {
+            let neighbours = self.active.keys().filter(|release| release.object_namespace() == key.object_namespace());
+            keys.extend(neighbours.cloned());
+        }
+        if key.is_dynamic() && RELEASE.contains(key) {
+            keys.push(key.clone());
+        }
+        keys
+    }
+
+    fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
+        snapshot.dynamic(&RELEASE).map(Object::key).collect()
+    }
+
+    fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
+        let memory = self.active.remove(key);
+        let Some(object) = snapshot.object(key).filter(|object| !object.meta().is_deleting()) else {
+            return Outcome::default();
+        };
+        let release = Release::of(object);
+        if release.phase().is_final() {
+            return clean_up(&release, snapshot);
+        }
+        let mut memory = Memory::of(memory, &release, now);
+        let (status, mut outcome) = Run::new(snapshot, &release, &mut memory, self.board.requests(), now).advance();
+        self.active.insert(key.clone(), memory);
+        outcome.why.push(format!("{}: {}", status.phase, status.message));
+        if release.status.as_ref() != Some(&status) {
+            let changed = Dynamic::of(object).map(|release| release.with_status(&json!(status)));
+            outcome.writes.extend(changed.map(|release| Write::Update(release, Part::Status)));
+        }
+        outcome.requeue_after(TICK);
+        outcome
+    }
+
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        let is_passing = |error: &ApiError| {
+            matches!(error, ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::TooManyRequests { .. })
+        };
+        if let Some(memory) = self.active.get_mut(key) {
+            memory.rejection = error.filter(|error| !is_passing(error)).map(ApiError::to_string);
+        }
+    }
+}
+
+/// Returns the releases of the same project, including this one.
+fn of_project(release: &Release, snapshot: &Snapshot) -> Vec<Release> {
+    let all = snapshot.dynamic_in(&RELEASE, &release.metadata.namespace);
+    let named_alike = all.filter(|other| other.meta().name.starts_with(&release.spec.project));
+    named_alike.map(Release::of).filter(|other| other.spec.project == release.spec.project).collect()
+}
+
+/// Deletes the saved state of a release that has ended, and the oldest releases of its project.
+fn clean_up(release: &Release, snapshot: &Snapshot) -> Outcome {
+    let mut outcome = Outcome::default();
+    let namespace = &release.metadata.namespace;
+    let saved = RecordName::Before.secret_names(&release.metadata.name);
+    let saved = saved.filter_map(|name| snapshot.object(&Key::new(Kind::Secret, namespace, &name)));
+    outcome.writes.extend(saved.map(delete));
+
+    let mut all = of_project(release, snapshot);
+    all.sort_by_key(|other| std::cmp::Reverse(other.spec.number));
+    if all.first().is_some_and(|newest| newest.spec.number == release.spec.number) {
+        let running = current(&all).map(|running| running.spec.number);
+        let old = all.iter().filter(|other| Some(other.spec.number) != running).skip(RETAINED);
+        let old = old.filter_map(|other| snapshot.object(&RELEASE.key(namespace, &other.metadata.name)));
+        outcome.writes.extend(old.filter(|other| !other.meta().is_deleting()).map(delete));
+    }
+    outcome
+}

@@ -1,0 +1,93 @@
+//! The steps before a release changes anything: its turn, its manifests, and a record of the state before it.
+
+use super::target::{Target, manifest_of};
+use super::{of_project, records};
+use crate::client::Write;
+use crate::releases::{Entry, Phase, Record, RecordName, Reference, Release, TooLarge, current};
+use crate::snapshot::Snapshot;
+use std::collections::BTreeSet;
+use steersman_domain::object::DecodeError;
+
+/// The next step of a pending release.
+pub(super) enum Start {
+    /// The release with this name goes first.
+    After(String),
+    /// The client has not yet sent all manifests.
+    AwaitManifests,
+    /// These writes store its records.
+    Save(Vec<Write>),
+    Ready,
+}
+
+/// The reason why a release cannot start.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("release {0} has not succeeded, or is no longer kept")]
+    NoSource(u64),
+    #[error("one of its objects is malformed: {0}")]
+    Malformed(#[from] DecodeError),
+    #[error(transparent)]
+    TooLarge(#[from] TooLarge),
+}
+
+pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start, Refusal> {
+    let all = of_project(release, snapshot);
+    let goes_first = |other: &&Release| match other.phase() {
+        Phase::Pending => other.spec.number < release.spec.number,
+        phase => !phase.is_final(),
+    };
+    if let Some(first) = all.iter().find(goes_first) {
+        return Ok(Start::After(first.metadata.name.to_string()));
+    }
+    let mut writes = Vec::new();
+    let manifests = if let Some(number) = release.spec.rollback_to {
+        let manifests = of_rollback(number, &all, snapshot).ok_or(Refusal::NoSource(number))?;
+        writes = records::save(&manifests, release, RecordName::Manifests, snapshot)?;
+        manifests
+    } else {
+        let Some(manifests) = records::read_sent(release, snapshot) else { return Ok(Start::AwaitManifests) };
+        manifests
+    };
+    let namespace = &release.metadata.namespace;
+    Target::decode(&manifests, namespace)?;
+    writes.extend(records::save(
+        &state_before(&manifests, namespace, snapshot),
+        release,
+        RecordName::Before,
+        snapshot,
+    )?);
+    Ok(if writes.is_empty() { Start::Ready } else { Start::Save(writes) })
+}
+
+/// Jobs are events rather than state. An old migration must not run on newer data, so no Job ever returns.
+fn is_state(reference: &Reference) -> bool {
+    reference.kind != "Job"
+}
+
+/// Returns the manifests of an earlier release, and removes the objects that have been added since.
+fn of_rollback(number: u64, all: &[Release], snapshot: &Snapshot) -> Option<Record> {
+    let source = all.iter().find(|other| other.spec.number == number && other.phase() == Phase::Succeeded)?;
+    let mut record = records::read(source, RecordName::Manifests, snapshot)?;
+    record.objects.retain(|entry| is_state(&entry.reference));
+    record.objects.iter_mut().for_each(|entry| entry.stage = 0);
+    let kept: BTreeSet<&Reference> = record.objects.iter().map(|entry| &entry.reference).collect();
+    let running = current(all).and_then(|running| records::read(running, RecordName::Manifests, snapshot));
+    let running = running.unwrap_or_default().objects.into_iter().map(|entry| entry.reference);
+    record.removed = running.filter(|reference| is_state(reference) && !kept.contains(reference)).collect();
+    Some(record)
+}
+
+/// Returns the present state of all objects that a release may change. It includes changes by hand since the last
+/// release, and exists also for a project that has never had one.
+fn state_before(manifests: &Record, namespace: &str, snapshot: &Snapshot) -> Record {
+    let mut before = Record::default();
+    let references = manifests.objects.iter().map(|entry| &entry.reference).chain(&manifests.removed);
+    for reference in references.filter(|reference| is_state(reference)).cloned() {
+        let live = reference.key(namespace).and_then(|key| snapshot.object(&key));
+        match live.filter(|object| !object.meta().is_deleting()) {
+            Some(object) => before.objects.push(Entry { reference, stage: 0, manifest: manifest_of(object) }),
+            None => before.removed.push(reference),
+        }
+    }
+    before
+}

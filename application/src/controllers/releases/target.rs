@@ -1,0 +1,237 @@
+//! The writes that lead to a recorded state.
+//!
+//! Each object is written once, and then has the mark of its release. A comparison alone would never end where a
+//! webhook or an autoscaler changes the object too.
+
+use crate::client::{DeleteOptions, Part, Propagation, Write};
+use crate::controllers::cluster::cleanup::delete;
+use crate::releases::{Record, Reference, WRITTEN_BY, content};
+use crate::snapshot::Snapshot;
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::object::DecodeError;
+use steersman_domain::views::decode_text;
+use steersman_domain::{Job, Key, Kind, Object, ObjectMeta, Pod, REVISION_HASH, Service, StatefulSet, Str};
+
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+const REVISION: &str = "deployment.kubernetes.io/revision";
+
+/// A decoded [`Record`].
+#[derive(Debug, Default)]
+pub(super) struct Target {
+    objects: Vec<Staged>,
+    removed: Vec<Key>,
+    /// The Ingresses and routes, as `KIND/NAMESPACE/NAME`.
+    pub(super) routes: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Staged {
+    stage: u32,
+    object: Object,
+}
+
+/// The annotations that a release or its undo leaves on the objects that it writes.
+pub(super) struct Stamp {
+    pub(super) mark: String,
+    /// The line of `rollout history`.
+    pub(super) cause: String,
+    /// For an undo: the mark of the release. An object without it has not been changed, and stays as it is.
+    pub(super) undoes: Option<String>,
+}
+
+/// The writes that are still missing.
+#[derive(Default)]
+pub(super) struct Missing {
+    pub(super) writes: Vec<Write>,
+    /// An object that has to be gone first.
+    pub(super) awaits_deletion: Option<Key>,
+}
+
+/// The manifest that an object was last applied from.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LastApplied {
+    spec: Value,
+}
+
+fn applied_spec(metadata: &ObjectMeta) -> Value {
+    decode_text::<LastApplied>(metadata.annotations.get(LAST_APPLIED).map_or("", Str::as_str)).spec
+}
+
+pub(super) fn has_mark(object: &Object, mark: &str) -> bool {
+    object.meta().annotations.get(WRITTEN_BY).is_some_and(|found| found == mark)
+}
+
+/// Returns an object as a record has it.
+pub(super) fn manifest_of(object: &Object) -> Value {
+    content(serde_json::from_slice(&object.manifest()).unwrap_or_default())
+}
+
+impl Target {
+    pub(super) fn decode(record: &Record, namespace: &str) -> Result<Self, DecodeError> {
+        let mut objects = Vec::new();
+        for entry in &record.objects {
+            objects.push(Staged { stage: entry.stage, object: entry.object(namespace)? });
+        }
+        let removed = record.removed.iter().filter_map(|reference| reference.key(namespace)).collect();
+        let routes = record.routes.iter().map(|Reference { kind, name }| format!("{kind}/{namespace}/{name}"));
+        Ok(Target { objects, removed, routes: routes.collect() })
+    }
+
+    pub(super) fn stage_after(&self, stage: u32) -> Option<u32> {
+        self.objects.iter().map(|staged| staged.stage).filter(|later| *later > stage).min()
+    }
+
+    /// Returns the Jobs and the workloads up to a stage, as the snapshot has them.
+    pub(super) fn workloads<'a>(&self, stage: u32, snapshot: &'a Snapshot) -> Vec<&'a Object> {
+        let wanted = self.objects.iter().filter(|staged| staged.stage <= stage && is_workload(staged.object.kind()));
+        wanted.filter_map(|staged| snapshot.object(&staged.object.key())).collect()
+    }
+
+    /// Returns the writes that the objects of a stage still need.
+    pub(super) fn missing(&self, stage: u32, stamp: &Stamp, snapshot: &Snapshot) -> Missing {
+        let mut missing = Missing::default();
+        let leaving: Vec<&Object> = self.leaving(stamp, snapshot).filter(|it| it.kind() == Kind::StatefulSet).collect();
+        let mut must_leave_first = false;
+        for wanted in self.objects.iter().filter(|staged| staged.stage == stage).map(|staged| &staged.object) {
+            match (snapshot.object(&wanted.key()), wanted) {
+                // A renamed service must not run twice on its port or its volume.
+                (None, Object::StatefulSet(_)) if !leaving.is_empty() => must_leave_first = true,
+                (None, _) => missing.writes.push(Write::Create(stamp.put_on(for_creation(wanted)))),
+                (Some(live), _) if live.meta().is_deleting() => missing.remove_first(live),
+                (Some(live), _) if has_mark(live, &stamp.mark) => {}
+                (Some(live), _) if stamp.undoes.as_ref().is_some_and(|mark| !has_mark(live, mark)) => {}
+                (Some(live @ Object::Job(job)), Object::Job(wanted)) => {
+                    if must_run_again(job, wanted) {
+                        missing.remove_first(live);
+                    }
+                }
+                (Some(live), _) => {
+                    let updated = for_update(wanted, live);
+                    if manifest_of(&updated) != manifest_of(live) {
+                        missing.writes.push(Write::Update(stamp.put_on(updated), Part::Main));
+                    }
+                }
+            }
+        }
+        if must_leave_first {
+            leaving.into_iter().for_each(|set| missing.remove_first(set));
+        }
+        missing
+    }
+
+    fn leaving<'a>(&'a self, stamp: &'a Stamp, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Object> {
+        let live = self.removed.iter().filter_map(|key| snapshot.object(key));
+        live.filter(|object| stamp.undoes.as_ref().is_none_or(|mark| has_mark(object, mark)))
+    }
+
+    /// Returns the deletions of the objects that this state does not have.
+    pub(super) fn removals(&self, stamp: &Stamp, snapshot: &Snapshot) -> Vec<Write> {
+        self.leaving(stamp, snapshot).filter(|object| !object.meta().is_deleting()).map(delete).collect()
+    }
+}
+
+impl Missing {
+    /// Deletes an object with its pods.
+    fn remove_first(&mut self, object: &Object) {
+        self.awaits_deletion = Some(object.key());
+        if !object.meta().is_deleting() {
+            let uid = Some(object.meta().uid.clone());
+            let options = DeleteOptions { uid, propagation: Some(Propagation::Foreground), ..DeleteOptions::default() };
+            self.writes.push(Write::Delete(object.key(), options));
+        }
+    }
+}
+
+impl Stamp {
+    fn put_on(&self, mut object: Object) -> Object {
+        let has_revisions = is_workload(object.kind()) && object.kind() != Kind::Job;
+        let annotations = &mut object.meta_mut().annotations;
+        annotations.insert(WRITTEN_BY, self.mark.as_str().into());
+        if has_revisions {
+            annotations.insert(CHANGE_CAUSE, self.cause.as_str().into());
+        }
+        object
+    }
+}
+
+fn is_workload(kind: Kind) -> bool {
+    matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::Job)
+}
+
+/// A Job cannot be changed, so it is replaced. One that has completed with this spec does not run again.
+fn must_run_again(live: &Job, wanted: &Job) -> bool {
+    live.finished().is_some_and(|end| end.kind == "Failed")
+        || applied_spec(&live.metadata) != applied_spec(&wanted.metadata)
+}
+
+fn for_creation(wanted: &Object) -> Object {
+    let mut object = wanted.clone();
+    if let Object::Service(service) = &mut object {
+        take_addresses(Arc::make_mut(service), &Service::default());
+    }
+    object
+}
+
+/// Returns the wanted object with the parts of the live one that belong to others.
+fn for_update(wanted: &Object, live: &Object) -> Object {
+    let mut object = match Dynamic::of(wanted).zip(Dynamic::of(live)) {
+        Some((wanted, live)) => wanted.with_status_of(live),
+        None => wanted.clone(),
+    };
+    // If no manifest names the replicas, their number is that of `steer scale` or of an autoscaler.
+    let keeps_replicas = || [wanted, live].iter().all(|it| applied_spec(it.meta()).get("replicas").is_none());
+    match (&mut object, live) {
+        (Object::Deployment(new), Object::Deployment(live)) if keeps_replicas() => {
+            Arc::make_mut(new).spec.replicas = live.spec.replicas;
+        }
+        (Object::StatefulSet(new), Object::StatefulSet(live)) if keeps_replicas() => {
+            Arc::make_mut(new).spec.replicas = live.spec.replicas;
+        }
+        (Object::Service(new), Object::Service(live)) => take_addresses(Arc::make_mut(new), live),
+        _ => {}
+    }
+    let mut metadata = live.meta().clone();
+    metadata.labels = wanted.meta().labels.clone();
+    metadata.annotations = wanted.meta().annotations.clone();
+    for key in [REVISION, CHANGE_CAUSE] {
+        match live.meta().annotations.get(key) {
+            Some(value) => metadata.annotations.insert(key, value.clone()),
+            None => metadata.annotations.remove(key),
+        };
+    }
+    *object.meta_mut() = metadata;
+    object
+}
+
+/// Replaces the addresses and ports that the server has chosen for a recorded Service. They may be taken by now.
+fn take_addresses(service: &mut Service, live: &Service) {
+    let written: steersman_domain::ServiceSpec =
+        steersman_domain::object::from_value(&applied_spec(&service.metadata)).unwrap_or_default();
+    if written.cluster_ip.is_empty() && !service.is_headless() {
+        service.spec.cluster_ip = live.spec.cluster_ip.clone();
+        service.spec.cluster_ips = live.spec.cluster_ips.clone();
+    }
+    for port in service.spec.ports.iter_mut().filter(|port| port.node_port != 0) {
+        if !written.ports.iter().any(|other| other.node_port == port.node_port) {
+            let same = live.spec.ports.iter().find(|other| other.port == port.port && other.protocol == port.protocol);
+            port.node_port = same.map_or(0, |same| same.node_port);
+        }
+    }
+}
+
+/// Returns the deletions of a StatefulSet's pods that are outdated and not ready. With the policy `OrderedReady`, such
+/// a pod would block the change that mends it.
+pub(super) fn unblock(set: &StatefulSet, snapshot: &Snapshot) -> Vec<Write> {
+    if set.status.observed_generation < set.metadata.generation || set.spec.pod_management_policy == "Parallel" {
+        return Vec::new();
+    }
+    let is_outdated = |pod: &Pod| pod.metadata.labels.get(REVISION_HASH) != Some(&set.status.update_revision);
+    let pods = snapshot.controlled::<Pod>(&set.metadata.uid);
+    let blocking = pods.filter(|pod| pod.is_active() && !pod.is_ready() && is_outdated(pod));
+    blocking.map(|pod| delete(&Object::Pod(Arc::clone(pod)))).collect()
+}

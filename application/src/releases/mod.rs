@@ -1,0 +1,216 @@
+//! Releases and previews, the two kinds behind `steer deploy` (ADR 0062).
+//!
+//! A Release names its author, its images and its result, and viewers may read it. Its objects are a [`Record`] in
+//! Secrets, since they include the values of Secrets. Both kinds are custom resources, which a cluster gets with its
+//! first release.
+
+mod record;
+mod requests;
+
+pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
+pub use requests::{Count, GatewayCounts, RequestBoard, RequestSample};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fmt;
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::views::{spec_of, status_of};
+use steersman_domain::{Object, ObjectMeta, OwnerReference, Str, Time};
+
+/// The `apiVersion` of both kinds.
+pub const API_VERSION: &str = "steersman.io/v1";
+/// The kind `Release`.
+pub static RELEASE: DynamicKind = kind("Release", "releases");
+/// The kind `Preview`.
+pub static PREVIEW: DynamicKind = kind("Preview", "previews");
+
+/// On an object: the name and the uid of the release that has last written it.
+pub const WRITTEN_BY: &str = "steersman.io/release";
+/// The label of the namespace of a preview, and of the roles and limits that it has copied. Its value is the namespace
+/// of the project.
+pub const PREVIEW_OF: &str = "steersman.io/preview-of";
+
+/// The seconds that each step of a release may take, unless it names another limit.
+pub const DEFAULT_TIMEOUT_SECONDS: u64 = 300;
+
+const fn kind(kind: &'static str, plural: &'static str) -> DynamicKind {
+    let group = Str::new_static("steersman.io");
+    DynamicKind { group, kind: Str::new_static(kind), plural: Str::new_static(plural), namespaced: true }
+}
+
+/// Returns the CustomResourceDefinitions of both kinds.
+pub fn definitions() -> Vec<Value> {
+    serde_json::from_str(include_str!("definitions.json")).expect("the file is a list of objects")
+}
+
+/// Returns the name of a release.
+pub fn name_of(project: &str, number: u64) -> String {
+    format!("{project}-{number}")
+}
+
+/// Returns the namespace of a preview. The word in its middle keeps a tenant from taking the name of another team.
+pub fn preview_namespace(namespace: &str, preview: &str) -> String {
+    format!("{namespace}-preview-{preview}")
+}
+
+/// A decoded Release.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Release {
+    /// Its metadata.
+    pub metadata: ObjectMeta,
+    /// Its spec, which never changes.
+    pub spec: Spec,
+    /// Its progress. It has none until the controller has seen it.
+    pub status: Option<Status>,
+}
+
+/// The spec of a Release.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Spec {
+    /// The project. Its releases run one after the other.
+    pub project: String,
+    /// Its place among the releases of the project, from 1.
+    pub number: u64,
+    /// The user who has created it. The server sets this field.
+    pub author: String,
+    /// The commit of the folder, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// The images whose IDs are known.
+    pub images: Vec<Image>,
+    /// The number of the release to which this one returns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback_to: Option<u64>,
+    /// The time limit of each step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_seconds: Option<u64>,
+    /// The time for which the ready pods and their requests are observed.
+    pub observe_seconds: u64,
+}
+
+/// An image of a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Image {
+    /// The name in the pod template.
+    pub name: String,
+    /// The ID that the name stood for.
+    pub id: String,
+}
+
+/// The phase of a release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// It waits for its turn or for its objects, and has changed nothing.
+    #[default]
+    Pending,
+    /// Its objects are written, stage by stage.
+    RollingOut,
+    /// All of its pods have become ready.
+    Observing,
+    /// It has failed, and the earlier objects return.
+    Undoing,
+    /// It runs, or ran until a later release.
+    Succeeded,
+    /// It has failed, and the project is as it was before.
+    Undone,
+    /// It could not start, or the earlier objects did not become ready again.
+    Failed,
+}
+
+impl Phase {
+    /// Returns whether the release has ended.
+    pub fn is_final(self) -> bool {
+        matches!(self, Phase::Succeeded | Phase::Undone | Phase::Failed)
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+/// The status of a Release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    /// The phase.
+    pub phase: Phase,
+    /// The progress, the result, or the cause of the failure.
+    pub message: String,
+    /// The stage whose objects are written.
+    pub stage: u32,
+    /// The requests of the project's routes in the minutes before the release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Count>,
+    /// The container whose log explains the failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_container: Option<ContainerName>,
+    /// The time of the final phase.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<Time>,
+}
+
+/// A container in the namespace of a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ContainerName {
+    /// The name of its pod.
+    pub pod: Str,
+    /// Its name.
+    pub container: Str,
+}
+
+impl Release {
+    /// Decodes an object of the kind [`RELEASE`].
+    pub fn of(object: &Object) -> Self {
+        Release { metadata: object.meta().clone(), spec: spec_of(object), status: status_of(object) }
+    }
+
+    /// Returns its phase.
+    pub fn phase(&self) -> Phase {
+        self.status.as_ref().map(|status| status.phase).unwrap_or_default()
+    }
+
+    /// Returns the value of [`WRITTEN_BY`] on its objects. The uid tells it from a deleted release of the same name.
+    pub fn mark(&self) -> String {
+        format!("{}/{}", self.metadata.name, self.metadata.uid.as_str())
+    }
+
+    fn owner_reference(&self) -> OwnerReference {
+        OwnerReference {
+            api_version: API_VERSION.into(),
+            kind: RELEASE.kind.clone(),
+            name: self.metadata.name.clone(),
+            uid: self.metadata.uid.clone(),
+            ..OwnerReference::default()
+        }
+    }
+}
+
+/// Returns the release that runs, among those of one project.
+pub fn current(releases: &[Release]) -> Option<&Release> {
+    releases.iter().filter(|release| release.phase() == Phase::Succeeded).max_by_key(|release| release.spec.number)
+}
+
+/// The spec of a Preview.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PreviewSpec {
+    /// The time at which the preview is deleted, with its namespace.
+    pub expires_at: Option<Time>,
+}
+
+/// The status of a Preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PreviewStatus {
+    /// Its namespace, as soon as that has the roles and limits of the project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// The reason why it gets no namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
+}

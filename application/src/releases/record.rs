@@ -1,0 +1,252 @@
+//! The objects of a release, and their storage in Secrets.
+
+use super::{Release, WRITTEN_BY};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use steersman_domain::dynamic::builtin;
+use steersman_domain::object::DecodeError;
+use steersman_domain::{Key, Kind, Object, Secret};
+
+/// The type of the Secrets in which a release keeps its objects.
+const SECRET_TYPE: &str = "steersman.io/release-record";
+const DATA_KEY: &str = "record";
+/// The bytes of a record in one Secret. With base64, that stays below the size of a request.
+const PART_BYTES: usize = 700 * 1024;
+const MAX_PARTS: usize = 12;
+/// The limit of a record. The store holds those of all retained releases in memory.
+pub const MAX_RECORD_BYTES: usize = PART_BYTES * MAX_PARTS;
+
+/// A kind whose objects a release writes and undoes.
+#[derive(Clone, Copy, Debug)]
+pub struct ReleasedKind {
+    /// Its API group.
+    pub group: &'static str,
+    /// The `apiVersion` in which the store has it.
+    pub api_version: &'static str,
+    /// Its name in CamelCase.
+    pub kind: &'static str,
+    /// Its plural.
+    pub plural: &'static str,
+}
+
+const fn released(
+    group: &'static str,
+    api_version: &'static str,
+    kind: &'static str,
+    plural: &'static str,
+) -> ReleasedKind {
+    ReleasedKind { group, api_version, kind, plural }
+}
+
+/// The kinds of a release, those that others use first. The controller writes them with its own rights, so the list
+/// must stay within the role `edit`. Claims are left out, since an undo must never delete data.
+pub const KINDS: [ReleasedKind; 13] = [
+    released("", "v1", "ServiceAccount", "serviceaccounts"),
+    released("", "v1", "Secret", "secrets"),
+    released("", "v1", "ConfigMap", "configmaps"),
+    released("networking.k8s.io", "networking.k8s.io/v1", "NetworkPolicy", "networkpolicies"),
+    released("", "v1", "Service", "services"),
+    released("batch", "batch/v1", "Job", "jobs"),
+    released("apps", "apps/v1", "StatefulSet", "statefulsets"),
+    released("apps", "apps/v1", "Deployment", "deployments"),
+    released("apps", "apps/v1", "DaemonSet", "daemonsets"),
+    released("batch", "batch/v1", "CronJob", "cronjobs"),
+    released("autoscaling", "autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers"),
+    released("policy", "policy/v1", "PodDisruptionBudget", "poddisruptionbudgets"),
+    released("networking.k8s.io", "networking.k8s.io/v1", "Ingress", "ingresses"),
+];
+
+/// An object in the namespace of a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Reference {
+    /// Its kind in CamelCase.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+}
+
+impl Reference {
+    /// Returns the reference to a stored object.
+    pub fn of(key: &Key) -> Self {
+        Reference { kind: key.kind_names().kind.to_owned(), name: key.object_name().to_owned() }
+    }
+
+    /// Returns its kind, if that is among the [`KINDS`].
+    pub fn released_kind(&self) -> Option<&'static ReleasedKind> {
+        KINDS.iter().find(|released| released.kind == self.kind)
+    }
+
+    /// Returns its key, if its kind is among the [`KINDS`].
+    pub fn key(&self, namespace: &str) -> Option<Key> {
+        let ReleasedKind { group, kind, .. } = self.released_kind()?;
+        match builtin::find(group, kind) {
+            Some(dynamic) => Some(dynamic.key(namespace, &self.name)),
+            None => Some(Key::new(Kind::find(group, kind)?, namespace, &self.name)),
+        }
+    }
+}
+
+impl std::fmt::Display for Reference {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.kind.to_ascii_lowercase(), self.name)
+    }
+}
+
+/// An object of a record.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// Its kind and its name.
+    #[serde(flatten)]
+    pub reference: Reference,
+    /// The object is written when the Jobs of all earlier stages have completed.
+    pub stage: u32,
+    /// The object, as [`content`] returns it.
+    pub manifest: Value,
+}
+
+impl Entry {
+    /// Decodes the object, whatever name and namespace its manifest claims.
+    ///
+    /// # Errors
+    /// When the manifest is malformed, or its kind is not among the [`KINDS`].
+    pub fn object(&self, namespace: &str) -> Result<Object, DecodeError> {
+        let unknown = || DecodeError(format!("a release cannot have the kind {}", self.reference.kind));
+        let ReleasedKind { group, kind, .. } = self.reference.released_kind().ok_or_else(unknown)?;
+        let mut object = match builtin::find(group, kind) {
+            Some(dynamic) => dynamic.object(self.manifest.clone())?,
+            None => Object::from_value(Kind::find(group, kind).ok_or_else(unknown)?, self.manifest.clone())?,
+        };
+        object.meta_mut().namespace = namespace.into();
+        object.meta_mut().name = self.reference.name.as_str().into();
+        Ok(object)
+    }
+}
+
+/// Returns an object without its status, and without the metadata that the server or a release writes.
+pub fn content(mut object: Value) -> Value {
+    const KEPT: [&str; 3] = ["name", "labels", "annotations"];
+    let Some(fields) = object.as_object_mut() else { return object };
+    fields.remove("status");
+    if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
+        metadata.retain(|name, _| KEPT.contains(&name.as_str()));
+        if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
+            annotations.remove(WRITTEN_BY);
+            annotations.remove("deployment.kubernetes.io/revision");
+        }
+        metadata.retain(|_, value| value.as_object().is_none_or(|map| !map.is_empty()));
+    }
+    object
+}
+
+/// A state of a project.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The objects that exist in this state.
+    pub objects: Vec<Entry>,
+    /// The objects that are deleted to reach it.
+    pub removed: Vec<Reference>,
+    /// The Ingresses and routes whose requests count for the verdict.
+    pub routes: Vec<Reference>,
+}
+
+/// The two records of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordName {
+    /// The state that the release is to reach.
+    Manifests,
+    /// The state before the release, which is kept until the release has ended.
+    Before,
+}
+
+impl RecordName {
+    /// Returns the names that the Secrets of this record may have, in order.
+    pub fn secret_names(self, release: &str) -> impl Iterator<Item = String> {
+        let name = match self {
+            RecordName::Manifests => "manifests",
+            RecordName::Before => "before",
+        };
+        (0..MAX_PARTS).map(move |part| format!("{release}.{name}.{part}"))
+    }
+}
+
+/// A record exceeds [`MAX_RECORD_BYTES`].
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the objects take {} KiB, and a release may have {} KiB: move large files into an image or a volume",
+    .0 / 1024,
+    MAX_RECORD_BYTES / 1024
+)]
+pub struct TooLarge(usize);
+
+impl Record {
+    /// Returns the Secrets that hold this record for a release.
+    ///
+    /// # Errors
+    /// When the record is too large.
+    pub fn to_secrets(&self, release: &Release, name: RecordName) -> Result<Vec<Secret>, TooLarge> {
+        let json = serde_json::to_vec(self).expect("a record has only text keys");
+        if json.len() > MAX_RECORD_BYTES {
+            return Err(TooLarge(json.len()));
+        }
+        let mut secrets = Vec::new();
+        for (name, part) in name.secret_names(&release.metadata.name).zip(json.chunks(PART_BYTES)) {
+            let mut secret = Secret { kind: SECRET_TYPE.into(), immutable: Some(true), ..Secret::default() };
+            secret.metadata.name = name.into();
+            secret.metadata.namespace = release.metadata.namespace.clone();
+            secret.metadata.annotations.insert(WRITTEN_BY, release.mark().into());
+            secret.metadata.owner_references.push(release.owner_reference());
+            secret.data.insert(DATA_KEY, STANDARD.encode(part).into());
+            secrets.push(secret);
+        }
+        Ok(secrets)
+    }
+
+    /// Joins the Secrets of a record, in order. Returns `None` while one is missing, since the JSON then has no end.
+    pub fn from_secrets<'a>(secrets: impl IntoIterator<Item = &'a Secret>) -> Option<Self> {
+        let mut json = Vec::new();
+        for secret in secrets {
+            STANDARD.decode_vec(secret.data.get(DATA_KEY)?.as_bytes(), &mut json).ok()?;
+        }
+        serde_json::from_slice(&json).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn entry(kind: &str, manifest: Value) -> Entry {
+        Entry { reference: Reference { kind: kind.to_owned(), name: "a".to_owned() }, stage: 0, manifest }
+    }
+
+    fn record_of(bytes: usize) -> Record {
+        let objects = vec![entry("ConfigMap", json!({"data": {"file": "ü".repeat(bytes / 2)}}))];
+        Record { objects, ..Record::default() }
+    }
+
+    #[test]
+    fn a_large_record_takes_several_secrets_and_needs_all_of_them() {
+        let record = record_of(2 * PART_BYTES);
+        let secrets = record.to_secrets(&Release::default(), RecordName::Manifests).unwrap();
+        assert_eq!(secrets.len(), 3);
+        assert_eq!(Record::from_secrets(&secrets).unwrap().objects[0].manifest, record.objects[0].manifest);
+        assert!(Record::from_secrets(&secrets[..2]).is_none());
+        assert!(record_of(MAX_RECORD_BYTES).to_secrets(&Release::default(), RecordName::Before).is_err());
+    }
+
+    #[test]
+    fn a_forged_entry_reaches_no_other_kind_or_namespace() {
+        let manifest = json!({"metadata": {"name": "b", "namespace": "kube-system"}});
+        assert!(entry("RoleBinding", manifest.clone()).object("shop").is_err());
+        for ReleasedKind { kind, plural, .. } in KINDS {
+            let entry = entry(kind, manifest.clone());
+            let key = entry.object("shop").unwrap().key();
+            assert_eq!((key.object_namespace(), key.object_name(), key.kind_names().plural), ("shop", "a", plural));
+            assert_eq!(entry.reference.key("shop"), Some(key));
+        }
+    }
+}
