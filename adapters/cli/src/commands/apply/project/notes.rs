@@ -154,14 +154,8 @@ fn warn_of_users_without_root(compose: &Compose) {
     }
 }
 
-/// Names what an apply has left, and the published ports.
-pub(super) fn after_apply(
-    compose: &Compose,
-    unused_claims: &[&Existing],
-    orphans: &[&Existing],
-    options: ApplyOptions,
-    intent: &Intent,
-) {
+/// Names the objects that an apply leaves, although the files no longer have them.
+pub(super) fn of_leftovers(compose: &Compose, unused_claims: &[&Existing], orphans: &[&Existing]) {
     let namespace = &compose.translation.namespace;
     for claim in unused_claims {
         let name = claim.name();
@@ -176,6 +170,11 @@ pub(super) fn after_apply(
             names.join(", ")
         ));
     }
+}
+
+/// Names the published ports.
+pub(super) fn of_ports(compose: &Compose, options: ApplyOptions, intent: &Intent) {
+    let namespace = &compose.translation.namespace;
     let ports = compose.translation.ports.iter().filter(|port| intent.selects(Some(&port.service)));
     let mut lines = ports.map(|port| port_line(port, compose.options.node.is_some(), namespace));
     if !options.dry_run {
