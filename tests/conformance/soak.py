@@ -26,6 +26,8 @@ LEADER = ADDRESSES["leader"]
 PATIENCE = 900
 # With the defaults, history and Events would grow for an hour, and the Raft log for longer.
 RETENTION = ("--history-retention=60", "--history-size=2Mi", "--event-ttl=60")
+# The logs of deleted pods would grow for a week. This size is full after a few rounds.
+KEPT_LOGS = "--pod-log-retention-size=256Ki"
 # The printed series has this many columns. The file has every sample.
 COLUMNS = 8
 
@@ -97,11 +99,11 @@ def start_cluster(hosts: list[Host], steer: Path, image: Path, cgroups: dict[str
 
     server = ("--listen=0.0.0.0:6443", "--dashboard=off", "--backup-schedule-cron=off", *(() if cgroups else RETENTION))
     leader.environment["KUBECONFIG"] = str(leader.directory / "data/kubeconfig")
-    start(leader, "ready: ", "up", *server)
+    start(leader, "ready: ", "up", *server, KEPT_LOGS)
     token = leader.run(steer, "cluster", "add").split("--token ")[1].split()[0]
-    start(follower, "ready: ", "up", *server, f"--join=https://{LEADER}:6443", f"--token={token}")
+    start(follower, "ready: ", "up", *server, KEPT_LOGS, f"--join=https://{LEADER}:6443", f"--token={token}")
     token = leader.run(steer, "token", "create", "--token-only").strip()
-    start(agent, "joined as", "agent", f"--server=https://{LEADER}:6443", f"--token={token}")
+    start(agent, "joined as", "agent", KEPT_LOGS, f"--server=https://{LEADER}:6443", f"--token={token}")
     wait(lambda: leader.run(steer, "get", "nodes").count(" Ready ") == len(hosts), "the nodes are not ready")
 
 

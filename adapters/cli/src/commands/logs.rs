@@ -1,4 +1,4 @@
-//! `steer logs`: prints the logs of containers, for one pod or for all that a selector matches. [`history`] adds the
+//! `steer logs`: prints the logs of containers, for one pod or for all that a selector matches. `history` adds the
 //! pods that have ended.
 
 mod history;

@@ -1,6 +1,7 @@
 //! The image store against registries that misbehave, and images that do.
 
 mod confined;
+mod kept_logs;
 mod layers;
 mod servers;
 mod space;

@@ -107,8 +107,9 @@ fn deleted_workloads_keep_their_logs_but_not_for_a_later_namespace() {
     apply(&k, "StatefulSet", &pod_spec("near", "echo two; exec sleep 600"));
     wait_for_log(&steer, &since, "one\ntwo\n");
 
-    let run = steer.json(&["get", "--raw", "/apis/steersman.io/v1/namespaces/shop/logs?pod=web-0"])["runs"][0].take();
-    let uid = run["uid"].as_str().expect("a UID");
+    let list = steer.ok(&["get", "--raw", "/apis/steersman.io/v1/namespaces/shop/logs?pod=web-0"]);
+    let list: Value = serde_json::from_str(&list).expect("JSON");
+    let uid = list["runs"][0]["uid"].as_str().expect("a UID");
     let page = format!("/apis/steersman.io/v1/namespaces/shop/logs/web-0?node=near&uid={uid}&container=app&attempt=0");
     steer.ok(&["get", "--raw", &page]);
     k.ok(&["delete", "namespace", "shop"]);
