@@ -24,7 +24,7 @@ pub enum UploadError {
     #[error(
         "exceeded quota: the image needs {:.1} MiB more, and the images of the namespace take {:.1} of {:.1} MiB. Remove \
          some with `steer image remove`, or have an administrator raise the annotation {IMAGE_QUOTA} of the namespace",
-        mebibytes(*needed), mebibytes(*used), mebibytes(*quota)
+        mebibytes(*.needed), mebibytes(*.used), mebibytes(*.quota)
     )]
     Quota {
         /// The bytes that the namespace lacks of the image.

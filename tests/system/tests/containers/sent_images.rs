@@ -95,7 +95,7 @@ fn check_builds(administrator: &Laptop, k: &Kubectl) -> Laptop {
 
     let pipeline = administrator.with_grant("edit", "shop");
     pipeline.docker.set_result(&version("two"));
-    has(&pipeline.run("apply -f . -n shop", true), "1 of 3 layers");
+    has(&pipeline.run("apply -f .", true), "1 of 3 layers");
     shell_until(k, "web-0", "cat /version", "two");
     let unchanged = pipeline.run("apply -f . -n shop", true);
     assert!(unchanged.contains("statefulset.apps/web unchanged") && !unchanged.contains("sending"), "{unchanged}");

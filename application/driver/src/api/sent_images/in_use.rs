@@ -4,8 +4,10 @@ use crate::api::Api;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use steersman_application::client::{ApiError, Client as _, Selection};
-use steersman_domain::compose::ImagePin;
+use steersman_application::releases::{RELEASE, Release};
+use steersman_domain::compose::{ImagePin, pinned_name};
 use steersman_domain::ports::Scope;
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{ImageReference, Kind, Map, Str};
 
 /// The kinds that are pods, or from which pods may be made later.
@@ -20,8 +22,8 @@ const KINDS: [Kind; 8] = [
     Kind::CronJob,
 ];
 
-/// Returns the names of the images that a namespace needs: as its pods write them, and with their pins. Sent images and
-/// the pins of local builds are removed unless they are among these.
+/// Returns the names of the images that a namespace needs: as its pods and releases write them, and with their pins. Sent
+/// images and the pins of local builds are removed unless they are among these.
 pub(super) async fn images_in_use(api: &Api, namespace: &str) -> Result<BTreeSet<ImageReference>, ApiError> {
     let mut names = BTreeSet::new();
     for kind in KINDS {
@@ -31,6 +33,16 @@ pub(super) async fn images_in_use(api: &Api, namespace: &str) -> Result<BTreeSet
             if let Ok(object) = serde_json::from_slice::<PodSource>(&stored.json()) {
                 object.add_images(namespace, &mut names);
             }
+        }
+    }
+    // The scope of a dynamic kind covers all namespaces.
+    let own = FieldRequirement { path: "metadata.namespace".into(), value: namespace.into(), equal: true };
+    let releases = Selection { scope: RELEASE.scope(), fields: FieldSelector(vec![own]), ..Selection::default() };
+    for stored in api.list(&releases).await?.items {
+        for image in Release::of(&stored.object).spec.images {
+            let Ok(name) = image.name.parse::<ImageReference>() else { continue };
+            names.extend(pinned_name(&name, namespace, &image.id));
+            names.insert(name);
         }
     }
     Ok(names)

@@ -1,7 +1,7 @@
 //! Provides the image that a pod names by its ID.
 
-use super::provide::{self, Wanted};
-use super::{PodImages, peers};
+use super::sources::{Wanted, guarded, is_confined};
+use super::{PodImages, peers, provide};
 use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, EventRecord, RETRY_INTERVAL};
 use steersman_application::image_sharing::{Search, Sources};
 use steersman_application::pod::Block;
@@ -20,7 +20,7 @@ pub(super) async fn provide(
 ) -> Result<Image, Block> {
     let sent = if pin.in_registry.is_none() { stored_name(&context.pod.metadata.namespace, &pin.name) } else { None };
     for name in sent.iter().chain([&pin.name, wanted.reference]) {
-        let found = provide::guarded(store.find(name)).await;
+        let found = guarded(store.find(name)).await;
         let found = found.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
         if let Some(image) = found.filter(|image| is_pinned(image, pin)) {
             context.record_event(EventRecord::normal("Pulled", wanted.subject, wanted.already_present()));
@@ -61,7 +61,7 @@ async fn keep(store: &dyn ImageStore, name: &ImageReference, image: Image, pin: 
     let is_sent = image.name.parse().is_ok_and(|name: ImageReference| owner(&name).is_some());
     if !is_sent
         && *name != pin.name
-        && let Err(error) = provide::guarded(store.add_name(name, &image.id, &pin.name)).await
+        && let Err(error) = guarded(store.add_name(name, &image.id, &pin.name)).await
     {
         tracing::warn!(%error, image = %name, "cannot keep an image under its ID");
     }
@@ -81,7 +81,7 @@ async fn copy_from_peer(
     let sources = Sources {
         reference: name.clone(),
         policy: PullPolicy::IfNotPresent,
-        is_confined: provide::is_confined(context),
+        is_confined: is_confined(context),
         present: None,
         origin: ImageOrigin::default(),
         offers,

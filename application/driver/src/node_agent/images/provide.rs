@@ -1,9 +1,9 @@
 //! Provides the images of a container: its own, and those of its volumes.
 
 use super::peers::{self, Peer};
-use super::{PodImages, pinned, sources, unkept_volumes};
+use super::sources::{self, Wanted, guarded, is_confined};
+use super::{PodImages, pinned, unkept_volumes};
 use crate::node_agent::core::{Context, EventRecord, RETRY_INTERVAL};
-use crate::supervision::catch_async;
 use std::time::Duration;
 use steersman_application::image_sharing::{Offer, Provision, Sources, Start, secret_name};
 use steersman_application::pod::config::pull_credentials;
@@ -11,9 +11,8 @@ use steersman_application::pod::{
     Block, Observation, PULL_PROGRESS, PullFailures, image_reference, volume_image_reference,
 };
 use steersman_domain::compose::ImagePin;
-use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
-use steersman_domain::{Container, ImageReference, Key, Kind, PullPolicy, Secret, Str};
+use steersman_domain::{Container, ImageReference, Key, Kind, Secret, Str};
 use tokio::sync::watch;
 
 const CREATING: &str = "ContainerCreating";
@@ -25,26 +24,6 @@ pub(crate) struct Images {
     pub(crate) root: Image,
     /// By the names of the volumes.
     pub(crate) volumes: Vec<(Str, Image)>,
-}
-
-/// An image that a container waits for: its own, or that of a volume.
-#[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
-    pub(super) container: &'a Str,
-    /// The container that events name. Empty for a volume, whose events are about the whole pod.
-    pub(super) subject: &'a str,
-    /// The name as it stands in the pod.
-    pub(super) name: &'a str,
-    pub(super) reference: &'a ImageReference,
-    pub(super) policy: PullPolicy,
-    pub(super) policy_field: &'static str,
-    pub(super) start: Start,
-}
-
-impl Wanted<'_> {
-    pub(super) fn already_present(&self) -> String {
-        format!("Container image {:?} already present on machine", self.name)
-    }
 }
 
 /// An image that has just come to the node.
@@ -239,18 +218,6 @@ async fn copy(
         Ok(image) => Ok(Fetched { image, source: format!(" from node {node}") }),
         Err(error) => Err(ImageError::Unavailable(format!("cannot copy it from node {node}: {error}"))),
     }
-}
-
-pub(super) fn is_confined(context: &Context) -> bool {
-    context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK)
-}
-
-/// Runs a call of an image store, and returns its panic as an error.
-pub(super) async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -> Result<T, ImageError> {
-    catch_async(call).await.unwrap_or_else(|panic| {
-        tracing::error!(%panic, "an image store panicked");
-        Err(ImageError::Unavailable(format!("the image store panicked: {panic}")))
-    })
 }
 
 /// Returns the request with the accounts of the pod. An unusable Secret is only a warning, since

@@ -1,13 +1,34 @@
 //! Finds the sources of an image. One that was sent to the namespace of the pod comes before any other of its name.
 
 use super::peers;
-use super::provide::{Wanted, guarded, is_confined};
 use crate::node_agent::core::Context;
+use crate::supervision::catch_async;
 use steersman_application::image_sharing::{Search, Sources, Start};
 use steersman_application::pod::PullFailures;
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ports::{ImageError, ImageStore};
 use steersman_domain::sent_images::stored_name;
-use steersman_domain::{ImageReference, PullPolicy};
+use steersman_domain::{ImageReference, PullPolicy, Str};
+
+/// An image that a container waits for: its own, or that of a volume.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) container: &'a Str,
+    /// The container that events name. Empty for a volume, whose events are about the whole pod.
+    pub(super) subject: &'a str,
+    /// The name as it stands in the pod.
+    pub(super) name: &'a str,
+    pub(super) reference: &'a ImageReference,
+    pub(super) policy: PullPolicy,
+    pub(super) policy_field: &'static str,
+    pub(super) start: Start,
+}
+
+impl Wanted<'_> {
+    pub(super) fn already_present(&self) -> String {
+        format!("Container image {:?} already present on machine", self.name)
+    }
+}
 
 /// Looks for an image on the node, and on the others. The result is for the image of the pod's namespace, if that has one.
 pub(super) async fn find(
@@ -71,4 +92,16 @@ async fn with_offers_of_keepers(context: &Context, sources: Option<Sources>, sta
         sources.offers.retain(|offer| offer.is_trusted);
     }
     (sources.present.is_some() || sources.best_copy().is_some()).then_some(sources)
+}
+
+pub(super) fn is_confined(context: &Context) -> bool {
+    context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK)
+}
+
+/// Runs a call of an image store, and returns its panic as an error.
+pub(super) async fn guarded<T>(call: impl Future<Output = Result<T, ImageError>> + Unpin) -> Result<T, ImageError> {
+    catch_async(call).await.unwrap_or_else(|panic| {
+        tracing::error!(%panic, "an image store panicked");
+        Err(ImageError::Unavailable(format!("the image store panicked: {panic}")))
+    })
 }
