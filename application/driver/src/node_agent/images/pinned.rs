@@ -1,7 +1,8 @@
 //! Provides the image that a pod names by its ID.
 
+use super::provide::{fetch_with_reports, find_or_pull};
 use super::sources::{Wanted, guarded, is_confined};
-use super::{PodImages, peers, provide};
+use super::{PodImages, peers};
 use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, EventRecord, RETRY_INTERVAL};
 use steersman_application::image_sharing::{Search, Sources};
 use steersman_application::pod::Block;
@@ -34,7 +35,7 @@ pub(super) async fn provide(
     }
     let by_digest = pin.in_registry.as_ref().map(|reference| Wanted { reference, ..*wanted });
     let wanted = by_digest.as_ref().unwrap_or(wanted);
-    let image = provide::find_or_pull(context, state, store, wanted).await?;
+    let image = find_or_pull(context, state, store, wanted).await?;
     if is_pinned(&image, pin) {
         return Ok(keep(store, wanted.reference, image, pin).await);
     }
@@ -90,7 +91,7 @@ async fn copy_from_peer(
     let copied = tokio::select! {
         biased;
         () = context.inbox.terminating() => return None,
-        copied = provide::fetch_with_reports(context, store, wanted, &sources, Some(offer)) => copied,
+        copied = fetch_with_reports(context, store, wanted, &sources, Some(offer)) => copied,
     };
     if let Err(error) = &copied {
         let message = format!("failed to pull image {:?}: {error}", wanted.name);

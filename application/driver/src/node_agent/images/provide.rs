@@ -1,15 +1,13 @@
 //! Provides the images of a container: its own, and those of its volumes.
 
-use super::peers::{self, Peer};
+use super::peers::Peer;
 use super::sources::{self, Wanted, guarded, is_confined};
 use super::{PodImages, pinned, unkept_volumes};
 use crate::node_agent::core::{Context, EventRecord, RETRY_INTERVAL};
 use std::time::Duration;
 use steersman_application::image_sharing::{Offer, Provision, Sources, Start, secret_name};
 use steersman_application::pod::config::pull_credentials;
-use steersman_application::pod::{
-    Block, Observation, PULL_PROGRESS, PullFailures, image_reference, volume_image_reference,
-};
+use steersman_application::pod::{Block, Observation, PULL_PROGRESS, image_reference, volume_image_reference};
 use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
 use steersman_domain::{Container, ImageReference, Key, Kind, Secret, Str};
