@@ -66,6 +66,20 @@ def seconds_until(path: str, text: str, start: float) -> float:
     return time.monotonic() - start
 
 
+def configure_buildah(home: Path, root: Path) -> dict[str, str]:
+    """Returns the variables for the buildah below a directory, with images of its own in a home."""
+    settings = home / ".config/containers"
+    settings.mkdir(parents=True)
+    (settings / "policy.json").write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
+    storage = f'[storage]\ndriver = "overlay"\nrunroot = "{home}/run"\ngraphroot = "{home}/buildah"\n'
+    (settings / "storage.conf").write_text(storage)
+    return {
+        "STEER_BUILDER": "buildah",
+        "LD_LIBRARY_PATH": str(root / "usr" / stock_images.LIBRARIES),
+        "CONTAINERS_STORAGE_CONF": str(settings / "storage.conf"),
+    }
+
+
 class Project:
     """The folder of the application, and a home with the cluster and the builder's images."""
 
@@ -84,7 +98,8 @@ class Project:
         self.postgres.write_bytes(stock_images.archive("docker.io/library/postgres:15", stock_images.postgres()))
         # No builder is in reach of this PATH, so that a start takes the images that are present.
         self.plain = {"HOME": str(self.home), "PATH": str(self.add_system_programs())}
-        self.building = self.plain | self.configure_buildah(options.buildah)
+        path = f"{options.buildah / 'usr/bin'}:{self.plain['PATH']}"
+        self.building = self.plain | configure_buildah(self.home, options.buildah) | {"PATH": path}
         pull = ["buildah", "pull", "--quiet", f"docker-archive:{self.postgres}"]
         subprocess.run(pull, env=self.building, check=True, stdout=subprocess.DEVNULL)
         self.run("image", "load", self.postgres, f"--data-dir={self.home / 'data'}")
@@ -98,20 +113,6 @@ class Project:
                 with suppress(FileExistsError):
                     (programs / program.name).symlink_to(program)
         return programs
-
-    def configure_buildah(self, root: Path) -> dict[str, str]:
-        """Returns the variables for the buildah below a directory, with images of its own."""
-        settings = self.home / ".config/containers"
-        settings.mkdir(parents=True)
-        (settings / "policy.json").write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
-        storage = f'[storage]\ndriver = "overlay"\nrunroot = "{self.home}/run"\ngraphroot = "{self.home}/buildah"\n'
-        (settings / "storage.conf").write_text(storage)
-        return {
-            "STEER_BUILDER": "buildah",
-            "PATH": f"{root / 'usr/bin'}:{self.plain['PATH']}",
-            "LD_LIBRARY_PATH": str(root / "usr" / stock_images.LIBRARIES),
-            "CONTAINERS_STORAGE_CONF": str(settings / "storage.conf"),
-        }
 
     def save(self, action: str, text: str) -> None:
         (self.folder / action / f"{action}.txt").write_text(text)

@@ -155,9 +155,9 @@ STOCK: dict[str, Callable[[], Image]] = {
 }
 
 
-def archive(name: str, image: Image) -> bytes:
-    """Returns an image as `docker save` writes it."""
-    layers = [base_layer(), layer(image.files, compressed=False)]
+def archive(name: str, image: Image, *further: Layer) -> bytes:
+    """Returns an image as `docker save` writes it, with further layers on top."""
+    layers = [base_layer(), layer(image.files, compressed=False), *further]
     config = {
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
         "os": "linux",

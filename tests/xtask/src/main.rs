@@ -34,6 +34,7 @@ mod kubectl;
 mod kubernetes;
 mod kubernetes_module;
 mod layers;
+mod life;
 mod machine;
 mod moves;
 mod npm;

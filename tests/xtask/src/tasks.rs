@@ -2,8 +2,8 @@
 
 use crate::{
     applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications, compose_config,
-    conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides, kubernetes, layers, moves,
-    outside, pictures, qualify, reference, released, s3, schema, semver, simulate, site, soak, test, verify, vm,
+    conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides, kubernetes, layers, life,
+    moves, outside, pictures, qualify, reference, released, s3, schema, semver, simulate, site, soak, test, verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -207,6 +207,13 @@ const SUITES: &[Task] = &[
         run: |options| beside_docker::beside_docker("compose-sequences", options),
     },
     Task {
+        name: "life",
+        options: "[--seed N] [--steps N] [--only NAME]... [--steer FILE]",
+        about: "as root, play releases, rollbacks, previews, reboots and restores of an application under \
+            requests, and check its version, its rows and `steer why` after each",
+        run: life::life,
+    },
+    Task {
         name: "copies",
         options: "[--copies N] [--fault NAME]...",
         about: "as root, save the volumes of PostgreSQL, SQLite and a mapped file 1,000 times under load, while \
@@ -253,6 +260,12 @@ const BENCHMARKS: &[Task] = &[
         about: "as root, build a Compose file with buildah, and measure its start and the way of a saved line to \
             it",
         run: develop::develop,
+    },
+    Task {
+        name: "deploy",
+        options: "[--runs N] [--servers 1|3] [--steer FILE]",
+        about: "as root, measure the way of a changed line from another machine to a response, and a rollback",
+        run: life::deploy_speed,
     },
     Task {
         name: "compose-speed",

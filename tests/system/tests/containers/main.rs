@@ -25,6 +25,7 @@ mod host_routes;
 mod image;
 mod image_volumes;
 mod isolation;
+mod life;
 mod lost;
 mod monitoring;
 mod network;

@@ -1,0 +1,2 @@
+FROM psql:15
+COPY app /app

@@ -1,0 +1,36 @@
+//! `life` and `deploy`: play and measure the releases of an application. This module provides the programs, and
+//! `life.py` and `deploy_speed.py` in `tests/conformance` do the rest.
+
+use crate::binaries::build_steer;
+use crate::packages::with_libraries;
+use crate::run::{root, run, target_dir};
+use crate::test_tools::TestTool;
+use anyhow::Result;
+use std::process::{Command, Stdio};
+
+/// Plays the steps that the options of `life.py` select.
+///
+/// # Errors
+/// When a package is not available, or the build or a check fails.
+pub(crate) fn life(options: &[&str]) -> Result<()> {
+    run(script("life", options)?.envs(TestTool::Kubectl.fetch()?))
+}
+
+/// Runs the benchmark with the options of `deploy_speed.py`.
+///
+/// # Errors
+/// When a package is not available, or a build or a release fails.
+pub(crate) fn deploy_speed(options: &[&str]) -> Result<()> {
+    run(script("deploy_speed", options)?.arg("--buildah").arg(with_libraries("buildah")?))
+}
+
+fn script(name: &str, options: &[&str]) -> Result<Command> {
+    let mut script = Command::new("python3");
+    script.arg("-B").arg(root()?.join(format!("tests/conformance/{name}.py"))).args(options);
+    script.envs(TestTool::Images.fetch()?);
+    if !options.contains(&"--steer") {
+        script.arg("--steer").arg(build_steer(&[])?);
+    }
+    script.arg("--output").arg(target_dir()?.join(name)).stdin(Stdio::null());
+    Ok(script)
+}
