@@ -4,7 +4,7 @@ use super::TIMEOUT;
 use serde_json::{Value, json};
 use std::path::Path;
 use steersman_tests::agent::Agent;
-use steersman_tests::kubectl::Kubectl;
+use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
@@ -12,7 +12,7 @@ use steersman_tests::wait::until;
 const NODE: [&str; 4] = ["--default-runtime", "process", "--node-name", "near"];
 
 fn steer(kubeconfig: &Path) -> Kubectl {
-    Kubectl::new(&steersman_tests::kubectl::binaries()[0], kubeconfig).with_program(binary()).in_namespace("shop")
+    Kubectl::new(&binaries()[0], kubeconfig).with_program(binary()).in_namespace("shop")
 }
 
 fn pod_spec(node: &str, script: &str) -> Value {
@@ -54,14 +54,17 @@ fn wait_for_log(steer: &Kubectl, args: &[&str], expected: &str) {
 fn a_grant_reads_the_crash_of_a_replaced_pod_on_another_node() {
     let (up, k) = start_shop();
     let far = Agent::join(&up, "far");
-    let admin = steer(up.kubeconfig());
     let grant = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&grant, admin.ok(&["access", "grant", "ann", "--role=view"])).expect("written");
+    std::fs::write(
+        &grant,
+        up.kubectl().with_program(binary()).ok(&["access", "grant", "ann", "--role=view", "--namespace=shop"]),
+    )
+    .expect("written");
     let ann = steer(grant.path());
 
     apply(&k, "Deployment", &pod_spec("far", "echo \"error: no database $$$$\"; exit 3"));
-    admin.wait_for_output(TIMEOUT, &["get", "pods"], &["CrashLoopBackOff"]);
-    let pod = k.json(&["get", "pods"])["items"][0].take();
+    let pods = k.wait_for_output(TIMEOUT, &["get", "pods", "--output=json"], &["CrashLoopBackOff"]);
+    let pod = serde_json::from_str::<Value>(&pods).expect("JSON")["items"][0].take();
     let [crashed, revision] = ["name", "resourceVersion"].map(|field| pod["metadata"][field].as_str().expect("text"));
     apply(&k, "Deployment", &pod_spec("near", "echo serving; exec sleep 600"));
     k.ok(&["wait", "--for=delete", "pod", crashed, "--timeout=30s"]);
@@ -78,11 +81,12 @@ fn a_grant_reads_the_crash_of_a_replaced_pod_on_another_node() {
     assert_eq!(ann.ok(&["logs", "deploy/web", "--since=24h", "--tail=1"]).lines().count(), 1);
     k.fails(&["get", "--raw", &format!("/api/v1/namespaces/shop/pods/{crashed}/log")], &["NotFound"]);
     ann.fails(&["logs", "deploy/wbe", "--since=24h"], &["NotFound"]);
-    ann.fails(&["get", "--raw", "/apis/steersman.io/v1/namespaces/default/logs"], &["Forbidden", "pods/log"]);
+    let ann_kubectl = Kubectl::new(&binaries()[0], grant.path());
+    ann_kubectl.fails(&["get", "--raw", "/apis/steersman.io/v1/namespaces/default/logs"], &["Forbidden", "pods/log"]);
 
     let why = ann.run(&["why", "deploy/web", "--at", revision]);
     assert!(why.stdout.contains("error: no database"), "{why}");
-    let diagnosis = admin.ok(&["get", "--raw", &format!("/apis/steersman.io/v1/diagnosis?at={revision}")]);
+    let diagnosis = k.ok(&["get", "--raw", &format!("/apis/steersman.io/v1/diagnosis?at={revision}")]);
     assert!(diagnosis.contains("error: no database"), "{diagnosis}");
 
     let _restart = far.crash();
@@ -107,16 +111,17 @@ fn deleted_workloads_keep_their_logs_but_not_for_a_later_namespace() {
     apply(&k, "StatefulSet", &pod_spec("near", "echo two; exec sleep 600"));
     wait_for_log(&steer, &since, "one\ntwo\n");
 
-    let list = steer.ok(&["get", "--raw", "/apis/steersman.io/v1/namespaces/shop/logs?pod=web-0"]);
+    let list = k.ok(&["get", "--raw", "/apis/steersman.io/v1/namespaces/shop/logs?pod=web-0"]);
     let list: Value = serde_json::from_str(&list).expect("JSON");
     let uid = list["runs"][0]["uid"].as_str().expect("a UID");
     let page = format!("/apis/steersman.io/v1/namespaces/shop/logs/web-0?node=near&uid={uid}&container=app&attempt=0");
-    steer.ok(&["get", "--raw", &page]);
+    k.ok(&["get", "--raw", &page]);
     k.ok(&["delete", "namespace", "shop"]);
     k.ok(&["create", "namespace", "shop"]);
-    for args in [&since[..], &["logs", "web-0"], &["get", "--raw", &page]] {
+    for args in [&since[..], &["logs", "web-0"]] {
         steer.fails(args, &["NotFound"]);
     }
+    k.fails(&["get", "--raw", &page], &["NotFound"]);
 }
 
 #[test]
