@@ -4,7 +4,8 @@
 so on, in the order of their first commands. They share the working directory and the exported variables.
 
 A guide that names Let's Encrypt or the CSI driver of the examples gets a stand-in: see `lets_encrypt.py` and
-`disk_driver.py`. Both serve the first host on which root runs a command.
+`disk_driver.py`. Both serve the first host on which root runs a command. A guide that shows a Dockerfile gets
+buildah on each host, and one that sends alerts gets their receiver: see `builder.py` and `alertmanager.py`.
 """
 
 import argparse
@@ -18,6 +19,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import alertmanager
+import builder
 import disk_driver
 import lets_encrypt
 import stock_registry
@@ -34,7 +37,7 @@ PLAYED_ELSEWHERE = ("kclone.md",)
 PATIENCE = 90
 READS = re.compile(
     r"(curl|cat|ls|grep) |(steer|kubectl)( --?[\w-]+[ =]\S+)* (compose )?"
-    r"(get|describe|events|why|logs|exec|top|history|ps|auth|cluster status|authority status|volume list)\b"
+    r"(get|describe|events|why|logs|exec|top|history|ps|auth|releases|cluster status|authority status|volume list)\b"
 )
 # Log lines, of which a busy host prints more.
 LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)
@@ -55,10 +58,18 @@ class Terminal:
         self.session.write_text(f"export PWD='{self.folder}'\n")
         for path in (self.session, self.folder, *self.folder.rglob("*")):
             os.chown(path, NOBODY, NOBODY)
+        # The binary may have another name than `steer`.
+        self.programs = directory.resolve() / "bin"
+        self.programs.mkdir()
+        (self.programs / "steer").symlink_to(options.steer)
         subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
         self.names = transcript.hosts(steps)
         self.server = next((name for name in self.names if name), None)
         self.has_driver = transcript.mentions(steps, disk_driver.REQUEST)
+        self.has_builder = transcript.mentions(steps, builder.REQUEST)
+        self.has_alertmanager = transcript.mentions(steps, alertmanager.REQUEST)
+        if self.has_alertmanager:
+            alertmanager.start(self.connected_host("alertmanager", alertmanager.NUMBER))
         self.authority = None
         if transcript.mentions(steps, lets_encrypt.REQUEST):
             internet = self.connected_host("internet", lets_encrypt.NUMBER)
@@ -84,10 +95,14 @@ class Terminal:
         host.overlay_etc()
         if name is None:
             self.as_user = host.add_user()
-        serve = (Path(stock_registry.__file__), self.options.output.parent / "stock-images", str(REGISTRY_PORT))
+        serve = (Path(stock_registry.__file__), self.options.output.parent / "stock-registry", str(REGISTRY_PORT))
         host.start_until("listening", "registry", sys.executable, "-B", *serve)
         host.environment["STEERSMAN_REGISTRY_MIRROR"] = f"http://127.0.0.1:{REGISTRY_PORT}"
-        host.environment["PATH"] = f"{self.options.steer.parent}:{os.environ['PATH']}"
+        host.environment["PATH"] = f"{self.programs}:{self.options.steer.parent}:{os.environ['PATH']}"
+        if self.has_builder:
+            builder.install(host, self.programs, f"127.0.0.1:{REGISTRY_PORT}")
+        if self.has_alertmanager:
+            alertmanager.announce(host)
         if self.authority:
             self.authority.serve(host)
         if self.has_driver and name == self.server:
@@ -180,7 +195,7 @@ def main() -> None:
     options = arguments()
     options.steer = options.steer.resolve()
     prepare(options.output)
-    stock_registry.fill(options.output.parent / "stock-images")
+    stock_registry.fill(options.output.parent / "stock-registry")
     guides = sorted(page for page in (ROOT / "docs/guides").rglob("*.md") if page.name not in PLAYED_ELSEWHERE)
     pages = options.pages or [page for page in guides if "```console" in page.read_text()]
     results = [passes(page, options) for page in pages]

@@ -64,7 +64,10 @@ class Registry:
         name, tag = reference.split(":")
         config.setdefault("Env", ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"])
         root = {"type": "layers", "diff_ids": [one.diff_id for one in layers]}
-        image = json.dumps({"architecture": "amd64", "os": "linux", "config": config, "rootfs": root})
+        # buildah builds on an image only if each layer has an entry here.
+        history = [{"created": "2000-01-01T00:00:00Z"} for _ in layers]
+        platform = {"architecture": "amd64", "os": "linux"}
+        image = json.dumps(platform | {"config": config, "rootfs": root, "history": history})
         manifest = {
             "schemaVersion": 2,
             "mediaType": MEDIA_TYPE + "manifest.v1+json",

@@ -51,6 +51,8 @@ pub(crate) fn play(options: &[&str]) -> Result<()> {
     let mut script = Command::new("python3");
     script.arg("-B").arg(root()?.join("tests/conformance/guides.py")).args(options);
     script.env("PATH", std::env::join_paths(path)?);
+    script.env("STEERSMAN_ALERTMANAGER", with_libraries("prometheus-alertmanager")?);
+    script.env("STEERSMAN_BUILDAH", with_libraries("buildah")?);
     for tool in [TestTool::Bind, TestTool::Images, TestTool::Pebble] {
         script.envs(tool.fetch()?);
     }
