@@ -7,6 +7,7 @@ import {exact, filterBox, head, mark, page, rows, section} from './parts.js';
 const RELEASES = {root: '/apis/steersman.io/v1', resource: 'releases', namespaced: true};
 const FINAL = {Succeeded: 'done', Undone: 'fails', Failed: 'fails'};
 const TITLES = ['Release', 'Status', 'Age', 'Author', 'Commit', 'Images', 'Action'];
+const NONE = 'None yet: steer deploy makes one.';
 const MOST_PROJECTS = 50;
 const MOST_RELEASES = 30; // rows of one project
 
@@ -53,11 +54,12 @@ function project(list, time) {
 
 export function releases(world, _, filter) {
   const {lists, error, loading} = useLists(RELEASES, exact(world));
-  if (error?.code === 404) return page(head('Releases', 'This server keeps no releases.'));
+  // A cluster gets the kind with its first release.
+  if (error?.code === 404) return page(head('Releases', NONE));
   const all = newestFirst(lists.flatMap(({items}) => items ?? []));
   const projects = [...Map.groupBy(all, ({metadata, spec}) => `${spec.project} ${metadata.namespace}`)];
   const found = projects.filter(([key]) => key.includes(filter)).sort(([a], [b]) => (a < b ? -1 : 1));
-  const text = all.length ? `${plural(all.length, 'release')} of ${plural(projects.length, 'project')}.` : 'None yet: steer deploy makes one.';
+  const text = all.length ? `${plural(all.length, 'release')} of ${plural(projects.length, 'project')}.` : NONE;
   return page(
     head('Releases', error?.message ?? (loading ? 'Loading…' : text)),
     all.length > 0 && filterBox(filter, 'Filter by project or namespace'),

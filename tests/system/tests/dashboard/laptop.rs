@@ -9,30 +9,8 @@ use steersman_tests::steer::{Options, binary};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: &str = "[...document.querySelectorAll('tbody tr')]";
-
-/// Defines the kind Release, which the server lacks until then, and lets the grant use it.
-async fn define_releases(page: &mut Page, k: &Kubectl) {
-    page.navigate("#/releases").await;
-    page.wait_text("This server keeps no releases.").await;
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "releases.steersman.io"},
-        "spec": {"group": "steersman.io", "scope": "Namespaced", "names": {"kind": "Release", "plural": "releases"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}});
-    k.ok_with(&["create", "-f", "-"], &definition.to_string());
-    k.ok(&["wait", "--for=condition=Established", "crd/releases.steersman.io"]);
-    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "releases"},
-        "rules": [{"apiGroups": ["steersman.io"], "resources": ["releases"], "verbs": ["*"]}]});
-    k.ok_with(&["create", "-f", "-"], &role.to_string());
-    k.ok(&["create", "rolebinding", "releases", "--role=releases", "--serviceaccount=steersman-access:ann"]);
-}
-
-fn release(number: u32, phase: &str) -> Value {
-    json!({"apiVersion": "steersman.io/v1", "kind": "Release", "metadata": {"name": format!("shop-{number}")},
-        "spec": {"project": "shop", "number": number, "author": "ci", "commit": "0123456789abcdef0123",
-            "images": [{"name": "shop-web", "id": format!("sha256:{number:a<64}")}]},
-        "status": {"phase": phase, "message": if phase == "Undone" { "<b>migrate</b> has failed" } else { "" }}})
-}
+/// `first-password` in base64.
+const FIRST_PASSWORD: &str = "Zmlyc3QtcGFzc3dvcmQ=";
 
 /// Starts `steer dashboard`, and signs in by its link.
 async fn open(steer: &Kubectl, words: &[&str], page: &mut Page) -> Running {
@@ -79,8 +57,7 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     page.type_text("echo sum $((2 + 3))\n").await;
     page.wait_text("sum 5").await;
 
-    define_releases(&mut page, &k).await;
-    check_releases(&mut page, &k).await;
+    check_releases(&mut page, &steer, &k).await;
     assert_eq!(page.errors, Vec::<String>::new());
 
     let mut viewer = browser.page(1280, 800).await;
@@ -96,16 +73,27 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     assert_eq!(status(&mut page, "GET", "/api/v1/namespaces/shop/pods").await, 401);
 }
 
-async fn check_releases(page: &mut Page, k: &Kubectl) {
-    let create = |number, phase| k.ok_with(&["create", "-f", "-"], &release(number, phase).to_string());
-    for (number, phase) in [(8, "Succeeded"), (9, "Succeeded"), (10, "Undone")] {
-        create(number, phase);
-    }
+/// Releases a project that has only a Secret.
+fn deploy(steer: &Kubectl, password: &str) {
+    let dir = tempfile::tempdir().expect("a folder");
+    let secret =
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"password": password}});
+    std::fs::write(dir.path().join("secret.json"), secret.to_string()).expect("written");
+    steer.ok(&["deploy", "--project=shop", "--observe=0s", "-f", dir.path().to_str().expect("UTF-8")]);
+}
+
+async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
+    // The server lacks the kind until the first release.
     page.navigate("#/releases").await;
-    page.wait_text("3 releases of 1 project.").await;
-    page.wait_text("<b>migrate</b> has failed").await;
-    let rows = format!("{ROWS}.map(row => [row.cells[0].textContent, !!row.querySelector('button')])");
-    assert_eq!(page.eval(&rows).await, json!([["10", false], ["9", false], ["8", true]]));
+    page.wait_text("None yet").await;
+    deploy(steer, "first-password");
+    deploy(steer, "second-password");
+    page.wait_text("2 releases of 1 project.").await;
+    page.until(&format!("{ROWS}[0].textContent.includes('current')")).await;
+    let rows =
+        format!("{ROWS}.map(row => [row.cells[0].textContent, row.cells[3].textContent, row.cells[6].textContent])");
+    assert_eq!(page.eval(&rows).await, json!([["2", "ann", ""], ["1", "ann", "Roll back"]]));
+    assert!(!page.contains("-password").await && !page.contains(FIRST_PASSWORD).await);
     check_appearance(page, "releases").await;
     page.resize(1280, 800).await;
 
@@ -113,16 +101,24 @@ async fn check_releases(page: &mut Page, k: &Kubectl) {
     page.click("Roll back").await;
     page.wait_text("Data is not rolled back").await;
     page.wait_text("The dry run succeeded.").await;
-    create(11, "Failed");
+    deploy(steer, "third-password");
     page.click("Roll back").await;
     page.wait_text("Another release of shop has begun.").await;
     page.click("Close").await;
 
+    page.until(&format!("{ROWS}.length === 3 && !{ROWS}[2].querySelector('button').disabled")).await;
+    page.eval(&format!("{ROWS}[2].querySelector('button').click()")).await;
+    page.wait_text("of release 1 again, as release 4").await;
     page.click("Roll back").await;
-    page.wait_text("as release 12").await;
-    page.click("Roll back").await;
-    page.wait_text("back to 8").await;
-    let spec = &k.json(&["get", "releases.steersman.io", "shop-12"])["spec"];
-    assert_eq!([&spec["project"], &spec["number"], &spec["rollbackTo"]], [&json!("shop"), &json!(12), &json!(8)]);
+    page.until(&format!("/back to 1.*current/.test({ROWS}[0].textContent)")).await;
+    k.wait_for(TIMEOUT, "secret/db", "{.data.password}", FIRST_PASSWORD);
+
+    // This release waits for its objects.
+    let pending = json!({"apiVersion": "steersman.io/v1", "kind": "Release", "metadata": {"name": "shop-5"},
+        "spec": {"project": "shop", "number": 5, "commit": "0123456789abcdef0123",
+            "images": [{"name": "shop-web", "id": format!("sha256:{}", "fe".repeat(32))}]}});
+    k.ok_with(&["create", "-f", "-"], &pending.to_string());
+    page.wait_text("shop-web fefefefefefe").await;
     page.until("document.querySelector('tbody button').disabled").await;
+    page.screenshot("releases-pending").await;
 }

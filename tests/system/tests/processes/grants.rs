@@ -52,7 +52,7 @@ fn a_pipeline_runs_a_project_with_a_grant_for_its_namespace() {
     has(&compose(&["ls"]), "running(1)");
     compose(&["logs"]);
     ci.ok(&["why"]);
-    ci.ok(&["why", "deploy/web"]);
+    ci.ok(&["why", "statefulset/web"]);
     ci.ok(&["top", "pods"]);
     ci.fails(&["compose", "-f", file, "-p", "other", "up", "--detach"], &["add --namespace shop"]);
     compose(&["down", "--volumes"]);
