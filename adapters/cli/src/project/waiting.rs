@@ -8,7 +8,7 @@ use anyhow::bail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_compose::HEALTHY_WITHIN;
-use steersman_domain::compose::{Awaited, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items};
+use steersman_domain::compose::{Awaited, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items};
 use steersman_domain::meta::condition;
 use steersman_domain::{Key, Kind, Pod, Uid};
 use tokio::time::Instant;
@@ -213,6 +213,8 @@ impl Wait {
                 return failure(&ports.message);
             }
             match (Stage::of(pod), start_error(pod)) {
+                // This wait starts such a pod by itself.
+                _ if self.ignores_other_services && waits_for_dependency(pod) => {}
                 (Stage::Blocked(cause), _) => return failure(&cause),
                 (Stage::Unscheduled(cause), _) if durations.of(pod) > SCHEDULING_TIME => return failure(&cause),
                 (Stage::Exited(_) | Stage::Restarting(_), Some(cause)) => return failure(cause),
@@ -281,7 +283,7 @@ fn is_backing_off(pod: &Pod) -> bool {
 
 fn waits_for_dependency(pod: &Pod) -> bool {
     let waiting = status_of(pod).and_then(|status| status.state.waiting.as_ref());
-    waiting.is_some_and(|waiting| waiting.reason == WAITING_FOR_DEPENDENCY)
+    waiting.is_some_and(|waiting| waiting.reason == WAITING_FOR_DEPENDENCY || waiting.reason == DEPENDENCY_FAILED)
 }
 
 fn is_requested(pod: &Pod) -> bool {

@@ -51,7 +51,7 @@ fn files_stay_on_a_node_unless_they_are_always_carried() {
 fn any_other_mount_of_a_machine_without_a_node_gets_its_remedy() {
     let half = "x".repeat(600 * 1024);
     let names: Vec<String> = (0..500).map(|number| format!("many/{number}")).collect();
-    let mut files = vec![CONF[0], CONF[1], ("large/a", &half), ("large/b", &half)];
+    let mut files = vec![CONF[0], CONF[1], ("large/a", half.as_str()), ("large/b", half.as_str())];
     files.extend(names.iter().map(|name| (name.as_str(), "")));
     for (volumes, expected) in [
         ("'./conf:/c'", "/shop/conf is writable: add `:ro`"),
