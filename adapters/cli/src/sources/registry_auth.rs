@@ -1,9 +1,8 @@
 //! `--with-registry-auth`: the accounts of this machine, as the pull secret of a project.
 
 use super::Compose;
-use crate::client::{Api, ApiRequest};
+use crate::client::{Api, ApiRequest, encode};
 use crate::out;
-use crate::project::path_of;
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -14,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use steersman_compose::{PROJECT_LABEL, PULL_SECRET_KEY, project_label, pull_secret_name};
 use steersman_domain::ports::RegistryCredential;
-use steersman_domain::{DEFAULT_REGISTRY, DockerConfig, ImageReference, Kind, Secret};
+use steersman_domain::{DEFAULT_REGISTRY, DockerConfig, ImageReference, Secret};
 
 /// The key under which `docker login` stores the account of `docker.io`.
 const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
@@ -121,8 +120,9 @@ impl Compose {
         if self.options.registry_auth.is_some() {
             return Ok(());
         }
-        let secrets = path_of(Kind::Secret, Some(&self.translation.namespace));
-        let path = format!("{secrets}/{}", pull_secret_name(&self.project.name));
+        let mut path = "/api/v1/namespaces/".to_owned();
+        encode(&self.translation.namespace, &mut path);
+        let path = format!("{path}/secrets/{}", pull_secret_name(&self.project.name));
         let Some(found) = api.find(ApiRequest::get(path)).await? else { return Ok(()) };
         let secret: Secret = serde_json::from_str(&found.to_string())?;
         if secret.metadata.labels.get(PROJECT_LABEL).is_some_and(|label| *label == project_label(&self.project.name)) {

@@ -48,7 +48,8 @@ impl Laptop {
     }
 
     fn with_grant(&self, role: &str, namespace: &str) -> Self {
-        let output = self.command(&format!("access grant {role}or --role {role} -n {namespace}")).output().unwrap();
+        let output =
+            self.command(&format!("access grant {namespace}-{role} --role {role} -n {namespace}")).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         Laptop::new(&output.stdout)
     }
