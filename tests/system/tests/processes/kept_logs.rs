@@ -98,9 +98,10 @@ fn a_grant_reads_the_crash_of_a_replaced_pod_on_another_node() {
 fn deleted_workloads_keep_their_logs_but_not_for_a_later_namespace() {
     let (up, k) = start_shop();
     let steer = steer(up.kubeconfig());
-    migrate(&k, "near", "seq 100000");
+    // With their times, these lines need two pages.
+    migrate(&k, "near", "seq 10000");
     migrate(&k, "near", "printf second");
-    let numbers: String = (1..=100_000).map(|number| format!("{number}\n")).collect();
+    let numbers: String = (1..=10_000).map(|number| format!("{number}\n")).collect();
     assert!(steer.ok(&["logs", "job/migrate", "--since=1h"]) == numbers + "second\n");
     assert_eq!(steer.ok(&["logs", "job/migrate"]), "second\n");
     assert_eq!(steer.ok(&["logs", "job/migrate", "--since-time=2100-01-01T00:00:00Z"]), "");

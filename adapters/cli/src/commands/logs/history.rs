@@ -73,6 +73,11 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
         Err(error) => return Err(error),
     };
     let mut selected = of_containers(logs, list.runs.iter().collect());
+    // A container that no pod has is an error, as it is without --since.
+    if selected.is_empty() && !list.runs.is_empty() {
+        let Some(object) = live.first() else { bail!("that container of {target} has no log of that time") };
+        containers(logs, object)?;
+    }
     let mut lines = Vec::new();
     for object in &live {
         let pod = Pod::deserialize(object)?;

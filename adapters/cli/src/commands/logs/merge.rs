@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use steersman_domain::pod_logs::{LogRun, PageQuery};
 use steersman_domain::{MicroTime, Time};
 
+/// The size from which output is written. A write for each line would take longer than all the rest.
+const OUTPUT_BYTES: usize = 16 * 1024;
+
 /// The lines of one run, each of which starts with its time.
 pub(super) struct RunLines {
     /// The pod and the container, as in `pod/web/app`.
@@ -80,6 +83,7 @@ pub(super) async fn print(logs: &Logs, api: &Api, namespace: &str, runs: Vec<Run
     // With --all-containers, the other output has the last lines of each container too.
     let tail = if logs.all_containers { None } else { logs.tail_lines() };
     let mut last = VecDeque::new();
+    let mut unwritten = Vec::new();
     let mut failures = Vec::new();
     while let Some(((_, index), Waiting { mut lines, line })) = queue.pop_first() {
         if let Some(line) = line {
@@ -90,7 +94,7 @@ pub(super) async fn print(logs: &Logs, api: &Api, namespace: &str, runs: Vec<Run
             };
             let output = [prefix.as_bytes(), text, b"\n"].concat();
             match tail {
-                None => out::print(output)?,
+                None => unwritten.extend(output),
                 Some(tail) => {
                     last.push_back(output);
                     if last.len() as u64 > tail {
@@ -98,6 +102,9 @@ pub(super) async fn print(logs: &Logs, api: &Api, namespace: &str, runs: Vec<Run
                     }
                 }
             }
+        }
+        if unwritten.len() >= OUTPUT_BYTES {
+            out::print(std::mem::take(&mut unwritten))?;
         }
         match lines.next(api, namespace).await {
             Ok(None) => {}
@@ -107,6 +114,7 @@ pub(super) async fn print(logs: &Logs, api: &Api, namespace: &str, runs: Vec<Run
             Err(error) => failures.push(error),
         }
     }
-    last.into_iter().try_for_each(out::print)?;
+    unwritten.extend(last.into_iter().flatten());
+    out::print(unwritten)?;
     combine_errors(failures)
 }
