@@ -389,7 +389,9 @@ impl Applier<'_> {
                     return Ok(written(if same { Effect::Unchanged } else { Effect::Configured }, after));
                 }
                 // A role in a namespace may not change that Namespace, which is already as the manifest has it.
-                Err(error) if only_records && client::has_status(&error, 403) => return Ok(result_line("unchanged")),
+                Err(error) if only_records && client::has_status(&error, 403) => {
+                    return Ok(written(Effect::Unchanged, current));
+                }
                 Err(error) if (client::has_status(&error, 404) || client::has_status(&error, 409)) && !last => {}
                 Err(error) => return Err(error),
             }

@@ -3,6 +3,8 @@
 //! The client builds, and makes a `plan` from the dry runs of an apply, in `stages` around the migrations. The controller
 //! of releases writes that plan, judges it and undoes it, so none of that depends on this process.
 
+mod images;
+mod manifest;
 mod plan;
 mod preview;
 mod stages;
@@ -25,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::releases::{Image, Spec, current};
-use steersman_compose::{image_name, namespace_of};
+use steersman_compose::namespace_of;
 use steersman_domain::spans;
 
 /// The arguments of `deploy`.
@@ -124,6 +126,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         compose.is_followed = true;
     }
     develop::prepare(&mut sources, images, false).await?;
+    let pinned = images::pin_builds(&mut sources.manifests, &namespace, images).await?;
 
     let history = History { api, namespace: &namespace, project: &project };
     let planner = Planner { api, discovery: &discovery, images, history, preview: preview.as_ref() };
@@ -132,11 +135,13 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
     let (release, plan) = loop {
         let earlier = await_turn(history).await?;
         let plan = Box::pin(planner.plan(&mut sources, current(&earlier))).await?;
+        let known: BTreeSet<Image> =
+            sources.compose.iter().flat_map(images::of_services).chain(pinned.clone()).collect();
         let spec = Spec {
             project: project.clone(),
             number: next_number(&earlier),
             commit: commit.clone(),
-            images: known_images(&sources),
+            images: known.into_iter().collect(),
             timeout_seconds: Some(deploy.timeout.as_secs()),
             observe_seconds: if plan.changes.is_empty() { 0 } else { deploy.observe.as_secs() },
             ..Spec::default()
@@ -154,12 +159,4 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
     follow(history, &release).await?;
     apply::show_addresses(api, &plan.documents, &namespace).await;
     Ok(())
-}
-
-fn known_images(sources: &Sources) -> Vec<Image> {
-    let Some(compose) = &sources.compose else { return Vec::new() };
-    let known = compose.options.images.iter().filter_map(|(service, image)| {
-        Some(Image { name: image_name(&compose.project, service), id: image.id.clone()? })
-    });
-    known.collect::<BTreeSet<Image>>().into_iter().collect()
 }

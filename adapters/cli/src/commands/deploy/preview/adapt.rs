@@ -1,17 +1,16 @@
 //! Changes manifests for a preview, and refuses those that would reach the project's release.
 
+use super::super::manifest::{containers, items, pod_spec, remove};
 use super::Preview;
 use crate::errors::combine_errors;
 use crate::files::{Document, object_kind};
 use anyhow::anyhow;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::releases::KINDS;
 use steersman_domain::PodSpec;
 use steersman_domain::object::from_value;
 
-/// The places of the pod spec in a workload and in a CronJob.
-const POD_SPECS: [&str; 2] = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
 /// The fields by which a Service takes addresses and ports outside of the cluster.
 const EXTERNAL_FIELDS: [&str; 8] = [
     "allocateLoadBalancerNodePorts",
@@ -23,6 +22,8 @@ const EXTERNAL_FIELDS: [&str; 8] = [
     "loadBalancerSourceRanges",
     "type",
 ];
+/// The fields by which a claim takes an existing volume or its data.
+const SOURCES: [&str; 4] = ["dataSource", "dataSourceRef", "selector", "volumeName"];
 /// The annotations that give an Ingress further host names.
 const ALIASES: [&str; 2] =
     ["nginx.ingress.kubernetes.io/server-alias", "nginx.ingress.kubernetes.io/from-to-www-redirect"];
@@ -61,14 +62,6 @@ pub(super) fn all(preview: &Preview, documents: &mut Vec<Document>) -> anyhow::R
     combine_errors(failures).map(|()| notes)
 }
 
-fn items<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
-    value.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten()
-}
-
-fn remove(value: &mut Value, field: &str) -> bool {
-    value.as_object_mut().and_then(|fields| Map::remove(fields, field)).is_some()
-}
-
 /// Adapts one object. Returns whether it has lost a published port.
 fn adapt(preview: &Preview, object: &mut Value) -> Result<bool, Refusal> {
     let suffix = format!(".{}.svc", preview.production);
@@ -87,18 +80,14 @@ fn adapt(preview: &Preview, object: &mut Value) -> Result<bool, Refusal> {
     if !is_released && kind != "PersistentVolumeClaim" {
         return Err(Refusal::Kind(kind));
     }
-    if let Some(pointer) = POD_SPECS.into_iter().find(|pointer| object.pointer(pointer).is_some()) {
-        return object.pointer_mut(pointer).map_or(Ok(false), adapt_pod);
+    if let Some(spec) = pod_spec(object) {
+        return adapt_pod(spec);
     }
     let Some(spec) = object.get_mut("spec") else { return Ok(false) };
     match kind.as_str() {
         "Service" => Ok(adapt_service(spec)),
         "Ingress" => adapt_ingress(&preview.name, spec).map(|()| false),
-        _ if ["volumeName", "selector", "dataSource", "dataSourceRef"]
-            .iter()
-            .any(|field| spec.get(field).is_some())
-            && kind == "PersistentVolumeClaim" =>
-        {
+        "PersistentVolumeClaim" if SOURCES.iter().any(|field| spec.get(field).is_some()) => {
             Err(Refusal::ExistingVolume)
         }
         _ => Ok(false),
@@ -120,11 +109,9 @@ fn adapt_pod(spec: &mut Value) -> Result<bool, Refusal> {
         }
     }
     let mut had_ports = false;
-    for list in ["initContainers", "containers"] {
-        for port in items(spec, list).flat_map(|container| items(container, "ports")) {
-            had_ports |= remove(port, "hostPort");
-            remove(port, "hostIP");
-        }
+    for port in containers(spec).flat_map(|container| items(container, "ports")) {
+        had_ports |= remove(port, "hostPort");
+        remove(port, "hostIP");
     }
     Ok(had_ports)
 }
