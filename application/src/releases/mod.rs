@@ -12,8 +12,8 @@ pub use requests::{Count, GatewayCounts, RequestBoard, RequestSample};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
-use steersman_domain::dynamic::DynamicKind;
-use steersman_domain::views::{spec_of, status_of};
+use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::views::spec_of;
 use steersman_domain::{Object, ObjectMeta, OwnerReference, Str, Time};
 
 /// The `apiVersion` of both kinds.
@@ -166,7 +166,8 @@ pub struct ContainerName {
 impl Release {
     /// Decodes an object of the kind [`RELEASE`].
     pub fn of(object: &Object) -> Self {
-        Release { metadata: object.meta().clone(), spec: spec_of(object), status: status_of(object) }
+        let status = Dynamic::of(object).and_then(Dynamic::status).and_then(|json| serde_json::from_str(json).ok());
+        Release { metadata: object.meta().clone(), spec: spec_of(object), status }
     }
 
     /// Returns its phase.

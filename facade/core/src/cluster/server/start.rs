@@ -141,7 +141,7 @@ fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiSe
 /// Starts to give the counts of the gateways to the controller of releases.
 fn sample_requests(cluster: &mut Cluster, core: &Arc<Core>) {
     let service = cluster.server.service.clone();
-    let sample = move |core: Arc<Core>| steersman_http::sample_requests(service.clone(), core.api_access.clone());
+    let sample = move |core: &Arc<Core>| steersman_http::sample_requests(service.clone(), core.api_access.clone());
     cluster.loops.push(spawn(core.supervised("requests", sample)));
 }
 
