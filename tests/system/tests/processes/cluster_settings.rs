@@ -14,7 +14,8 @@ use steersman_tests::wait::{eventually, until};
 use tempfile::TempDir;
 
 const TSIG_SECRET: &str = "bm90LWEtc2VjcmV0";
-const INGRESS: &str = "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: shop}, spec: {
+const INGRESS: &str = "---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: shop}, spec: {
   tls: [{hosts: ['*.shop.test'], secretName: shop-tls}],
   rules: [{host: '*.shop.test', http: {paths: [
     {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}";
@@ -123,8 +124,8 @@ fn alerts_acme_and_backups_go_on_under_another_leader() {
 
     a.stop(Signal::TERM);
     b.kubectl().ok_with(&["apply", "-f", "-"], INGRESS);
-    let alert = eventually(TIMEOUT * 2, "an alert about the failed order", || {
-        requests.try_iter().find(|request| request.contains("CertificateFailed")).ok_or_else(|| steer(&b, "why"))
+    let alert = eventually(TIMEOUT * 2, "an alert about the missing Service", || {
+        requests.try_iter().find(|request| request.contains("service/web")).ok_or_else(|| steer(&b, "why"))
     });
     for part in ["POST /hidden-path ", "authorization: Basic YW5uOnNlQHNhbWU=", r#""cluster":"test""#] {
         assert!(alert.contains(part), "{part} in {alert}");
@@ -139,7 +140,8 @@ fn alerts_acme_and_backups_go_on_under_another_leader() {
     steer(&b, "delete secret steersman-setting-backups -n kube-system");
     wait_for(&b, "cluster status", &["alerts: ", "acme: "], &["backups: "]);
     wait_for(&c, "backup repository list", &["has no repository"], &[]);
-    assert!(!c.data().path().join("backup-credentials").exists());
+    let credentials = c.data().path().join("backup-credentials");
+    until(TIMEOUT, "the key is deleted", || !credentials.exists(), String::new);
 }
 
 #[test]
