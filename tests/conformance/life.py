@@ -27,7 +27,7 @@ CAUSES = {
 }
 SUCCEEDED = " has succeeded"
 # The line that follows the moment from which the cluster goes on alone.
-STORED = ": runs "
+STORED = rf"release {NAMESPACE}-\d+:"
 
 
 @dataclass(frozen=True)
@@ -106,7 +106,7 @@ class Life:
         command = self.deploy(self.team.laptop)
         command.await_text(STORED)
         command.process.kill()
-        number = release_number(command.result().output, ": ")
+        number = release_number(command.result().output, ":")
         eventually(lambda: self.checks.has_phase(number, "Undone"))
 
     def two_at_once(self) -> None:
@@ -119,7 +119,8 @@ class Life:
 
     def rollback(self) -> None:
         def earlier() -> list[int]:
-            return sorted(self.expected.releases.keys() & self.checks.phases().keys())[:-1]
+            kept = sorted(self.expected.releases.keys() & self.checks.phases().keys())
+            return [number for number in kept if self.expected.releases[number] != self.expected.version]
 
         if not earlier():
             self.good()

@@ -1,6 +1,7 @@
 """The machines of a small team: servers that can lose their power, and clients without a node."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -35,9 +36,9 @@ class Command:
         self.process = process
         self.log = log
 
-    def await_text(self, text: str) -> None:
-        """Waits until the command has printed a text, or has ended."""
-        while text not in self.log.read_text() and self.process.poll() is None:
+    def await_text(self, pattern: str) -> None:
+        """Waits until the command has printed a match of a pattern, or has ended."""
+        while not re.search(pattern, self.log.read_text()) and self.process.poll() is None:
             with suppress(subprocess.TimeoutExpired):
                 self.process.wait(0.02)
 

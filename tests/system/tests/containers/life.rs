@@ -4,8 +4,8 @@ use std::process::{Command, Stdio};
 use steersman_tests::steer::binary;
 use steersman_tests::tree::root;
 
-/// These steps are quick, and none of them waits for a time limit of the cluster.
-const STEPS: [&str; 6] = ["good", "failed-migration", "crash", "two-at-once", "rollback", "restore"];
+/// The results of these steps depend on no time limit, and they stop no server.
+const STEPS: [&str; 4] = ["failed-migration", "crash", "two-at-once", "rollback"];
 
 #[test]
 #[ignore = "needs root"]
