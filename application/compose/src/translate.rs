@@ -39,7 +39,7 @@ pub use report::{Problem, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use steersman_domain::Namespace;
-pub use workload::{CONTAINER_NAME, HEALTHY_WITHIN, SERVICE_KEY};
+pub use workload::{CHECKSUM, CONTAINER_NAME, HEALTHY_WITHIN, SERVICE_KEY};
 
 /// The objects of a project, and what its user has to know.
 #[derive(Clone, Debug, Default)]

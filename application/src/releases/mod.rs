@@ -7,6 +7,7 @@
 mod record;
 mod requests;
 
+pub(crate) use record::compose_service;
 pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
 pub use requests::{Count, GatewayCounts, RequestBoard, RequestSample};
 use serde::{Deserialize, Serialize};

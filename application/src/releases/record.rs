@@ -5,9 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeSet;
+use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::dynamic::builtin;
-use steersman_domain::object::DecodeError;
-use steersman_domain::{Key, Kind, Object, Secret};
+use steersman_domain::object::{DecodeError, from_value};
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Secret, Str};
 
 /// The type of the Secrets in which a release keeps its objects.
 const SECRET_TYPE: &str = "steersman.io/release-record";
@@ -140,6 +142,11 @@ pub fn content(mut object: Value) -> Value {
     object
 }
 
+/// Returns the service of a Compose file to which an object belongs.
+pub(crate) fn compose_service(metadata: &ObjectMeta) -> Option<&str> {
+    metadata.labels.get(PROJECT_LABEL).and(metadata.labels.get(SERVICE_LABEL)).map(Str::as_str)
+}
+
 /// A state of a project.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -182,6 +189,22 @@ impl RecordName {
 pub struct TooLarge(usize);
 
 impl Record {
+    /// Returns the objects that an undo or a rollback can return to. Jobs are events rather than state: an old migration must
+    /// not run on newer data. The Service that names a Job of a Compose file comes and goes with that Job.
+    pub fn state(&self) -> impl Iterator<Item = &Entry> {
+        let jobs = self.objects.iter().filter(|entry| entry.reference.kind == "Job");
+        let jobs: BTreeSet<&str> = jobs.map(|job| job.reference.name.as_str()).collect();
+        self.objects.iter().filter(move |entry| match entry.reference.kind.as_str() {
+            "Job" => false,
+            "Service" => {
+                let metadata: ObjectMeta =
+                    entry.manifest.get("metadata").and_then(|it| from_value(it).ok()).unwrap_or_default();
+                compose_service(&metadata).is_none_or(|service| !jobs.contains(service))
+            }
+            _ => true,
+        })
+    }
+
     /// Returns the Secrets that hold this record for a release.
     ///
     /// # Errors

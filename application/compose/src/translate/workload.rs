@@ -21,7 +21,7 @@ pub const SERVICE_KEY: &str = "steersman.io/service";
 pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 
 /// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
-const CHECKSUM: &str = "steersman.io/checksum";
+pub const CHECKSUM: &str = "steersman.io/checksum";
 
 /// A workload as the target of `depends_on`.
 struct DependencyTarget {

@@ -147,7 +147,8 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
     let waits = |problem: Problem| Some(problem.of(name));
     match job.finished() {
         Some(end) if end.kind == "Failed" => {
-            let problem = last_exit.unwrap_or_else(|| Problem { message: end.message.to_string(), container: None });
+            let problem = last_exit.or_else(|| pods.iter().find_map(|pod| interruption(pod)));
+            let problem = problem.unwrap_or_else(|| Problem { message: end.message.to_string(), container: None });
             let failure = Failure { problem: problem.clone().of(name), retried_after: None };
             Health { waits: waits(problem), failure: Some(failure), is_starting: false }
         }
@@ -208,6 +209,19 @@ fn exit_problem(pod: &Pod, status: &ContainerStatus, exit: &ContainerStateTermin
         reason => format!(" ({reason}: {})", exit.message),
     };
     Problem::of_container(pod, status, &format!("exited with {}{detail}", exit.exit_code.0))
+}
+
+/// Finds a container that has ended because its node has stopped.
+fn interruption(pod: &Pod) -> Option<Problem> {
+    let was_interrupted = |status: &&ContainerStatus| {
+        status
+            .state
+            .terminated
+            .as_ref()
+            .is_some_and(|exit| [INTERRUPTED, STATUS_UNKNOWN].contains(&exit.reason.as_str()))
+    };
+    let status = containers(pod).find(was_interrupted)?;
+    Some(Problem::of_container(pod, status, "was ended by a stop of its node"))
 }
 
 /// Finds a container that has ended for good with an error, or for the second time.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::{ROLE, ROLE_BINDING};
 use steersman_domain::ports::Change;
+use steersman_domain::sent_images::IMAGE_QUOTA;
 use steersman_domain::views::{spec_of, status_of};
 use steersman_domain::{Key, Kind, Namespace, Object, ObjectMeta, ResourceQuotaStatus, Str, names};
 
@@ -115,9 +116,11 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
     let mut labels = project.metadata.labels.clone();
     labels.insert(NAME_LABEL, name.into());
     labels.insert(PREVIEW_OF, project.metadata.name.clone());
+    let quota = project.metadata.annotations.get(IMAGE_QUOTA);
     let Some(namespace) = snapshot.get::<Namespace>("", name) else {
         check_new(key, name, project, snapshot)?;
-        let metadata = ObjectMeta { name: name.into(), labels, ..ObjectMeta::default() };
+        let annotations = quota.iter().map(|quota| (IMAGE_QUOTA, Str::clone(quota))).collect();
+        let metadata = ObjectMeta { name: name.into(), labels, annotations, ..ObjectMeta::default() };
         outcome.writes.push(Write::Create(Object::Namespace(Arc::new(Namespace { metadata, ..Namespace::default() }))));
         return Ok(false);
     };
@@ -128,9 +131,15 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
         outcome.why.push("the namespace of an earlier preview with this name is ending".to_owned());
         return Ok(false);
     }
-    if labels.iter().any(|(key, value)| namespace.metadata.labels.get(key) != Some(value)) {
-        let mut changed = Namespace::clone(namespace);
-        labels.iter().for_each(|(key, value)| _ = changed.metadata.labels.insert(key.clone(), value.clone()));
+    let mut changed = Namespace::clone(namespace);
+    for (key, value) in labels.iter() {
+        changed.metadata.labels.insert(key.clone(), value.clone());
+    }
+    match quota {
+        Some(quota) => changed.metadata.annotations.insert(IMAGE_QUOTA, quota.clone()),
+        None => changed.metadata.annotations.remove(IMAGE_QUOTA),
+    };
+    if changed != **namespace {
         outcome.writes.push(Write::Update(Object::Namespace(Arc::new(changed)), Part::Main));
     }
     copy_rules(&project.metadata.name, name, snapshot, outcome);

@@ -4,8 +4,7 @@ use super::health::{self, Health, Problem};
 use super::records;
 use super::requests::{self, Observation};
 use super::start::{self, Start};
-use super::target::{Stamp, Target, has_mark, unblock};
-use crate::controllers::cluster::cleanup::delete;
+use super::target::{Stamp, Target, has_mark, unblock, unfinished_jobs};
 use crate::controllers::{Moment, Outcome};
 use crate::releases::{
     ContainerName, Count, DEFAULT_TIMEOUT_SECONDS, Phase, RecordName, Reference, Release, RequestBoard, Status,
@@ -13,7 +12,7 @@ use crate::releases::{
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::{Job, Kind, Object, Pod, Time, Uid};
+use steersman_domain::{Kind, Object, Pod, Time, Uid};
 
 /// The time in which a client has to send the manifests of the Release that it has created.
 const MANIFESTS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -313,13 +312,8 @@ impl<'a> Run<'a> {
     /// Returns whether the earlier objects are back and ready.
     fn undo(&mut self) -> Result<bool, Problem> {
         let before = self.target(RecordName::Before)?;
-        let mark = self.release.mark();
-        // A completed Job stays, so that the next attempt does not repeat it.
-        let has_completed = |job: &Job| job.finished().is_some_and(|end| end.kind == "Complete");
-        let jobs = self.snapshot.objects_in(Kind::Job, &self.release.metadata.namespace);
-        let jobs = jobs.filter(|it| has_mark(it, &mark) && !it.meta().is_deleting());
         let mut removals = before.removals(&self.stamp(), self.snapshot);
-        removals.extend(jobs.filter(|it| !matches!(it, Object::Job(job) if has_completed(job))).map(delete));
+        removals.extend(unfinished_jobs(&self.release.metadata.namespace, &self.release.mark(), self.snapshot));
 
         let verdict = self.reach(&before, 0)?;
         let is_ready = self.is_ready(&verdict, self.timeout());

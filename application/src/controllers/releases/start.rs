@@ -59,30 +59,26 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
     Ok(if writes.is_empty() { Start::Ready } else { Start::Save(writes) })
 }
 
-/// Jobs are events rather than state. An old migration must not run on newer data, so no Job ever returns.
-fn is_state(reference: &Reference) -> bool {
-    reference.kind != "Job"
-}
-
 /// Returns the manifests of an earlier release, and removes the objects that have been added since.
 fn of_rollback(number: u64, all: &[Release], snapshot: &Snapshot) -> Option<Record> {
     let source = all.iter().find(|other| other.spec.number == number && other.phase() == Phase::Succeeded)?;
-    let mut record = records::read(source, RecordName::Manifests, snapshot)?;
-    record.objects.retain(|entry| is_state(&entry.reference));
-    record.objects.iter_mut().for_each(|entry| entry.stage = 0);
-    let kept: BTreeSet<&Reference> = record.objects.iter().map(|entry| &entry.reference).collect();
+    let source = records::read(source, RecordName::Manifests, snapshot)?;
+    let objects: Vec<Entry> = source.state().map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
+    let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
     let running = current(all).and_then(|running| records::read(running, RecordName::Manifests, snapshot));
-    let running = running.unwrap_or_default().objects.into_iter().map(|entry| entry.reference);
-    record.removed = running.filter(|reference| is_state(reference) && !kept.contains(reference)).collect();
-    Some(record)
+    let running = running.unwrap_or_default();
+    let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
+    let removed = added.cloned().collect();
+    Some(Record { objects, removed, routes: source.routes })
 }
 
 /// Returns the present state of all objects that a release may change. It includes changes by hand since the last
 /// release, and exists also for a project that has never had one.
 fn state_before(manifests: &Record, namespace: &str, snapshot: &Snapshot) -> Record {
     let mut before = Record::default();
-    let references = manifests.objects.iter().map(|entry| &entry.reference).chain(&manifests.removed);
-    for reference in references.filter(|reference| is_state(reference)).cloned() {
+    let removed = manifests.removed.iter().filter(|reference| reference.kind != "Job");
+    let references = manifests.state().map(|entry| &entry.reference).chain(removed);
+    for reference in references.cloned() {
         let live = reference.key(namespace).and_then(|key| snapshot.object(&key));
         match live.filter(|object| !object.meta().is_deleting()) {
             Some(object) => before.objects.push(Entry { reference, stage: 0, manifest: manifest_of(object) }),

@@ -5,7 +5,7 @@
 
 use crate::client::{DeleteOptions, Part, Propagation, Write};
 use crate::controllers::cluster::cleanup::delete;
-use crate::releases::{Record, Reference, WRITTEN_BY, content};
+use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content};
 use crate::snapshot::Snapshot;
 use serde::Deserialize;
 use serde_json::Value;
@@ -64,6 +64,23 @@ fn applied_spec(metadata: &ObjectMeta) -> Value {
 
 pub(super) fn has_mark(object: &Object, mark: &str) -> bool {
     object.meta().annotations.get(WRITTEN_BY).is_some_and(|found| found == mark)
+}
+
+/// Returns the deletions of the Jobs of a release. A completed Job stays, so that the next attempt does not repeat it.
+pub(super) fn unfinished_jobs(namespace: &str, mark: &str, snapshot: &Snapshot) -> Vec<Write> {
+    let has_completed = |job: &Job| job.finished().is_some_and(|end| end.kind == "Complete");
+    let mut writes = Vec::new();
+    for object in snapshot.objects_in(Kind::Job, namespace).filter(|it| has_mark(it, mark) && !it.meta().is_deleting())
+    {
+        if matches!(object, Object::Job(job) if has_completed(job)) {
+            continue;
+        }
+        let is_its_own =
+            |it: &&Object| compose_service(it.meta()) == Some(&object.meta().name) && !it.meta().is_deleting();
+        // The Service goes first, since only the Job leads to it.
+        writes.push(delete(snapshot.objects_in(Kind::Service, namespace).find(is_its_own).unwrap_or(object)));
+    }
+    writes
 }
 
 /// Returns an object as a record has it.
