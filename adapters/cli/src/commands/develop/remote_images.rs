@@ -10,6 +10,7 @@ use serde_json::Value;
 use std::io::Read;
 use std::sync::OnceLock;
 use steersman_domain::ImageReference;
+use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::{HeldImage, Image, ImageDetails};
 
 /// The architecture of this machine, as images and nodes name it.
@@ -72,6 +73,17 @@ impl RemoteImages {
         archive: Box<dyn Read + Send>,
         name: Option<&ImageReference>,
     ) -> anyhow::Result<Vec<Image>> {
+        self.send_as(archive, name, None).await
+    }
+
+    /// Like [`Self::send`]. With `pinned`, the image also gets the name that has its ID, since another client may send its
+    /// own build under the plain name at any moment.
+    async fn send_as(
+        &self,
+        archive: Box<dyn Read + Send>,
+        name: Option<&ImageReference>,
+        pinned: Option<&ImageReference>,
+    ) -> anyhow::Result<Vec<Image>> {
         let endpoint = self.endpoint()?;
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let read = self.read_archive;
@@ -93,6 +105,11 @@ impl RemoteImages {
             }
             let sent = upload::send(endpoint, &held, Some(&blobs)).await;
             sent.with_context(|| format!("cannot send the image {name} to the namespace {}", self.namespace))?;
+            if let Some(pinned) = pinned.and_then(|name| pinned_name(name, &self.namespace, &held.image.id)) {
+                let mut further = held.clone();
+                further.image.name = pinned.to_string().into();
+                upload::send(endpoint, &further, Some(&blobs)).await?;
+            }
             images.push(held.image);
         }
         Ok(images)
@@ -138,8 +155,12 @@ impl NodeImages for RemoteImages {
     }
 
     async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()> {
-        let held = self.held(name).await?.filter(|held| held.image.id == id);
-        let mut held = held.with_context(|| format!("{name} is no longer the image {id}"))?;
+        let mut with_id = self.endpoint()?.list().await?.images;
+        with_id.retain(|held| held.image.id == id);
+        if with_id.iter().any(|held| held.image.name == further.to_string()) {
+            return Ok(());
+        }
+        let mut held = with_id.pop().with_context(|| format!("{name} is no longer the image {id}"))?;
         held.image.name = further.to_string().into();
         upload::send(self.endpoint()?, &held, None).await
     }
@@ -150,7 +171,7 @@ impl NodeImages for RemoteImages {
     }
 
     async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image> {
-        self.send(archive, Some(name)).await?.pop().context("the archive has no image")
+        self.send_as(archive, Some(name), Some(name)).await?.pop().context("the archive has no image")
     }
 
     async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> anyhow::Result<Image> {

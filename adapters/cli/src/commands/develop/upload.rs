@@ -54,7 +54,12 @@ pub(super) async fn send(endpoint: ImageEndpoint<'_>, image: &HeldImage, blobs: 
         let layers = missing.iter().filter(|missing| missing.blob.digest != image.image.id).count();
         let bytes: u64 = missing.iter().map(|missing| missing.blob.size.saturating_sub(missing.offset)).sum();
         let all = image.blobs.len().saturating_sub(1);
-        out::eprintln(format!("sending {name}: {layers} of {all} layers, {:.1} MB", bytes as f64 / 1e6));
+        let size = if bytes < 100_000 {
+            format!("{} kB", bytes.div_ceil(1000))
+        } else {
+            format!("{:.1} MB", bytes as f64 / 1e6)
+        };
+        out::eprintln(format!("sending {name}: {layers} of {all} layers, {size}"));
         send_blobs(endpoint, &node, &missing, blobs).await?;
     }
     let finish = ApiRequest::post(endpoint.path("/finish"), &upload).query("node", node.as_str()).idempotent();
