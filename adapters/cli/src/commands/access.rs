@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_domain::{Time, names, spans};
 
-const NAMESPACE: &str = "steersman-access";
+pub(super) const NAMESPACE: &str = "steersman-access";
 const NAMESPACES: &str = "/api/v1/namespaces";
 const CLUSTER_ADMIN: &str = "cluster-admin";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";

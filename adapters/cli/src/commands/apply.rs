@@ -315,6 +315,8 @@ impl Effect {
 pub(crate) struct Written {
     pub(crate) effect: Effect,
     pub(crate) object: Value,
+    /// The object before a patch, and else null.
+    pub(crate) earlier: Value,
     line: String,
 }
 
@@ -358,6 +360,7 @@ impl Applier<'_> {
                 line: format!("{} {}{dry}{placement}", resource.object_ref(&name), effect.as_str()),
                 effect,
                 object,
+                earlier: Value::Null,
             }
         };
         for last in (1..=MAX_ATTEMPTS).map(|attempt| attempt == MAX_ATTEMPTS) {
@@ -386,7 +389,8 @@ impl Applier<'_> {
                 Ok(after) => {
                     let revision = |object: &Value| object["metadata"]["resourceVersion"].clone();
                     let same = !self.options.dry_run && revision(&after) == revision(&current);
-                    return Ok(written(if same { Effect::Unchanged } else { Effect::Configured }, after));
+                    let effect = if same { Effect::Unchanged } else { Effect::Configured };
+                    return Ok(Written { earlier: current, ..written(effect, after) });
                 }
                 // A role in a namespace may not change that Namespace, which is already as the manifest has it.
                 Err(error) if only_records && client::has_status(&error, 403) => {
@@ -459,7 +463,7 @@ fn only_records_manifest(patch: &serde_json::Map<String, Value>) -> bool {
 }
 
 /// Returns the last applied manifest, or null if there is none.
-fn last_applied(current: &Value) -> Value {
+pub(crate) fn last_applied(current: &Value) -> Value {
     let text = current["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap_or("null");
     serde_json::from_str(text).unwrap_or_default()
 }

@@ -8,6 +8,7 @@ mod manifest;
 mod plan;
 mod preview;
 mod stages;
+mod variables;
 
 use super::apply::{self, project};
 use super::develop::{self, NodeImages};
@@ -128,6 +129,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
     develop::prepare(&mut sources, images, false).await?;
     let pinned = images::pin_builds(&mut sources.manifests, &namespace, images).await?;
 
+    variables::add_checksums(&mut sources.manifests);
     let history = History { api, namespace: &namespace, project: &project };
     let planner = Planner { api, discovery: &discovery, images, history, preview: preview.as_ref() };
     let commit = crate::commit::of_folder(deploy.folder()).await;

@@ -1,6 +1,6 @@
 //! `steer releases` and `steer rollback`. `steer deploy` shares their `history` and their `progress`.
 
-mod diff;
+pub(super) mod diff;
 pub(super) mod history;
 pub(super) mod place;
 pub(super) mod progress;
@@ -9,12 +9,12 @@ use crate::client::{Api, ApiRequest, Discovery};
 use crate::out;
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
-use history::{History, decode, list_json, next_number};
+use history::{History, author, decode, list_json, next_number};
 use place::ProjectFlags;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::releases::{Phase, Release, Spec, current};
+use steersman_application::releases::{Phase, Record, Release, Spec, current};
 
 const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, and no migration is reversed";
 
@@ -110,7 +110,7 @@ fn table(by_project: BTreeMap<String, Vec<Release>>, is_wide: bool) -> Vec<Vec<S
                 spec.project.clone(),
                 spec.number.to_string(),
                 if running == Some(spec.number) { "Current".to_owned() } else { phase.to_string() },
-                spec.author.clone(),
+                author(release).to_owned(),
                 spec.commit.clone().unwrap_or_else(|| "<none>".to_owned()),
                 out::age_of(release.metadata.creation_timestamp, out::now()),
                 notes.join(": "),
@@ -175,15 +175,27 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the release before the current one, or the current one if the workloads have been changed since.
+/// Returns the last release with other objects than the current one, or the current one if the workloads have been
+/// changed since.
 async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Result<&'a Release> {
     let running = current(all).context("no release of the project has succeeded")?;
     if has_drifted(history, running).await? {
         return Ok(running);
     }
     let number = running.spec.number;
-    let earlier = all.iter().rfind(|release| release.phase() == Phase::Succeeded && release.spec.number < number);
-    earlier.with_context(|| format!("release {number} runs, and no good release before it is kept"))
+    let state = state_of(history, running).await?;
+    for earlier in all.iter().rev().filter(|it| it.phase() == Phase::Succeeded && it.spec.number < number) {
+        if !diff::lines(&state, &state_of(history, earlier).await?).is_empty() {
+            return Ok(earlier);
+        }
+    }
+    bail!("release {number} runs, and no good release with other objects is kept")
+}
+
+/// Returns the objects of a release to which a rollback would return.
+async fn state_of(history: History<'_>, release: &Release) -> anyhow::Result<Record> {
+    let record = history.record(release).await?.unwrap_or_default();
+    Ok(Record { objects: record.state().cloned().collect(), ..Record::default() })
 }
 
 /// Returns whether a workload has another pod template than a release gave it, as after `steer apply`.

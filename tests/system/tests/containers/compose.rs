@@ -2,6 +2,7 @@
 
 mod days;
 mod project;
+mod releases;
 mod updates;
 
 use crate::image::Layer;

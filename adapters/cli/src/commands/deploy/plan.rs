@@ -5,6 +5,7 @@ use super::stages::{Stages, take_job_dependencies};
 use crate::client::{Api, ApiRequest, Discovery};
 use crate::commands::apply::{ApplyOptions, DryRun, Effect, Written, apply_documents, project};
 use crate::commands::develop::NodeImages;
+use crate::commands::releases::diff;
 use crate::commands::releases::history::History;
 use crate::errors::combine_errors;
 use crate::files::{Document, object_kind};
@@ -89,16 +90,19 @@ impl Planner<'_> {
         documents.sort_by_key(|document| rank(&document.object));
         let mut record = Record { objects: Vec::new(), removed, routes };
         let mut changes = Vec::new();
-        for (document, Written { effect, object, .. }) in documents.iter().zip(self.dry_run(&documents).await?) {
+        for (document, Written { effect, object, earlier, .. }) in documents.iter().zip(self.dry_run(&documents).await?)
+        {
             let reference = reference(&document.object);
+            let manifest = content(object);
             changes.extend(match effect {
                 Effect::Created if reference.kind == "Job" => Some(format!("runs {reference}")),
                 Effect::Created => Some(format!("creates {reference}")),
+                Effect::Configured if diff::of_objects(&content(earlier), &manifest).is_empty() => None,
                 Effect::Configured => Some(format!("changes {reference}")),
                 Effect::Unchanged => None,
             });
             let stage = stages.of_object(&document.object, effect);
-            record.objects.push(Entry { reference, stage, manifest: content(object) });
+            record.objects.push(Entry { reference, stage, manifest });
         }
         changes.extend(record.removed.iter().map(|reference| format!("deletes {reference}")));
         record.to_secrets(&Release::default(), RecordName::Manifests)?;

@@ -1,5 +1,7 @@
 //! The differences between the objects of two releases.
 
+use crate::commands::apply::last_applied;
+use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Entry, Record, Reference};
 use steersman_kubernetes::{Difference, differences};
@@ -18,8 +20,7 @@ pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
     for reference in all {
         match (from.get(reference), to.get(reference)) {
             (Some(old), Some(new)) => {
-                let mut changed = differences(&old.manifest, &new.manifest);
-                changed.retain(|difference| !OMITTED.iter().any(|name| difference.path.contains(name)));
+                let changed = of_objects(&as_written(&old.manifest), &as_written(&new.manifest));
                 if !changed.is_empty() {
                     lines.push(format!("~ {reference}"));
                     lines.extend(changed.iter().map(|difference| format!("    {}", line(reference, difference))));
@@ -30,6 +31,26 @@ pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Returns the fields in which two versions of an object differ.
+pub(crate) fn of_objects(from: &Value, to: &Value) -> Vec<Difference> {
+    let [from, to] = [from, to].map(|object| {
+        let mut object = object.clone();
+        if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+            && let Value::Object(annotations) = metadata.entry("annotations").or_insert(Value::Object(Map::new()))
+        {
+            annotations.retain(|name, _| !OMITTED.contains(&name.as_str()));
+        }
+        object
+    });
+    differences(&from, &to)
+}
+
+/// Returns the manifest of a recorded object. That lacks what the server or an autoscaler has chosen.
+fn as_written(object: &Value) -> Value {
+    let manifest = last_applied(object);
+    if manifest.is_null() { object.clone() } else { manifest }
 }
 
 fn by_reference(record: &Record) -> BTreeMap<&Reference, &Entry> {
@@ -53,7 +74,7 @@ fn line(object: &Reference, difference: &Difference) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     fn record(objects: &[(&str, Value)]) -> Record {
         let entry = |(kind, manifest): &(&str, Value)| Entry {

@@ -1,6 +1,7 @@
 //! The Releases of one project in the API, and their records.
 
 use crate::client::{Api, ApiRequest, encode, has_status};
+use crate::commands::access;
 use crate::project::path_of;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -43,6 +44,15 @@ pub(super) async fn list_json(api: &Api, namespace: &str) -> anyhow::Result<Vec<
 
 pub(super) fn decode(release: &Value) -> anyhow::Result<Release> {
     from_value(release).context("cannot read a release")
+}
+
+/// Returns the author of a release. A grant has the name that it was given, without that of its service account.
+pub(super) fn author(release: &Release) -> &str {
+    let account = release.spec.author.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+    match account {
+        Some((namespace, name)) if namespace == access::NAMESPACE => name,
+        Some(_) | None => &release.spec.author,
+    }
 }
 
 /// Returns the number of the next release. Its name is unique, so only one client gets it.
@@ -110,7 +120,13 @@ impl History<'_> {
         let mut secrets: Vec<Secret> = Vec::new();
         for name in RecordName::Manifests.secret_names(&release.metadata.name) {
             let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
-            let Some(secret) = self.api.find(ApiRequest::get(path)).await? else { break };
+            let secret = match self.api.find(ApiRequest::get(path)).await {
+                Err(error) if has_status(&error, 403) => {
+                    return Err(error.context("the objects of a release are in Secrets, which need the role `edit`"));
+                }
+                found => found?,
+            };
+            let Some(secret) = secret else { break };
             secrets.push(from_value(&secret)?);
         }
         Ok(Record::from_secrets(&secrets))

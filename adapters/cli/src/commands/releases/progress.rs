@@ -1,6 +1,6 @@
 //! Shows the progress of a release until it has ended. The cluster carries the release on without this client.
 
-use super::history::{History, decode};
+use super::history::{History, author, decode};
 use crate::client::{ApiRequest, has_status};
 use crate::commands::logs::last_lines;
 use crate::errors::{AlreadyPrinted, format_causes};
@@ -33,7 +33,7 @@ pub(crate) async fn await_turn(history: History<'_>) -> anyhow::Result<Vec<Relea
     loop {
         let all = history.list().await?;
         let Some(other) = all.iter().find(|release| !release.phase().is_final()) else { return Ok(all) };
-        show(&format!("waiting for release {} by {}", other.metadata.name, other.spec.author));
+        show(&format!("waiting for release {} by {}", other.metadata.name, author(other)));
         let mut poll = Poll::new(history, other);
         while poll.next().await?.is_some_and(|status| !status.phase.is_final()) {}
     }
@@ -44,6 +44,17 @@ pub(crate) async fn await_turn(history: History<'_>) -> anyhow::Result<Vec<Relea
 /// # Errors
 /// When it has not succeeded. Its cause is printed, with the log.
 pub(crate) async fn follow(history: History<'_>, release: &Release) -> anyhow::Result<()> {
+    tokio::select! {
+        result = show_progress(history, release) => result,
+        Ok(()) = tokio::signal::ctrl_c() => bail!(goes_on(release)),
+    }
+}
+
+fn goes_on(release: &Release) -> String {
+    format!("release {} goes on without this command: `steer releases` shows its result", release.metadata.name)
+}
+
+async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Result<()> {
     let name = &release.metadata.name;
     let mut poll = Poll::new(history, release);
     let mut shown = String::new();
@@ -122,9 +133,7 @@ impl<'a> Poll<'a> {
                 Err(error)
                     if has_status(&error, 401) || has_status(&error, 403) || began.elapsed() > OUTAGE_TIMEOUT =>
                 {
-                    let context =
-                        format!("release {name} goes on without this command: `steer releases` shows its result");
-                    return Err(error.context(context));
+                    return Err(error.context(goes_on(self.release)));
                 }
                 Err(_) => {}
             }

@@ -26,6 +26,7 @@ pub(crate) use existing::{CLAIM, Existing, FILES};
 use fate::Fate;
 use images::Pull;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use steersman_application::releases::Reference;
 use steersman_compose::{EDITION, Edition, Object};
 use steersman_domain::{Kind, Uid};
@@ -193,7 +194,7 @@ async fn prepare(
     Ok(Prepared { existing, before, with_new_files })
 }
 
-/// Translates the project as an apply does, for a release. Returns the objects that the apply would remove.
+/// Translates the project for a release, and starts its stopped services, as an apply does. Returns the objects that the apply would remove.
 pub(crate) async fn plan(
     project: &Project,
     compose: &mut Compose,
@@ -207,8 +208,29 @@ pub(crate) async fn plan(
     carried::keep_for_revisions(project, compose, &existing, &mut fates).await?;
     let with_fate = |wanted: &[Fate]| fate::select(&existing, &fates, wanted);
     notes::of_leftovers(compose, &with_fate(&[Fate::Unused]), &with_fate(&[Fate::Orphan]));
+    resume(project, compose, &before, &with_new_files).await;
     let removed = with_fate(&[Fate::RemovedFirst, Fate::RemovedLast]).into_iter();
     Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())
+}
+
+/// Starts the stopped services before a release, since its migration may need them. A service that does not start must
+/// not block the release that mends it.
+async fn resume(project: &Project, compose: &Compose, before: &[Service], with_new_files: &BTreeSet<String>) {
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    let wanted: BTreeSet<&str> = compose.translation.objects.iter().filter_map(Object::service).collect();
+    let kept = before.iter().filter(|service| service.kind != Kind::Job && wanted.contains(service.name()));
+    let services: BTreeSet<String> = kept.map(|service| service.name().to_owned()).collect();
+    let is_second_edition = compose.options.edition == Edition::Second;
+    let resting = resting(before, &services, with_new_files, is_second_edition, &Intent::default());
+    if resting.is_empty() {
+        return;
+    }
+    let wait = Wait { services, until: Until::Resumed, resting, ignores_other_services: false };
+    match tokio::time::timeout(TIMEOUT, Box::pin(wait.run(project))).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) => out::eprintln(format!("Warning: a stopped service has not started: {error:#}")),
+        Err(_) => out::eprintln("Warning: not all stopped services have started: see `steer compose ps --all`"),
+    }
 }
 
 /// Finds the node on this machine, unless the caller has named it.
