@@ -1,6 +1,7 @@
 //! The result of an apply, without the write. A release consists of such results.
 
-use super::{Applier, ApplyOptions, Effect, Written, last_applied, with_last_applied};
+use super::ApplyOptions;
+use super::applier::{Applier, Effect, Written, last_applied, with_last_applied};
 use crate::client::{Api, ApiRequest, Discovery};
 use crate::project::path_of;
 use crate::typed;
