@@ -116,7 +116,7 @@ pub enum Phase {
     Succeeded,
     /// It has failed, and the project is as it was before.
     Undone,
-    /// It could not start, or the earlier objects did not become ready again.
+    /// It could not start, has lost an object, or the earlier objects did not become ready again.
     Failed,
 }
 

@@ -10,6 +10,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::client::Propagation;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::{Settings, all_with_api};
 use steersman_application::releases::{Count, GatewayCounts, Phase, Record, Reference, RequestSample};
@@ -200,6 +201,22 @@ fn a_refused_object_undoes_the_others() {
         let status = deploy(env, 2, &record).await;
         assert!(status.phase == Phase::Undone && status.message.contains("spec.selector"), "{status:?}");
         assert_runs(env, "v1").await;
+    };
+    after_first_release(scenario, |_| {});
+}
+
+#[test]
+fn a_workload_that_is_deleted_meanwhile_stays_deleted() {
+    let scenario = async |env: &mut TestEnv| {
+        send(env, 2, &project("migration-1", "v2")).await;
+        env.until("it is observed", |state| status(state, 2).phase == Phase::Observing).await;
+        env.delete(Kind::Deployment, "web", Propagation::Background).await;
+        let status = result(env, 2).await;
+        assert!(
+            status.phase == Phase::Failed && status.message.starts_with("deployment/web was deleted"),
+            "{status:?}"
+        );
+        assert!(env.state().await.get::<Deployment>("web").is_none());
     };
     after_first_release(scenario, |_| {});
 }

@@ -23,6 +23,7 @@ mod pod_certificates;
 mod pod_security;
 mod pods;
 mod protobuf;
+mod releases;
 mod resize;
 mod responses;
 mod revisions;

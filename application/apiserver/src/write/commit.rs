@@ -11,7 +11,7 @@ use crate::write::managed_fields;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
-use steersman_application::releases::RELEASE;
+use steersman_application::releases::{PREVIEW, RELEASE};
 use steersman_domain::dynamic::builtin::{
     CERTIFICATE_SIGNING_REQUEST, CLUSTER_TRUST_BUNDLE, CSI_DRIVER, CUSTOM_RESOURCE_DEFINITION, DEVICE_TAINT_RULE,
     INGRESS, POD_CERTIFICATE_REQUEST,
@@ -135,6 +135,8 @@ impl WriteRequest<'_> {
         let errors = if let Some(version) = self.address.wire.custom_version() {
             if old.is_none() && self.address.wire.is(&RELEASE) {
                 object = Box::pin(self.admit_release(object)).await?;
+            } else if old.is_none() && self.address.wire.is(&PREVIEW) {
+                Box::pin(self.admit_preview(&object)).await?;
             }
             let mut value = content(&object);
             // Rules may read the name, which the server is about to generate.

@@ -1,4 +1,4 @@
-//! The admission of Releases, and the definitions of their kinds.
+//! The admission of Releases and Previews, and the definitions of their kinds.
 
 use super::WriteRequest;
 use crate::access::attributes::{Attributes, Decision};
@@ -6,17 +6,24 @@ use crate::access::user::{SERVER, User};
 use crate::server::ApiServer;
 use crate::status::Failure;
 use serde_json::json;
-use steersman_application::client::{ApiError, Client as _, WriteOptions};
+use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
 use steersman_application::releases::{self, KINDS, Phase, RELEASE, Release};
 use steersman_domain::Object;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+
+/// The controllers look at all of these in a namespace whenever one changes, so a tenant must not have many.
+const MAX_UNFINISHED_RELEASES: usize = 20;
+/// Only the first few get a namespace. The others have a refusal in their status.
+const MAX_PREVIEW_OBJECTS: usize = 20;
 
 impl WriteRequest<'_> {
     /// Completes a new Release with its author, and a rollback with the commit and the images to which it returns.
     pub(super) async fn admit_release(&self, object: Object) -> Result<Object, Failure> {
         let Release { metadata, mut spec, .. } = Release::of(&object);
         self.require_rights_of_release(&metadata.namespace).await?;
+        let is_unfinished = |other: &Object| !Release::of(other).phase().is_final();
+        self.require_room(&object, MAX_UNFINISHED_RELEASES, "releases in progress", is_unfinished).await?;
         spec.author = self.identity.user.name.to_string();
         if let Some(number) = spec.rollback_to {
             let key = RELEASE.key(&metadata.namespace, &releases::name_of(&spec.project, number));
@@ -31,6 +38,30 @@ impl WriteRequest<'_> {
         let mut value = Dynamic::of(&object).map(Dynamic::value).unwrap_or_default();
         value["spec"] = json!(spec);
         RELEASE.object(value).map_err(|error| Failure::bad_request(error.to_string()))
+    }
+
+    /// Refuses a new Preview if its namespace has many.
+    pub(super) async fn admit_preview(&self, preview: &Object) -> Result<(), Failure> {
+        self.require_room(preview, MAX_PREVIEW_OBJECTS, "previews", |_| true).await
+    }
+
+    /// Refuses a new object if its namespace has `limit` others of its kind that count.
+    async fn require_room(
+        &self,
+        new: &Object,
+        limit: usize,
+        counted: &str,
+        counts: fn(&Object) -> bool,
+    ) -> Result<(), Failure> {
+        let key = new.key();
+        let Some(kind) = &self.address.wire.dynamic else { return Ok(()) };
+        let all = self.api().list(&Selection { scope: kind.scope(), ..Selection::default() }).await?.items;
+        let neighbours = all.iter().filter(|other| other.key.object_namespace() == key.object_namespace());
+        if neighbours.filter(|other| counts(&other.object)).count() < limit {
+            return Ok(());
+        }
+        let message = format!("the namespace has {limit} {counted}: delete one, or wait until it has ended");
+        Err(ApiError::Forbidden { key, message }.into())
     }
 
     /// The controller writes the objects of a release with its own rights, so the author needs those rights too.

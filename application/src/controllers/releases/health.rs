@@ -88,7 +88,9 @@ pub(super) fn of(workload: &Object, snapshot: &Snapshot, since: Time, now: Time)
     let healthy_within = workload.meta().annotations.get(HEALTHY_WITHIN).and_then(|seconds| seconds.parse().ok());
     let failure = pods.iter().find_map(|pod| {
         let unhealthy = || unhealthy(pod, Duration::from_secs(healthy_within?), now);
-        crash(pod, since).or_else(|| obstacle(pod, now)).or_else(unhealthy)
+        // An older pod may just have got what it lacks, such as its image after a restore.
+        let is_new = pod.metadata.creation_timestamp >= Some(since);
+        crash(pod, since).or_else(|| if is_new { obstacle(pod, now).or_else(unhealthy) } else { None })
     });
     let failure = failure.map(|failure| Failure { problem: failure.problem.of(&name), ..failure });
     let is_done = is_observed && updated >= wanted && all <= updated && available >= wanted;

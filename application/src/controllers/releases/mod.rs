@@ -109,8 +109,8 @@ impl Reconciler for Releases {
 /// Returns the releases of the same project, including this one.
 fn of_project(release: &Release, snapshot: &Snapshot) -> Vec<Release> {
     let all = snapshot.dynamic_in(&RELEASE, &release.metadata.namespace);
-    let named_alike = all.filter(|other| other.meta().name.starts_with(&release.spec.project));
-    named_alike.map(Release::of).filter(|other| other.spec.project == release.spec.project).collect()
+    let is_own = |name: &str| name.rsplit_once('-').is_some_and(|(project, _)| project == release.spec.project);
+    all.filter(|other| is_own(&other.meta().name)).map(Release::of).collect()
 }
 
 /// Deletes the saved state of a release that has ended, and the oldest releases of its project.

@@ -31,6 +31,8 @@ pub(super) struct Memory {
     unsettled_at: Time,
     /// The decoded record, which saves work.
     target: Option<Arc<Target>>,
+    /// True once the snapshot has had all objects of the stage, so that they need no further comparison.
+    is_written: bool,
     observation: Option<Observation>,
     /// The error of a write that the API has refused.
     pub(super) rejection: Option<String>,
@@ -51,6 +53,7 @@ impl Memory {
                 began: now.monotonic,
                 unsettled_at: now.time.truncated(),
                 target: None,
+                is_written: false,
                 observation: None,
                 rejection: None,
             },
@@ -171,12 +174,16 @@ impl<'a> Run<'a> {
         if let Some(rejection) = self.memory.rejection.take() {
             return Err(plain(rejection));
         }
+        if self.memory.is_written {
+            return Ok(self.judge(target, stage));
+        }
         let missing = target.missing(stage, &self.stamp(), self.snapshot);
         if !missing.writes.is_empty() || missing.awaits_deletion.is_some() {
             self.outcome.writes.extend(missing.writes);
             let awaited = missing.awaits_deletion.map(|key| format!("the earlier {} is ending", Reference::of(&key)));
             return Ok(Verdict::Waiting(plain(awaited.unwrap_or_else(|| "its objects are written".to_owned()))));
         }
+        self.memory.is_written = true;
         Ok(self.judge(target, stage))
     }
 
@@ -241,6 +248,13 @@ impl<'a> Run<'a> {
         let target = self.target(RecordName::Manifests)?;
         if self.status.baseline.is_none() && !target.routes.is_empty() {
             self.status.baseline = self.board.read().1.map(|sample| requests::recent(&sample, &target.routes));
+        }
+        let is_written = self.memory.is_written || self.status.phase == Phase::Observing;
+        // An undo would bring back a project that its user is taking down.
+        if is_written && let Some(key) = target.absent(self.status.stage, self.snapshot) {
+            let message = format!("{} was deleted during the release, which is not undone", Reference::of(&key));
+            self.enter(Phase::Failed, &message);
+            return Ok(());
         }
         if self.status.phase == Phase::Observing { self.observe(&target) } else { self.roll_out(&target) }
     }

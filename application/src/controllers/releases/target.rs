@@ -109,6 +109,12 @@ impl Target {
         wanted.filter_map(|staged| snapshot.object(&staged.object.key())).collect()
     }
 
+    /// Returns an object up to a stage that does not exist.
+    pub(super) fn absent(&self, stage: u32, snapshot: &Snapshot) -> Option<Key> {
+        let mut keys = self.objects.iter().filter(|staged| staged.stage <= stage).map(|staged| staged.object.key());
+        keys.find(|key| snapshot.object(key).is_none_or(|object| object.meta().is_deleting()))
+    }
+
     /// Returns the writes that the objects of a stage still need.
     pub(super) fn missing(&self, stage: u32, stamp: &Stamp, snapshot: &Snapshot) -> Missing {
         let mut missing = Missing::default();
