@@ -76,8 +76,8 @@ impl RemoteImages {
         self.send_as(archive, name, None).await
     }
 
-    /// Like [`Self::send`]. With `pinned`, the image also gets the name that has its ID, since another client may send its
-    /// own build under the plain name at any moment.
+    /// Like [`Self::send`]. With `pinned`, the image first gets the name that has its ID. Another client may send its
+    /// own build under the plain name at any moment, which removes an image without a further name.
     async fn send_as(
         &self,
         archive: Box<dyn Read + Send>,
@@ -103,12 +103,10 @@ impl RemoteImages {
                      linux/{of_nodes}"
                 ));
             }
-            let sent = upload::send(endpoint, &held, Some(&blobs)).await;
-            sent.with_context(|| format!("cannot send the image {name} to the namespace {}", self.namespace))?;
-            if let Some(pinned) = pinned.and_then(|name| pinned_name(name, &self.namespace, &held.image.id)) {
-                let mut further = held.clone();
-                further.image.name = pinned.to_string().into();
-                upload::send(endpoint, &further, Some(&blobs)).await?;
+            let pinned = pinned.and_then(|name| pinned_name(name, &self.namespace, &held.image.id));
+            for stored_name in pinned.iter().map(ToString::to_string).chain([name.to_string()]) {
+                let sent = upload::send(endpoint, &held, &stored_name, Some(&blobs)).await;
+                sent.with_context(|| format!("cannot send the image {name} to the namespace {}", self.namespace))?;
             }
             images.push(held.image);
         }
@@ -160,9 +158,8 @@ impl NodeImages for RemoteImages {
         if with_id.iter().any(|held| held.image.name == further.to_string()) {
             return Ok(());
         }
-        let mut held = with_id.pop().with_context(|| format!("{name} is no longer the image {id}"))?;
-        held.image.name = further.to_string().into();
-        upload::send(self.endpoint()?, &held, None).await
+        let held = with_id.pop().with_context(|| format!("{name} is no longer the image {id}"))?;
+        upload::send(self.endpoint()?, &held, &further.to_string(), None).await
     }
 
     async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool> {

@@ -42,10 +42,16 @@ pub(super) fn architecture(image: &HeldImage, blobs: &Path) -> Option<String> {
     Some(config.architecture).filter(|name| !name.is_empty())
 }
 
-/// Adds an image to a namespace. `blobs` is the directory of its blobs, unless the namespace has them all.
-pub(super) async fn send(endpoint: ImageEndpoint<'_>, image: &HeldImage, blobs: Option<&Path>) -> anyhow::Result<()> {
+/// Adds an image to a namespace, under `stored_name`. `blobs` is the directory of its blobs, unless the namespace has them
+/// all.
+pub(super) async fn send(
+    endpoint: ImageEndpoint<'_>,
+    image: &HeldImage,
+    stored_name: &str,
+    blobs: Option<&Path>,
+) -> anyhow::Result<()> {
     let name = &image.image.name;
-    let upload = Upload { name: name.clone(), digest: image.image.digest.clone(), blobs: image.blobs.clone() };
+    let upload = Upload { name: stored_name.into(), digest: image.image.digest.clone(), blobs: image.blobs.clone() };
     let upload = serde_json::to_value(upload)?;
     let Begun { node, missing } =
         endpoint.call(ApiRequest::post(endpoint.path("/begin"), &upload).idempotent()).await?;

@@ -428,5 +428,7 @@ async fn the_images_of_a_pod_are_used_every_minute() {
     fixture.until("web", Pod::is_ready).await;
     watched.lookups.lock().unwrap().clear();
     advance(&fixture, 120).await;
-    assert_eq!(*watched.lookups.lock().unwrap(), ["docker.io/library/app:1", "docker.io/library/data:1"].repeat(2));
+    let sent = ["default.sent.invalid/docker.io/library/app:1", "default.sent.invalid/docker.io/library/data:1"];
+    let plain = ["docker.io/library/app:1", "docker.io/library/data:1"];
+    assert_eq!(*watched.lookups.lock().unwrap(), [sent, plain].concat().repeat(2));
 }
