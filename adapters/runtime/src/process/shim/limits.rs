@@ -27,10 +27,13 @@ fn covering(pod: Limits, containers: &[Limits]) -> Limits {
 /// Refuses a memory limit that would get processes killed at once. `owner` is `container` or `pod`.
 fn check_usage(owner: &str, limit: i64, used: Option<u64>) -> Result<(), Failure> {
     if limit > 0 && used.is_some_and(|used| used >= limit.unsigned_abs()) {
-        let message = format!("the memory limit of {limit} bytes is below current usage of the {owner}");
-        return Err(Failure::Unavailable(message));
+        return Err(below_usage(owner, limit));
     }
     Ok(())
+}
+
+fn below_usage(owner: &str, limit: i64) -> Failure {
+    Failure::Unavailable(format!("the memory limit of {limit} bytes is below current usage of the {owner}"))
 }
 
 fn failed(error: io::Error) -> Failure {
@@ -49,7 +52,13 @@ impl Shim {
         self.check_pod_usage(limits.memory_limit_bytes)?;
         // After a failure, the next call writes all of them again.
         self.enforced_limits = None;
-        cgroup::limit_pod(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), &limits).map_err(failed)?;
+        match cgroup::limit_pod(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), &limits) {
+            // The statistics of a cgroup lag behind its usage, and cgroups v1 then refuse the limit themselves.
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy && limits.memory_limit_bytes > 0 => {
+                return Err(below_usage("pod", limits.memory_limit_bytes));
+            }
+            written => written.map_err(failed)?,
+        }
         self.enforced_limits = Some(limits);
         Ok(())
     }
