@@ -1,6 +1,7 @@
 //! The kept logs of a node beside its images, on a disk that is nearly full.
 
 use super::Fixture;
+use crate::TIMEOUT;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
@@ -9,6 +10,7 @@ use steersman_domain::pod_logs::{KeptRun, LogRetention, LogRun, RunId};
 use steersman_domain::ports::ImageStore as _;
 use steersman_runtime::{LogArchive, NodeConfig, ProcessConfig, open_in_node};
 use steersman_tests::steer::binary;
+use steersman_tests::wait::until;
 
 #[tokio::test]
 async fn kept_logs_give_way_only_when_an_image_would_go() {
@@ -28,6 +30,9 @@ async fn kept_logs_give_way_only_when_an_image_would_go() {
     assert_eq!(f.store.collect_garbage().await, Ok(Vec::new()));
     assert!(kept.exists());
 
+    // The flush in the background writes a mark into each layer, which would race with its removal.
+    let is_flushed = || f.entries("layers").iter().all(|layer| layer.join("flushed").exists());
+    until(TIMEOUT, "the flush", is_flushed, String::new);
     for record in f.entries("names") {
         fs::File::open(record).unwrap().set_modified(SystemTime::now() - Duration::from_secs(600)).unwrap();
     }
