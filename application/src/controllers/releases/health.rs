@@ -13,7 +13,7 @@ use steersman_domain::{
 };
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
-/// The seconds after which a service with a health check counts as unhealthy. The translation of Compose writes them.
+// The translation of Compose files writes and documents this annotation.
 const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
 /// The reasons for which a container waits although time alone will hardly start it.
 const OBSTACLES: [&str; 6] = [
