@@ -113,5 +113,6 @@ fn a_tenant_gets_no_path_of_another_one() {
 fn a_path_is_short_and_plain() {
     let reported = |path: &str| World::with(&["a/x"]).miss("a", path).remove(0);
     assert_eq!(reported("/`@all`\u{9b}<b>;session=1"), "shop a unused 1 /__all___b_");
+    assert_eq!(reported("/hook/0123456789abcdef/push"), "shop a unused 1 /hook/…");
     assert_eq!(reported(&"/a".repeat(500)), format!("shop a unused 1 {}…", "/a".repeat(24)));
 }
