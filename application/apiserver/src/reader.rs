@@ -110,7 +110,12 @@ impl Reader for ServerReader {
                 Some(at) => at,
                 None => api.head().await.ok()?.revision,
             };
-            api.changed(collection.selection().scope, api.revision_at(since).await.ok()?, to).await.ok()
+            let from = match api.revision_at(since).await {
+                // The history of a new or a busy cluster starts later.
+                Err(ApiError::Expired(_)) => api.head().await.ok()?.oldest,
+                found => found.ok()?,
+            };
+            api.changed(collection.selection().scope, from, to).await.ok()
         };
         let mut changed = read.await.unwrap_or_default();
         changed.sort_by_key(|object| object.last.revision);

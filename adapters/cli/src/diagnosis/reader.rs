@@ -147,6 +147,18 @@ impl<'a> ApiReader<'a> {
     }
 }
 
+/// The range of the history.
+#[derive(Deserialize)]
+struct Revisions {
+    oldest: Point,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Point {
+    resource_version: String,
+}
+
 /// The objects that differ between two times.
 #[derive(Default, Deserialize)]
 struct Changes {
@@ -186,13 +198,22 @@ impl Reader for ApiReader<'_> {
     }
 
     async fn changed(&self, collection: &Collection, since: Time) -> Vec<Key> {
-        let request = ApiRequest::get("/apis/steersman.io/v1/changes")
-            .query("namespace", collection.namespace())
-            .query("resource", collection.key().qualified_plural())
-            .query("from", since.to_string())
-            .query("to", self.revision.as_str());
-        let response = self.api.json(request).await.ok();
-        let Changes { mut items } = response.and_then(|it| serde_json::from_value(it).ok()).unwrap_or_default();
+        let request = |from: &str| {
+            ApiRequest::get("/apis/steersman.io/v1/changes")
+                .query("namespace", collection.namespace())
+                .query("resource", collection.key().qualified_plural())
+                .query("from", from)
+                .query("to", self.revision.as_str())
+        };
+        let mut response = self.api.json(request(&since.to_string())).await;
+        // The history of a new or a busy cluster starts later.
+        if response.as_ref().is_err_and(|error| has_status(error, 410))
+            && let Ok(range) = self.api.json(ApiRequest::get(crate::mirror::REVISIONS)).await
+            && let Ok(Revisions { oldest }) = serde_json::from_value(range)
+        {
+            response = self.api.json(request(&oldest.resource_version)).await;
+        }
+        let Changes { mut items } = response.ok().and_then(|it| serde_json::from_value(it).ok()).unwrap_or_default();
         items.sort_by_key(|item| item.time);
         items.iter().map(|item| collection.key_of(&item.object.name)).collect()
     }
