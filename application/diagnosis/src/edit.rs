@@ -2,6 +2,7 @@
 
 use crate::finding::{named, one_line, shortened};
 use crate::hiding::{Mask, confidential_part, is_confidential};
+use crate::view::BYTES_PER_STEP;
 use serde::Deserialize;
 use serde_json::Value;
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
@@ -11,8 +12,6 @@ use steersman_domain::{Key, Time};
 const MAX_VALUE: usize = 60;
 /// The same for the cause that the author of a change has given.
 const MAX_CAUSE: usize = 100;
-/// The part of a value whose search for passwords costs as much as a look at an object.
-const BYTES_PER_STEP: usize = 4;
 
 /// The annotation in which the author of a change gives its cause, such as a commit.
 pub(crate) const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
@@ -23,6 +22,7 @@ const BOOKKEEPING: &[&str] = &[
     "metadata.finalizers",
     "metadata.generation",
     "metadata.deletionGracePeriodSeconds",
+    "spec.volumeName",
     "spec.taints[node.kubernetes.io/",
 ];
 
@@ -59,11 +59,12 @@ impl Edit {
         self.r#type == "DELETED"
     }
 
-    /// Returns the work of ranking and describing the edit, which grows with the size of its values.
+    /// Returns the work of ranking and describing the edit. Its values are searched for each line of its passwords.
     pub(crate) fn steps(&self) -> usize {
         let bytes = |value: &Value| value.as_str().map_or_else(|| value.to_string().len(), str::len);
         let values: usize = self.intended().map(|field| bytes(&field.from) + bytes(&field.to)).sum();
-        1 + self.differences.len() + values / BYTES_PER_STEP
+        let searches = 1 + self.passwords().into_iter().flat_map(str::lines).count();
+        1 + self.differences.len() + (values / BYTES_PER_STEP).saturating_mul(searches)
     }
 
     /// Returns the fields that the author has meant to change.
@@ -91,21 +92,21 @@ impl Edit {
         let what = if field.is_new_build() {
             format!("the image of {object} was replaced")
         } else {
-            format!("{} of {object} {}", field.path, field.describe(&self.mask()))
+            format!("{} of {object} {}", field.path, field.describe(&Mask::new(self.passwords())))
         };
         let more = if others == 0 { String::new() } else { format!(" (and {others} more)") };
         let cause = self.cause().map(|cause| format!(" ({})", shortened(one_line(cause), MAX_CAUSE)));
         format!("{what}{more}{}", cause.unwrap_or_default())
     }
 
-    /// Returns the mask for the passwords before and after the edit. A command or a probe often changes with them.
-    fn mask(&self) -> Mask {
+    /// Returns the passwords before and after the edit. A command or a probe often changes with them.
+    fn passwords(&self) -> Vec<&str> {
         let mut values = Vec::new();
         for field in self.intended() {
             add_confidential(field.name(), &field.from, &mut values);
             add_confidential(field.name(), &field.to, &mut values);
         }
-        Mask::new(values)
+        values
     }
 
     fn cause(&self) -> Option<&str> {
@@ -160,6 +161,12 @@ impl Field {
     /// Returns whether the field gives a container a variable that it did not have.
     pub(crate) fn adds_variable(&self) -> bool {
         self.from.is_null() && self.path.contains(".env[")
+    }
+
+    /// Returns whether the field has had a password, and now has another one or none.
+    pub(crate) fn replaces_password(&self) -> bool {
+        let [before, after] = [&self.from, &self.to].map(|value| confidential_part(self.name(), value.as_str()?));
+        before.is_some() && before != after
     }
 
     /// Returns the path of the variable or the list item that the field belongs to, or else its own path.
@@ -242,7 +249,7 @@ mod tests {
         ]}))
         .expect("an edit");
         for field in &edit.differences {
-            assert_eq!(field.describe(&edit.mask()), "was changed", "{}", field.path);
+            assert_eq!(field.describe(&Mask::new(edit.passwords())), "was changed", "{}", field.path);
         }
         assert_eq!(described("env[TOKEN].valueFrom.secretKeyRef.key", "a", "b"), r#"was changed from "a" to "b""#);
     }

@@ -15,13 +15,36 @@ const MIN_VALUE: usize = 4;
 const MIN_INSIDE_WORDS: usize = 8;
 /// The number of values that a mask looks for, since each costs a search of every text.
 const MAX_VALUES: usize = 1000;
+/// The length up to which the part of a value beside a cut is sought. Findings cut their texts to less.
+const MAX_PART: usize = 1024;
+/// A longer value is a file or a key, and no part of a URL.
+const MAX_PASSWORD: usize = 128;
+/// A shorter piece of a password may be a port.
+const MIN_PIECE: usize = 6;
+/// The characters that end a password in a URL, unless they are percent-encoded.
+pub(crate) const URL_DELIMITERS: [char; 4] = ['@', '/', '#', '?'];
 /// The mark after a text that was cut.
 const ELLIPSIS: char = '…';
 
 /// A name with one of these parts has a confidential value.
-const CONFIDENTIAL_PARTS: &[&str] = &["password", "passwd", "passphrase", "secret", "token", "credential", "apikey"];
-/// These are parts of other words too, so they count only as whole words of a name.
-const CONFIDENTIAL_WORDS: &[&str] = &["key", "pass", "pwd", "pw", "salt", "requirepass"];
+const CONFIDENTIAL_PARTS: &[&str] = &["password", "passwd", "passphrase", "secret", "token", "credential"];
+/// These count at the end of a word, as in `DBPASS`.
+const CONFIDENTIAL_ENDINGS: &[&str] = &["key", "keys", "pass", "pwd"];
+/// The words that only end in the same way.
+const ORDINARY_WORDS: &[&str] = &["bypass", "compass", "hotkey", "monkey", "valkey"];
+/// These count only as whole words of a name.
+const CONFIDENTIAL_WORDS: &[&str] = &["pw", "salt"];
+/// The directives of web servers that have an address, and the fields of Kubernetes that list the keys of labels.
+const HARMLESS_NAMES: &[&str] = &[
+    "proxy_pass",
+    "fastcgi_pass",
+    "grpc_pass",
+    "uwsgi_pass",
+    "ProxyPass",
+    "matchLabelKeys",
+    "mismatchLabelKeys",
+    "x-kubernetes-list-map-keys",
+];
 /// A name that ends with one of these words has a reference or a setting as its value.
 const HARMLESS_ENDINGS: &[&str] =
     &["file", "path", "dir", "name", "namespace", "ref", "url", "ttl", "length", "enabled"];
@@ -43,12 +66,18 @@ pub(crate) fn words_of(name: &str) -> Vec<String> {
 /// Returns whether the name of a variable, a key or a flag says that its value is a password, a token or a key.
 pub fn is_confidential(name: &str) -> bool {
     let words = words_of(name);
-    if words.last().is_some_and(|last| HARMLESS_ENDINGS.contains(&last.as_str())) {
+    if HARMLESS_NAMES.contains(&name) || words.last().is_some_and(|last| HARMLESS_ENDINGS.contains(&last.as_str())) {
         return false;
     }
-    words.iter().any(|word| {
-        CONFIDENTIAL_WORDS.contains(&word.as_str()) || CONFIDENTIAL_PARTS.iter().any(|part| word.contains(part))
-    })
+    name.ends_with("_AUTH") || words.iter().any(|word| is_confidential_word(word))
+}
+
+fn is_confidential_word(word: &str) -> bool {
+    let word = word.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let has_ending = CONFIDENTIAL_ENDINGS.iter().any(|ending| word.ends_with(ending));
+    (has_ending && !ORDINARY_WORDS.contains(&word))
+        || CONFIDENTIAL_WORDS.contains(&word)
+        || CONFIDENTIAL_PARTS.iter().any(|part| word.contains(part))
 }
 
 /// Returns a value of a Secret, if it is text.
@@ -103,6 +132,8 @@ impl Mask {
     /// Works like [`Mask::new`], and keeps the shortest `limit` lines.
     pub fn with_limit<'v>(values: impl IntoIterator<Item = &'v str>, limit: usize) -> Self {
         let mut distinct = BTreeSet::new();
+        let values = Vec::from_iter(values);
+        distinct.extend(values.iter().flat_map(|value| pieces_in_url(value)).map(str::to_owned));
         for line in values.into_iter().flat_map(str::lines) {
             distinct.insert(line.trim().to_owned());
             // A finding has one space in place of each run of white space.
@@ -122,6 +153,11 @@ impl Mask {
     /// Returns whether the mask knows no value.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
+    }
+
+    /// Returns whether a text is one of the known values.
+    pub(crate) fn has(&self, text: &str) -> bool {
+        self.values.iter().any(|value| value == text)
     }
 
     /// Leaves some values visible, such as the name of a Service that a Secret has as its host.
@@ -182,8 +218,8 @@ impl Mask {
     fn hide_start_of_value(&self, piece: &str) -> String {
         let Some(text) = piece.strip_suffix(ELLIPSIS) else { return piece.to_owned() };
         for value in &self.values {
-            let starts = (MIN_VALUE..value.len().min(text.len() + 1)).rev().filter_map(|length| value.get(..length));
-            if let Some(before) = starts.into_iter().find_map(|start| text.strip_suffix(start)) {
+            let mut starts = lengths_of_parts(value, text).filter_map(|length| value.get(..length));
+            if let Some(before) = starts.find_map(|start| text.strip_suffix(start)) {
                 return format!("{before}{HIDDEN}{ELLIPSIS}");
             }
         }
@@ -193,14 +229,29 @@ impl Mask {
     /// Hides the end of a value at the start of a text that follows a cut.
     fn hide_end_of_value(&self, piece: String) -> String {
         for value in &self.values {
-            let lengths = (MIN_VALUE..value.len().min(piece.len() + 1)).rev();
-            let mut ends = lengths.filter_map(|length| value.get(value.len() - length..));
+            let mut ends = lengths_of_parts(value, &piece).filter_map(|length| value.get(value.len() - length..));
             if let Some(after) = ends.find_map(|end| piece.strip_prefix(end)) {
                 return format!("{HIDDEN}{after}");
             }
         }
         piece
     }
+}
+
+/// Returns the pieces into which the parser of a URL cuts a password that is not percent-encoded. Its error quotes one
+/// as the host or the port. A piece in lower case may be an ordinary word, as in a path.
+fn pieces_in_url(value: &str) -> impl Iterator<Item = &str> {
+    let password = url_password(value).map_or(value.trim(), |password| &value[password]);
+    let is_password =
+        password.len() <= MAX_PASSWORD && !password.contains(char::is_whitespace) && !password.contains("://");
+    let pieces = if is_password { password } else { "" }.split(URL_DELIMITERS);
+    pieces
+        .filter(|piece| piece.len() >= MIN_PIECE && piece.contains(|it: char| it.is_ascii_digit() || it.is_uppercase()))
+}
+
+/// Returns the lengths that a part of a value can have in a text, the longest first.
+fn lengths_of_parts(value: &str, text: &str) -> impl Iterator<Item = usize> + use<> {
+    (MIN_VALUE..value.len().min(text.len() + 1).min(MAX_PART)).rev()
 }
 
 fn is_name_letter(letter: char) -> bool {
@@ -228,7 +279,7 @@ pub fn url_password(text: &str) -> Option<std::ops::Range<usize>> {
     let rest = &text[start..];
     let url = &rest[..rest.find(|it: char| it.is_whitespace() || it == '"').unwrap_or(rest.len())];
     let (user, after_user) = url.split_once(':')?;
-    let is_port = after_user.split(['/', ELLIPSIS]).next()?.bytes().all(|byte| byte.is_ascii_digit());
+    let is_port = after_user.split(['/', ELLIPSIS]).next()?.parse::<u16>().is_ok() || after_user.starts_with(ELLIPSIS);
     if user.contains(['/', '[']) || is_port {
         return None;
     }
@@ -301,6 +352,12 @@ mod tests {
         {
             assert!(is_confidential(name), "{name}");
         }
+        for name in ["API_KEYS", "DBPASS", "PRIVATEKEY", "DB_PASS2", "NEO4J_AUTH", "PROXY_PASS", "--requirepass"] {
+            assert!(is_confidential(name), "{name}");
+        }
+        for name in ["VALKEY_HOST", "proxy_pass", "matchLabelKeys", "AUTH_HOST"] {
+            assert!(!is_confidential(name), "{name}");
+        }
         for name in ["POSTGRES_PASSWORD_FILE", "secretName", "KEYCLOAK_HOST", "BYPASS", "DB_HOST", "TOKEN_URL"] {
             assert!(!is_confidential(name), "{name}");
         }
@@ -311,6 +368,7 @@ mod tests {
         for (text, expected) in [
             ("no route to postgres://app:p@ss/w@db:5432/x today", "no route to postgres://app:***@db:5432/x today"),
             ("redis://:hunter2@cache and amqp://a:b@mq", "redis://:***@cache and amqp://a:***@mq"),
+            ("postgres://app:/base64+@db", "postgres://app:***@db"),
             ("cut at postgres://app:hunt…", "cut at postgres://app:***…"),
             ("host=db password=hunter2 user=app", "host=db password=*** user=app"),
             (r#"{"api_key": "a b", "user": "c"}"#, r#"{"api_key": "***", "user": "c"}"#),
@@ -337,6 +395,10 @@ mod tests {
         assert_eq!(mask.apply("login corre… | in-a-url"), "login ***… | ***");
         assert_eq!(mask.apply("from …ect horse -v"), "from …*** -v");
         assert_eq!(Mask::new([r#"a"b\c"#]).apply(r#"{"error": "a\"b\\c"}"#), r#"{"error": "***"}"#);
+        assert_eq!(
+            Mask::new(["Zq7@hunter63", "/etc/certificates"]).apply("no hunter63@db, certificates"),
+            "no ***@db, certificates"
+        );
         assert_eq!(mask.except(|value| value == "shop").apply("shop"), "shop");
     }
 

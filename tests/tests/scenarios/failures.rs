@@ -80,9 +80,11 @@ impl Reader for Seen {
     }
 
     async fn changed(&self, collection: &Collection, since: Time) -> Vec<Key> {
-        let Ok(from) = self.api.revision_at(since).await else { return Vec::new() };
-        let (_, newest) = self.api.retained_range().await.expect("the range");
-        let changed = self.api.changed(collection.selection().scope, from, newest.revision).await.expect("changes");
+        let (oldest, newest) = self.api.retained_range().await.expect("the range");
+        let from = self.api.revision_at(since).await.unwrap_or(oldest.revision);
+        let changed = self.api.changed(collection.selection().scope, from, newest.revision).await;
+        let mut changed = changed.expect("changes");
+        changed.sort_by_key(|object| object.last.revision);
         let keys = changed.into_iter().filter_map(|object| Some(object.after.or(object.before)?.key.clone()));
         keys.filter(|key| Collection::of(key) == *collection).collect()
     }

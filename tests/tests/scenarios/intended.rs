@@ -50,14 +50,23 @@ fn requested(request: &str, mut pod: Value) -> Value {
     pod
 }
 
+/// Returns a ready node with further conditions.
+fn node(mut conditions: Vec<Value>) -> Value {
+    conditions.push(json!({"type": "Ready", "status": "True"}));
+    json!({"metadata": {"name": "node"}, "status": {"conditions": conditions}})
+}
+
 async fn outcome(pods: &[Value], release: Option<&str>) -> Outcome {
+    outcome_on(node(Vec::new()), pods, release).await
+}
+
+async fn outcome_on(node: Value, pods: &[Value], release: Option<&str>) -> Outcome {
     let mut snapshot = Snapshot::default();
     let mut put = |like: Key, json: Value| {
         let object = Collection::of(&like).decode(json).expect("an object");
         snapshot.insert(&object.key(), &object);
     };
-    let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
-    put(Key::cluster(Kind::Node, ""), json!({"metadata": {"name": "node"}, "status": status}));
+    put(Key::cluster(Kind::Node, ""), node);
     for pod in pods {
         put(Key::new(Kind::Pod, "shop", ""), pod.clone());
     }
@@ -117,5 +126,30 @@ async fn a_release_judges_its_own_failures() {
     }
     for phase in ["Pending", "Succeeded", "Undone", "Failed"] {
         assert_eq!(outcome(&crash, Some(phase)).await, Outcome::Alert, "{phase}");
+    }
+}
+
+#[tokio::test]
+async fn the_link_to_a_node_that_was_stopped_may_be_down_for_a_while() {
+    for (seconds, expected) in [(10, Outcome::Waits), (130, Outcome::Alert)] {
+        let link = json!({"type": "LinkDown", "status": "True", "lastTransitionTime": ago(seconds)});
+        assert_eq!(outcome_on(node(vec![link]), &[], None).await, expected, "{seconds}");
+    }
+}
+
+#[tokio::test]
+async fn the_pod_of_a_drained_node_may_wait_a_moment() {
+    for (seconds, expected) in [(20, Outcome::Waits), (130, Outcome::Alert)] {
+        let mut drained = node(Vec::new());
+        drained["spec"] = json!({"unschedulable": true});
+        drained["status"]["allocatable"] = json!({"cpu": "2", "memory": "4Gi", "pods": "110"});
+        let mut unplaced = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
+        unplaced["lastTransitionTime"] = json!(ago(seconds));
+        let pod = json!({
+            "metadata": {"name": "web", "namespace": "shop", "uid": "web", "creationTimestamp": ago(seconds)},
+            "spec": {"containers": [{"name": "main", "image": "web"}]},
+            "status": {"phase": "Pending", "conditions": [unplaced]},
+        });
+        assert_eq!(outcome_on(drained, &[pod], None).await, expected, "{seconds}");
     }
 }

@@ -16,7 +16,7 @@ use crate::finding::{ChangedField, Finding, named, one_line};
 use crate::history::{self, last_write};
 use crate::view::View;
 use host_files::host_files;
-use rank::{Change, Clues, Verb};
+use rank::{Change, Clues, Verb, is_of_other_namespace};
 use related::Candidate;
 use std::cmp::Reverse;
 use steersman_application::controllers::FIELD_MANAGER;
@@ -33,7 +33,7 @@ pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
         return;
     }
     let clues = Clues::of(view, finding);
-    let related = related::candidates(view, finding);
+    let related = related::candidates(view, finding, clues.shortly_before());
     let mut changes = changes_of(view, finding, &clues, &related);
     for (pod, relation) in related::pods(view, finding) {
         let workload = view.workload(pod);
@@ -70,11 +70,11 @@ fn changes_of(view: &View<'_>, finding: &Finding, clues: &Clues, candidates: &[C
             break;
         }
         let before = changes.len();
-        changes.extend(edits.iter().filter_map(|edit| clues.weigh(candidate, edit)));
+        changes.extend(edits.iter().filter_map(|edit| clues.weigh(view, candidate, edit)));
         // Kubernetes keeps no history, and that of Steersman ends. The revisions of a workload remain.
         if changes.len() == before {
             let rollout = history::last_rollout(view, &candidate.key, candidate.before);
-            changes.extend(rollout.and_then(|edit| clues.weigh(candidate, &edit)));
+            changes.extend(rollout.and_then(|edit| clues.weigh(view, candidate, &edit)));
         }
     }
     changes
@@ -83,9 +83,10 @@ fn changes_of(view: &View<'_>, finding: &Finding, clues: &Clues, candidates: &[C
 fn describe(view: &View<'_>, finding: &Finding, change: &Change) -> String {
     let Change { key, what, by, time, .. } = change;
     // Another stage of an application has objects of the same names.
-    let what = match [key.object_namespace(), &finding.object.namespace] {
-        [theirs, ours] if theirs.is_empty() || ours.is_empty() || theirs == ours => what.clone(),
-        [theirs, _] => what.replacen(&named(key), &format!("{} in {theirs}", named(key)), 1),
+    let what = if is_of_other_namespace(key, &finding.object.namespace) {
+        what.replacen(&named(key), &format!("{} in {}", named(key), key.object_namespace()), 1)
+    } else {
+        what.clone()
     };
     with_author(view, key, &what, by, *time)
 }

@@ -8,8 +8,8 @@ use crate::view::View;
 use steersman_domain::dynamic::builtin::{NETWORK_POLICY, ROLE, ROLE_BINDING};
 use steersman_domain::{Key, Kind};
 
-const KINDS: [Kind; 6] =
-    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Service, Kind::ConfigMap, Kind::Secret];
+const KINDS: [Kind; 7] =
+    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Job, Kind::Service, Kind::ConfigMap, Kind::Secret];
 
 /// Returns the objects of each kind that have changed last.
 pub(super) fn candidates(view: &View<'_>, namespace: &str, clues: &Clues) -> Vec<Candidate> {
@@ -25,8 +25,14 @@ pub(super) fn candidates(view: &View<'_>, namespace: &str, clues: &Clues) -> Vec
     }
     let mut candidates = Vec::new();
     for like in kinds {
-        let newest = history::changed(view, &like, since).iter().rev().take(MAX_RELATED);
+        let newest =
+            history::changed(view, &like, since).iter().rev().filter(|key| !is_routine(view, key)).take(MAX_RELATED);
         candidates.extend(newest.map(|key| Candidate { key: key.clone(), relation: Relation::Nearby, before: None }));
     }
     candidates
+}
+
+/// Returns whether a Job comes or goes by itself: a CronJob has created it, or it has been removed after its end.
+fn is_routine(view: &View<'_>, key: &Key) -> bool {
+    key.kind == Kind::Job && view.peek(key).is_none_or(|job| job.meta().controller().is_some())
 }

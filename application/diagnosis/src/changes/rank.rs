@@ -3,7 +3,7 @@
 use super::host_files::HostFile;
 use super::related::{Candidate, Relation, has_started, has_template};
 use super::words::Vocabulary;
-use crate::edit::{Edit, Field};
+use crate::edit::{Edit, Field, setting_of};
 use crate::finding::{Finding, named};
 use crate::logs::lines::is_passed_on;
 use crate::messages::mentions;
@@ -44,6 +44,7 @@ pub(super) enum Verb {
     Changed {
         path: String,
         is_removal: bool,
+        replaces_password: bool,
     },
 }
 
@@ -73,6 +74,7 @@ impl Change {
 
 /// All by which the changes for one finding are ranked.
 pub(super) struct Clues {
+    namespace: Str,
     /// The time of the first error, or the present if that is unknown.
     onset: Time,
     /// The time of the first error is known.
@@ -109,6 +111,11 @@ fn first_trouble(view: &View<'_>, pod: &Pod) -> Option<Time> {
         .or(pod.metadata.creation_timestamp)
 }
 
+/// Returns whether an object has a namespace that differs from that of a finding, if the finding has one.
+pub(super) fn is_of_other_namespace(key: &Key, namespace: &str) -> bool {
+    !namespace.is_empty() && !key.object_namespace().is_empty() && key.object_namespace() != namespace
+}
+
 /// Returns whether a field only matters to a finding that speaks of it. The number of pods and the labels of an object
 /// do not change what a pod does.
 fn needs_mention(key: &Key, field: &Field) -> bool {
@@ -128,6 +135,7 @@ impl Clues {
         let is_waiting = pod.is_some_and(|pod| !has_started(pod));
         let onset = known_onset.unwrap_or(view.scene.now);
         Clues {
+            namespace: finding.object.namespace.clone(),
             onset,
             is_timed: known_onset.is_some(),
             is_about_network,
@@ -139,16 +147,19 @@ impl Clues {
         }
     }
 
+    /// Returns a time some minutes before the first error. Findings of the same minute share it, and so their reads.
+    pub(super) fn shortly_before(&self) -> Time {
+        Time::from_secs((self.onset.secs() - NEARBY.as_secs().cast_signed()) / 60 * 60)
+    }
+
     /// Returns the time from which the changes of the whole namespace count, or `None` if none of them can.
     pub(super) fn window(&self) -> Option<Time> {
-        // Findings of the same minute share their reads.
-        let start = Time::from_secs((self.onset.secs() - NEARBY.as_secs().cast_signed()) / 60 * 60);
         let is_open = (self.is_timed && !self.is_waiting) || self.name.is_some();
-        is_open.then_some(start.max(self.created?.after(ONE_APPLY)))
+        is_open.then_some(self.shortly_before().max(self.created?.after(ONE_APPLY)))
     }
 
     /// Returns an edit of a candidate with its score, unless the edit cannot be the cause.
-    pub(super) fn weigh(&self, candidate: &Candidate, edit: &Edit) -> Option<Change> {
+    pub(super) fn weigh(&self, view: &View<'_>, candidate: &Candidate, edit: &Edit) -> Option<Change> {
         let Candidate { key, relation, before } = candidate;
         let is_named = *relation == Relation::Named;
         let is_too_late = before.is_some_and(|before| edit.time.truncated() > before);
@@ -157,18 +168,25 @@ impl Clues {
         if is_too_late || (is_too_early && !edit.is_deletion()) {
             return None;
         }
-        let (verb, what, words) = self.gist(candidate, edit)?;
+        let (verb, what, words) = self.gist(view, candidate, edit)?;
         // The creation of a suspect is its origin, which is named if nothing has changed.
         if edit.is_creation() && is_of_first_apply {
             return None;
         }
         let is_nearby = *relation == Relation::Nearby;
-        if (words == 0 && !self.counts_by_time(candidate)) || (is_nearby && edit.is_creation()) {
+        // A new workload can take the connections or the locks of a server. Other new objects do nothing by themselves.
+        let is_newcomer = is_nearby && edit.is_creation();
+        if (words == 0 && !self.counts_by_time(candidate)) || (is_newcomer && !has_template(key.kind)) {
             return None;
         }
         let is_addition =
             words == 0 && matches!(verb, Verb::Changed { .. }) && edit.intended().all(Field::adds_variable);
-        let score = self.score(edit.time, *relation, words) - if is_addition { UNMENTIONED_ADDITION } else { 0 };
+        let mut score = self.score(edit.time, *relation, words);
+        if is_addition {
+            score -= UNMENTIONED_ADDITION;
+        } else if is_newcomer {
+            score -= PER_DOUBLING;
+        }
         let change =
             Change { key: key.clone(), relation: *relation, verb, what, time: edit.time, by: edit.by.clone(), score };
         // The last change of the workload or of its configuration is worth knowing, however old it is.
@@ -214,7 +232,7 @@ impl Clues {
     }
 
     /// Returns what an edit has done, as a value and as a sentence, and the number of its words that the finding has.
-    fn gist(&self, candidate: &Candidate, edit: &Edit) -> Option<(Verb, String, usize)> {
+    fn gist(&self, view: &View<'_>, candidate: &Candidate, edit: &Edit) -> Option<(Verb, String, usize)> {
         let key = &candidate.key;
         if edit.is_creation() || edit.is_deletion() {
             let (verb, word) = if edit.is_creation() { (Verb::Created, "created") } else { (Verb::Deleted, "deleted") };
@@ -233,8 +251,18 @@ impl Clues {
         let (field, words) = *fields.iter().min_by_key(|(field, words)| {
             (Reverse(*words), !field.is_new_build(), field.annotation().is_some(), field.adds_variable())
         })?;
-        let verb = Verb::Changed { path: field.subject().to_owned(), is_removal: edit.removes(field) };
-        Some((verb, edit.describe(key, field, fields.len() - 1), words))
+        let is_password = setting_of(&field.path).is_some_and(|name| view.is_password_of_pod(key, name));
+        let replaces_password = is_password || field.replaces_password();
+        let verb =
+            Verb::Changed { path: field.subject().to_owned(), is_removal: edit.removes(field), replaces_password };
+        // An alert reaches the owner of its namespace, who may not read the values of another one.
+        let is_foreign = is_of_other_namespace(key, &self.namespace);
+        let what = if is_foreign || is_password {
+            format!("{} of {} was changed", field.path, named(key))
+        } else {
+            edit.describe(key, field, fields.len() - 1)
+        };
+        Some((verb, what, words))
     }
 
     fn timeliness(&self, time: Time) -> i64 {

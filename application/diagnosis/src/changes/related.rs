@@ -2,8 +2,11 @@
 
 use crate::checks::called_by;
 use crate::finding::Finding;
+use crate::history;
+use crate::reader::Collection;
 use crate::view::{ROOT_CERTIFICATE, View};
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::dynamic::builtin::{
     MUTATING_WEBHOOK_CONFIGURATION, NETWORK_POLICY, VALIDATING_ADMISSION_POLICY, VALIDATING_ADMISSION_POLICY_BINDING,
@@ -36,13 +39,15 @@ pub(super) struct Candidate {
     pub(super) before: Option<Time>,
 }
 
-/// Returns the objects whose changes are ranked for a finding, each once, with its closest relation.
-pub(super) fn candidates(view: &View<'_>, finding: &Finding) -> Vec<Candidate> {
+/// Returns the objects whose changes are ranked for a finding, each once, with its closest relation. `since` is shortly
+/// before the first error.
+pub(super) fn candidates(view: &View<'_>, finding: &Finding, since: Time) -> Vec<Candidate> {
     let named = finding.suspects.iter();
     let mut candidates: Vec<Candidate> =
         named.map(|it| Candidate { key: it.key.clone(), relation: Relation::Named, before: it.before }).collect();
-    let mut add = |relation: Relation, keys: Vec<Key>| {
-        candidates.extend(keys.into_iter().take(MAX_RELATED).map(|key| Candidate { key, relation, before: None }));
+    let mut add = |relation: Relation, mut keys: Vec<Key>| {
+        limit(view, &mut keys, since);
+        candidates.extend(keys.into_iter().map(|key| Candidate { key, relation, before: None }));
     };
     if let Some(pod) = view.witness(finding) {
         // Before a container has started, only the check knows what the pod is waiting for.
@@ -93,6 +98,17 @@ pub(super) fn has_started(pod: &Pod) -> bool {
 
 fn all_of(view: &View<'_>, like: &Key) -> Vec<Key> {
     view.peek_all(like).into_iter().map(|object| object.key()).collect()
+}
+
+/// Cuts a list to [`MAX_RELATED`]. Of a longer list of one kind, the objects that have changed last remain.
+fn limit(view: &View<'_>, keys: &mut Vec<Key>, since: Time) {
+    if keys.len() > MAX_RELATED && keys.iter().all(|key| Collection::of(key) == Collection::of(&keys[0])) {
+        let changed = history::changed(view, &keys[0], since);
+        view.spend(keys[0].object_namespace(), changed.len());
+        let order: BTreeMap<&Key, usize> = changed.iter().zip(0..).collect();
+        keys.sort_by_key(|key| Reverse(order.get(key).copied()));
+    }
+    keys.truncate(MAX_RELATED);
 }
 
 /// Returns the policies of a pod's namespace, without those that a Compose file gives to other services and to networks.

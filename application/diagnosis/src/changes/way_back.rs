@@ -3,9 +3,8 @@
 use super::rank::{Change, Verb};
 use super::related::Relation;
 use crate::compose::ComposeService;
-use crate::edit::{Edit, setting_of};
+use crate::edit::Edit;
 use crate::finding::{Finding, Severity, argument, named};
-use crate::hiding::is_confidential;
 use crate::history;
 use crate::view::View;
 use steersman_domain::compose::PROJECT_LABEL;
@@ -73,8 +72,8 @@ fn restored(change: &Change, remedy: &str) -> Option<String> {
 
 /// Returns whether a change may have replaced a password or taken a right on purpose.
 fn is_protection(change: &Change) -> bool {
-    let Verb::Changed { path, .. } = &change.verb else { return false };
-    change.key.kind == Kind::Secret || path.contains("securityContext") || setting_of(path).is_some_and(is_confidential)
+    let Verb::Changed { path, replaces_password, .. } = &change.verb else { return false };
+    change.key.kind == Kind::Secret || path.contains("securityContext") || *replaces_password
 }
 
 /// Returns the words that name the command, if the change is the last one of a Deployment's template.

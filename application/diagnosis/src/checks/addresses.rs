@@ -1,14 +1,24 @@
 //! Finds host names in the variables, arguments and ConfigMaps of a pod, and in the lines of its log.
 
+use super::environment::Environment;
 use crate::messages::word_after;
 use crate::view::{ROOT_CERTIFICATE, View};
 use std::collections::BTreeSet;
-use steersman_domain::{ConfigMap, Kind, Pod};
+use steersman_domain::{ConfigMap, Container, Kind, Pod};
 
 /// The size up to which a value of a ConfigMap is searched. Larger ones are data, such as dashboards.
 const MAX_FILE: usize = 64 * 1024;
 /// The number of addresses of one pod that are followed.
 const MAX_ADDRESSES: usize = 100;
+/// The number of words of a command that are searched.
+const MAX_WORDS: usize = 1000;
+/// A longer value of a variable is no list of addresses. Any number of variables can refer to one large key.
+const MAX_VALUE: usize = 1024;
+/// A smaller number is a version, as in `redis:7`, or a count.
+const MIN_PORT: u16 = 25;
+
+/// The flags that stand between a host and its port.
+const PORT_FLAGS: &[&str] = &["-p", "-P", "--port"];
 
 /// A setting whose name ends with one of these words has an address as its value, even if that is a bare word.
 const ADDRESS_SETTINGS: &[&str] =
@@ -59,8 +69,7 @@ pub(super) fn evident_addresses(text: &str) -> Vec<Address<'_>> {
             address.port = Some(80);
         }
         let is_in_url = before.ends_with("://") || before.ends_with('@');
-        // A small number is a version, as in redis:7.
-        let has_port = address.port.is_some_and(|port| port >= 25) && !before.ends_with('/');
+        let has_port = address.port.is_some_and(|port| port >= MIN_PORT) && !before.ends_with('/');
         if is_in_url || has_port || address.is_ip() || address.host.split('.').skip(2).any(|label| label == "svc") {
             addresses.push(address);
         }
@@ -111,6 +120,35 @@ fn addresses_in_spec(pod: &Pod) -> Vec<Address<'_>> {
     distinct(addresses)
 }
 
+/// Returns the addresses in the command of a container, also in the forms `nc -z db 5432`,
+/// `pg_isready -h db -p 5432` and `/dev/tcp/db/5432`. The name of a variable stands for its value.
+pub(super) fn in_command<'t>(container: &'t Container, environment: &Environment<'t>) -> Vec<Address<'t>> {
+    let value_of = |word: &str| environment.get(word).filter(|variable| !variable.is_from_secret())?.value;
+    let mut addresses = Vec::new();
+    let mut words = Vec::new();
+    for argument in container.command.iter().chain(&container.args) {
+        addresses.extend(evident_addresses(argument));
+        // The colon of `$HOST:$PORT` is no part of a name.
+        let of_argument = argument.split(is_separator).map(|word| word.trim_matches(':'));
+        words.extend(of_argument.filter(|word| !word.is_empty()).take(MAX_WORDS));
+    }
+    words.truncate(MAX_WORDS);
+    words.retain(|word| !PORT_FLAGS.contains(word));
+    for word in &mut words {
+        if let Some(value) = value_of(word).filter(|value| value.len() <= MAX_VALUE) {
+            addresses.extend(evident_addresses(value));
+            *word = value;
+        }
+    }
+    for pair in words.windows(2) {
+        if let (Some(Address { host, port: None }), Ok(port @ MIN_PORT..)) = (Address::parse(pair[0]), pair[1].parse())
+        {
+            addresses.push(Address { host, port: Some(port) });
+        }
+    }
+    distinct(addresses)
+}
+
 fn distinct(addresses: Vec<Address<'_>>) -> Vec<Address<'_>> {
     let mut seen = BTreeSet::new();
     addresses.into_iter().filter(|address| !address.is_ip() && seen.insert(*address)).take(MAX_ADDRESSES).collect()
@@ -129,7 +167,10 @@ pub(super) fn configured_addresses<'t>(view: &'t View<'_>, pod: &'t Pod) -> Vec<
             if let Some(source) = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref())
                 && let Some(map) = view.get::<ConfigMap>(namespace, &source.name)
                 && let Some(value) = map.data.get(&source.key)
+                && value.len() <= MAX_VALUE
+                && view.has_budget(namespace)
             {
+                view.spend(namespace, value.len());
                 addresses.extend(in_setting(&variable.name, value));
             }
         }

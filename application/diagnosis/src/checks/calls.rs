@@ -1,6 +1,8 @@
 //! The Services that a pod calls, and what keeps it from them.
 
 use super::addresses::{self, Address};
+use super::environment::Environment;
+use super::observed::Observed;
 use super::{blame, check_each, inside, network_policies, pod_network, services, target_ports};
 use crate::finding::{Finding, named};
 use crate::near;
@@ -49,6 +51,16 @@ pub(super) fn called_services(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
         findings.extend(of_call.into_iter().map(|finding| finding.evidence(&link)));
     }
     findings
+}
+
+/// Checks the Services that the command of an init container names. A loop that waits for one often logs no error.
+pub(super) fn awaited_services(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
+    let pod = container.pod;
+    let environment = Environment::of(view, pod, container.spec);
+    let calls = calls_of(view, pod, &addresses::in_command(container.spec, &environment));
+    let link = format!("{} of {} waits for it", container.title(), named(&view.workload(pod)));
+    let findings = calls.into_iter().flat_map(|call| obstacles(view, pod, call));
+    findings.map(|finding| finding.into_error().evidence(&link)).collect()
 }
 
 /// Reports a name that clearly means a Service which does not exist.

@@ -156,14 +156,19 @@ fn calls_localhost<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, line
     }
     let has_localhost = |text: &str| mentions(text, LOCALHOST);
     let field = field_with(own, |text| has_localhost(text) && text.contains(&port.to_string()));
-    let field = field.or_else(|| field_with(own, |text| LOCALHOST.contains(&text)));
+    let of_host = if field.is_none() { field_with(own, |text| LOCALHOST.contains(&text)) } else { None };
+    let is_port_apart = of_host.is_some();
+    let field = field.or(of_host);
     let setting = field.map_or_else(|| "in the settings of the program".to_owned(), |field| format!("in {field}"));
     let mut cause = format!("it is refused at localhost:{port}: localhost is the container itself");
     let remedy = match &addresses[..] {
         [] => return None,
         [(server, address)] => {
             cause = format!("{cause}, and service {}{} has that port", server.name(), server.cite(view, "ports"));
-            format!("Use {address} in place of localhost:{port} {setting}.")
+            match address.split_once(':') {
+                Some((name, inner)) if is_port_apart => format!("Use {name} {setting}, and the port {inner}."),
+                _ => format!("Use {address} in place of localhost:{port} {setting}."),
+            }
         }
         several => {
             let addresses = Vec::from_iter(several.iter().map(|(_, address)| address.as_str())).join(" or ");
@@ -221,7 +226,8 @@ fn shares_no_network<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, pe
     );
     let remedy =
         format!("Is it meant to connect? Then list {missing} beside {} in `networks` of {}.", keys(&ours), own.name());
-    Some(blame::of_pod(view, pod, "ConnectionDenied", cause).remedy(remedy).part(server.name()))
+    let finding = blame::of_pod(view, pod, "ConnectionDenied", cause).suspect(&server.workload());
+    Some(finding.remedy(remedy).part(server.name()))
 }
 
 /// Explains a container that has given up before another service was ready, and that nothing starts again.

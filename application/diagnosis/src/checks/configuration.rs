@@ -1,12 +1,12 @@
 //! The ConfigMaps and Secrets without which a pod cannot start.
 
 use super::blame;
-use super::observed::{self, Observed, container_statuses};
+use super::observed::{self, Explanation, Observed, container_statuses};
 use crate::finding::{Finding, argument, named};
 use crate::history;
 use crate::view::{GRACE, ROOT_CERTIFICATE, View};
 use steersman_application::sandbox::needed_volumes;
-use steersman_domain::{Container, Key, KeyToPath, Kind, Object, Pod, PodPhase, Str, Volume};
+use steersman_domain::{Container, Key, KeyToPath, Kind, Object, Pod, PodPhase, Str, Time, Volume};
 
 /// The number of missing objects and keys that are reported for one pod.
 const MAX_UNMET: usize = 10;
@@ -160,28 +160,48 @@ pub(super) fn outdated_settings(view: &View<'_>, container: Observed<'_>) -> Opt
     None
 }
 
-/// Returns whether a key of a ConfigMap or a Secret, or any key if none is given, has changed while a container ran.
+/// Explains the refused login of a container that still has the earlier values of a Secret.
+pub(super) fn outdated_password(view: &View<'_>, container: Observed<'_>) -> Option<Explanation> {
+    let secrets = references_of_container(container.spec).into_iter().filter(|it| it.kind == Kind::Secret);
+    secrets.take(MAX_UNMET).find_map(|reference| {
+        let source = Key::new(Kind::Secret, &container.pod.metadata.namespace, reference.name);
+        change_during_run(view, container, &source, reference.keys.first().copied())?;
+        Some(Explanation {
+            why: format!("it started before {} was changed, and still has the old value", named(&source)),
+            remedy: format!("Give it the new value: {}.", restart(view, container.pod)),
+        })
+    })
+}
+
+/// Returns when a key of a ConfigMap or a Secret, or any key if none is given, has changed while a container ran.
+fn change_during_run(view: &View<'_>, container: Observed<'_>, source: &Key, key: Option<&Str>) -> Option<Time> {
+    let started = container.status.state.running.as_ref()?.started_at?;
+    history::last_change_of_data(view, source, key).filter(|changed| *changed > started)
+}
+
 fn has_changed(view: &View<'_>, container: Observed<'_>, source: &Key, key: Option<&Str>) -> bool {
-    let Some(started) = container.status.state.running.as_ref().and_then(|running| running.started_at) else {
-        return false;
-    };
     // Only the diagnosis of a named object lists the Secrets of a healthy pod.
     if source.kind == Kind::Secret && !view.is_named() {
         return false;
     }
-    let changed = history::last_change_of_data(view, source, key);
+    let changed = change_during_run(view, container, source, key);
     // The same apply may have begun a rollout, which is about to replace this pod.
-    changed > Some(started) && (view.is_named() || view.is_older(changed, GRACE))
+    changed.is_some() && (view.is_named() || view.is_older(changed, GRACE))
 }
 
-fn outdated(view: &View<'_>, container: Observed<'_>, source: &Key, reason: &str, effect: &str) -> Finding {
-    let workload = view.workload(container.pod);
-    let step = match workload.kind {
+/// Returns the step that gives a pod its present variables.
+fn restart(view: &View<'_>, pod: &Pod) -> String {
+    let workload = view.workload(pod);
+    match workload.kind {
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
             format!("`kubectl rollout restart {}`", argument(&workload))
         }
         _ => "create the pod again".to_owned(),
-    };
+    }
+}
+
+fn outdated(view: &View<'_>, container: Observed<'_>, source: &Key, reason: &str, effect: &str) -> Finding {
+    let step = restart(view, container.pod);
     let cause = format!("started before {} was changed, and {effect}", named(source));
     let finding = observed::of_container(view, container, reason, &cause).suspect(source);
     finding.remedy(format!("If that change is right: {step}.")).into_warning()

@@ -4,15 +4,13 @@
 use super::environment::{self, Environment};
 use crate::finding::named;
 use crate::hiding::is_confidential;
-use crate::view::View;
+use crate::view::{BYTES_PER_STEP, View};
 use steersman_domain::{Container, Key, Kind, Pod, Volume, VolumeMount};
 
 /// The size up to which a file is searched. Larger ones are data, such as dashboards.
 const MAX_FILE: usize = 64 * 1024;
 /// The number of files of a container that are searched.
 const MAX_FILES: usize = 50;
-/// The part of a text whose search costs as much as a look at an object.
-const BYTES_PER_STEP: usize = 4;
 
 /// A key of a ConfigMap or a Secret that is mounted.
 pub(super) struct File<'a> {
@@ -27,6 +25,15 @@ impl File<'_> {
     /// Returns its key with its source, such as `app.ini of configmap/web`.
     pub(super) fn title(&self) -> String {
         format!("{} of {}", self.key, named(&self.source))
+    }
+
+    /// Returns whether it may have settings by name, as opposed to one value or a certificate.
+    pub(super) fn has_keys(&self) -> bool {
+        (self.text.contains(['=', ':', ';']) || self.text.trim().contains('\n')) && !self.is_certificate()
+    }
+
+    pub(super) fn is_certificate(&self) -> bool {
+        self.text.trim_start().starts_with("-----BEGIN CERTIFICATE")
     }
 
     pub(super) fn is_secret(&self) -> bool {

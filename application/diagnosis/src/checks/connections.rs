@@ -5,7 +5,7 @@ use super::calls::{self, Call};
 use super::target_ports::declares;
 use super::{blame, services};
 use crate::finding::{Finding, named};
-use crate::logs::lines::{is_failed_connection, is_failed_lookup};
+use crate::logs::lines::{is_failed_connection, is_failed_lookup, is_information};
 use crate::messages::mentions;
 use crate::reader::Collection;
 use crate::view::{View, has_labels};
@@ -134,7 +134,6 @@ pub(super) fn failed_lookup(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Findi
     if !is_failed_lookup(line) {
         return Vec::new();
     }
-    let mut calls = Vec::new();
     let configured = addresses::configured_addresses(view, pod);
     // Without a name in the line, the only name of the settings that does not exist is meant.
     let only_missing = || {
@@ -143,12 +142,18 @@ pub(super) fn failed_lookup(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Findi
         let missing = Vec::from_iter(hosts.into_iter().filter(is_missing).take(2));
         if let [host] = missing[..] { Some(host) } else { None }
     };
-    if let Some(host) = unknown_host(&configured, line).or_else(only_missing) {
+    let mut calls = if let Some(host) = unknown_host(&configured, line).or_else(only_missing) {
+        // A program that handles the errors of others quotes their names.
+        if is_information(line) && configured.iter().all(|address| address.host != host) {
+            return Vec::new();
+        }
         if let Some(finding) = missing_service(view, pod, host) {
             return vec![finding];
         }
-        calls = calls::calls_of(view, pod, &[Address { host, port: None }]);
-    }
+        calls::calls_of(view, pod, &[Address { host, port: None }])
+    } else {
+        calls::calls_of(view, pod, &configured)
+    };
     if !calls.is_empty()
         && let Some(finding) = foreign_resolver(view, pod)
     {

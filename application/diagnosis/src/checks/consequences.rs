@@ -1,13 +1,13 @@
 //! Errors in a log that only pass on the failure of something else.
 
 use super::calls;
+use super::logs::LOG_ERRORS;
 use crate::finding::{Finding, ObjectRef, Severity};
 use crate::logs::lines::is_passed_on;
 use crate::view::View;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::Resource as _;
 
-const LOG_ERRORS: &str = "LogErrors";
 const WORKLOADS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
 
 /// Joins the finding about a log with the finding that explains it: another one of the same workload, or one of a

@@ -1,18 +1,20 @@
 //! The variables of a container, with the values that they get from ConfigMaps and Secrets. No finding may show a value.
 
 use crate::finding::named;
-use crate::view::View;
+use crate::view::{BYTES_PER_STEP, View};
 use std::collections::BTreeMap;
 use steersman_domain::{Container, Key, Kind, Object, Pod};
 
 /// The number of variables of a container that are looked at.
 pub(super) const MAX_VARIABLES: usize = 500;
+/// The size of their values. Any number of variables can refer to one large key.
+const MAX_BYTES: usize = 128 * 1024;
 /// A shorter value occurs in a message by chance.
 pub(super) const MIN_QUOTED: usize = 4;
 
 pub(super) struct Variable<'a> {
     pub(super) name: String,
-    /// This is `None` for a value that is binary, comes from a field of the pod, or cannot be read.
+    /// This is `None` for a value that is binary or too large, comes from a field of the pod, or cannot be read.
     pub(super) value: Option<&'a str>,
     /// The ConfigMap or the Secret that has the value.
     pub(super) source: Option<Key>,
@@ -50,6 +52,22 @@ pub(super) fn entries<'a>(view: &View<'a>, source: &Key) -> Option<Vec<(&'a str,
     Some(entries)
 }
 
+/// Drops the values that do not fit into [`MAX_BYTES`]. Returns whether all fit.
+fn limit_size(variables: &mut [Variable<'_>]) -> bool {
+    let mut room = MAX_BYTES;
+    let mut do_all_fit = true;
+    for variable in variables {
+        match room.checked_sub(variable.value.map_or(0, str::len)) {
+            Some(left) => room = left,
+            None => {
+                variable.value = None;
+                do_all_fit = false;
+            }
+        }
+    }
+    do_all_fit
+}
+
 impl<'a> Environment<'a> {
     pub(super) fn of(view: &'a View<'_>, pod: &Pod, container: &'a Container) -> Self {
         let namespace = &pod.metadata.namespace;
@@ -85,7 +103,9 @@ impl<'a> Environment<'a> {
             }
             all.push(variable);
         }
-        let is_complete = is_complete && all.len() < MAX_VARIABLES;
+        let is_complete = limit_size(&mut all) && is_complete && all.len() < MAX_VARIABLES;
+        let bytes: usize = all.iter().filter_map(|variable| variable.value).map(str::len).sum();
+        view.spend(namespace, bytes / BYTES_PER_STEP);
         let mut by_name = BTreeMap::new();
         let hidden = all.into_iter().filter_map(|variable| by_name.insert(variable.name.clone(), variable)).collect();
         Environment { by_name, hidden, is_complete }

@@ -105,6 +105,14 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
             remedy: "Set `image` to a function that the host program registers.".into(),
         });
     }
+    let program = container.spec.command.first();
+    if has_not_started && program.is_some_and(|program| program.contains(' ') && detail.contains(program.as_str())) {
+        return Some(Crash {
+            reason: "CommandFailed",
+            what: "cannot run its command, whose first item has spaces".into(),
+            remedy: "Write the program and each argument as an item of its own, or give the text to `sh -c`.".into(),
+        });
+    }
     if has_not_started || matches!(code, NOT_EXECUTABLE | COMMAND_NOT_FOUND) {
         return Some(Crash {
             reason: "CommandFailed",

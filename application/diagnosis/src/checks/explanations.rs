@@ -2,7 +2,7 @@
 
 use super::configured::Configuration;
 use super::observed::{Explanation, Observed};
-use super::{access, compose_projects, files, inside, logs, origins, pod_network, variables};
+use super::{access, callees, compose_projects, files, inside, origins, passwords, pod_network, variables};
 use crate::view::View;
 
 /// Returns the explanation of a line of a container's log, or of the message of its runtime.
@@ -19,9 +19,11 @@ pub(super) fn of_line(view: &View<'_>, container: Observed<'_>, line: &str) -> O
 pub(super) fn leads(view: &View<'_>, container: Observed<'_>, line: &str, remedy: &str) -> Option<Explanation> {
     let given = Configuration::of(view, container.pod, container.spec);
     let lead = access::rights(view, container.pod, line)
-        .or_else(|| logs::of_callee(view, container.pod, line))
+        .or_else(|| callees::lead(view, container.pod, line))
         .or_else(|| origins::origin(view, container, &given, line));
-    let mut leads = Vec::from_iter(lead.into_iter().chain(origins::oddities(container, &given)));
+    let mut leads = Vec::from_iter(lead);
+    leads.extend(passwords::lead(&given, line));
+    leads.extend(origins::oddities(container, &given));
     if leads.is_empty() {
         leads.extend(origins::files_of_settings(container, &given));
     }

@@ -1,14 +1,15 @@
 //! Follows the failures in the log of a container to their causes.
 
 use super::observed::{self, Observed};
-use super::{access, calls, compose_projects, connections, explanations};
+use super::{access, compose_projects, connections, explanations};
 use crate::finding::{Finding, ObjectRef, named};
-use crate::logs::lines::{is_passed_on, is_rejected, last_lines, telling_line};
+use crate::logs::lines::{last_lines, telling_line};
 use crate::logs::{Course, Digest, Failure, Weight};
 use crate::reader::Log;
 use crate::view::{GRACE, View};
-use std::time::Duration;
 use steersman_domain::{Pod, Time};
+
+pub(super) const LOG_ERRORS: &str = "LogErrors";
 
 /// The number of repetitions from which a new warning is a finding. Programs print a few warnings at each start.
 const REPEATED_WARNING: usize = 10;
@@ -16,10 +17,6 @@ const REPEATED_WARNING: usize = 10;
 const REPEATED_REJECTION: usize = 10;
 /// The number of paths that such requests may have.
 const MAX_REJECTED_PATHS: usize = 2;
-/// The time within which the errors of a client and of its server belong together.
-const SAME_TIME: Duration = Duration::from_secs(30);
-/// The number of called Services whose logs are read for one line.
-const MAX_CALLEES: usize = 3;
 /// The number of further failures that a finding quotes.
 const MAX_QUOTED: usize = 5;
 
@@ -54,7 +51,8 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
         view.skip_detail("logs", &workload, "they are not available");
         return Vec::new();
     };
-    if digest.lines >= Log::RECENT_LINES as usize {
+    let is_cut = digest.lines >= Log::RECENT_LINES as usize;
+    if is_cut {
         view.skip_detail("earlier log lines", &workload, "only the last 1000 are read");
     }
     let mut findings = Vec::new();
@@ -83,7 +81,12 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     }
     // Beside a known cause, the other errors are mostly its consequences.
     if findings.is_empty() {
+        // A line of an access log says least.
+        failing.sort_by_key(|failure| matches!(failure.weight, Weight::Request | Weight::Rejection));
         findings.extend(logs_errors(view, container, &failing));
+    }
+    for finding in &mut findings {
+        finding.is_onset_cut = is_cut && !failing.iter().any(|failure| failure.is_new());
     }
     if let Some((failure, course)) = noted
         && findings.is_empty()
@@ -114,6 +117,10 @@ fn course_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure:
         let is_failing = course == Course::Mixed && failure.is_steady() && (is_all_it_gets || was_served());
         return if is_failing { Course::Failing } else { course };
     }
+    // A site without visitors logs only the files that scanners miss.
+    if course == Course::Failing && failure.is_about_client() && digest.is_only_scanned() {
+        return Course::Mixed;
+    }
     // A program that listens has got over the errors of its start, although it has logged nothing since.
     if course == Course::Failing
         && failure.weight != Weight::Request
@@ -141,6 +148,7 @@ fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, course: Cou
     let state = match (course, failure.last) {
         (Course::Recovered, _) => "and has worked since".to_owned(),
         (Course::Silent, last) => format!("but not in the last {}", view.age(last)),
+        _ if failure.is_about_client() => "about a client".to_owned(),
         _ => "which may do no harm".to_owned(),
     };
     let text = format!("{workload} has logged an error {} times, {state}: {}", failure.count, failure.line);
@@ -159,13 +167,23 @@ fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) 
         remedy = explanation.remedy;
     }
     let began = failures.iter().filter_map(|failure| failure.first).min();
-    let began = began.into_iter().chain(began_in_earlier_pod(view, container, &first.line)).min();
-    let mut finding = observed::of_container(view, container, "LogErrors", &cause).remedy(remedy).began(began);
+    let earlier =
+        began_in_earlier_run(view, container, first).or_else(|| began_in_earlier_pod(view, container, &first.line));
+    let began = began.into_iter().chain(earlier).min();
+    let mut finding = observed::of_container(view, container, LOG_ERRORS, &cause).remedy(remedy).began(began);
     for other in others.iter().take(MAX_QUOTED) {
         finding = finding.evidence(format!("log: {}", other.line));
     }
     let serves_nothing = failures.iter().any(|failure| failure.weight == Weight::Request && failure.served == 0);
     Some(finding.warning_if(!serves_nothing))
+}
+
+/// Returns when a restarted container began to log the same failure in its last run, if it did so until the end.
+fn began_in_earlier_run(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> Option<Time> {
+    let ended = container.status.last_state.terminated.as_ref()?.finished_at?;
+    let started = container.status.state.running.as_ref()?.started_at;
+    let same = view.earlier_log(container.pod, &container.spec.name, started)?.find(failure)?;
+    if matches!(same.course(ended), Course::Recovered | Course::Silent) { None } else { same.first }
 }
 
 /// Returns when the pod before began to log the same failure, if it did so until its end. A later change has only
@@ -178,24 +196,6 @@ pub(super) fn began_in_earlier_pod(view: &View<'_>, container: Observed<'_>, lin
     }
     let failure = view.earlier_log(container.pod, &container.spec.name, Some(created))?.find_line(line)?;
     if failure.course(created) == Course::Recovered { None } else { failure.first }
-}
-
-/// Returns a clause with the complaint of a called workload, for a line that only says that a call has failed.
-pub(super) fn of_callee(view: &View<'_>, pod: &Pod, line: &str) -> Option<String> {
-    if !is_passed_on(line) && !is_rejected(line) {
-        return None;
-    }
-    let namespace = &pod.metadata.namespace;
-    // A finding reaches the owner of its namespace, who may not read the logs of another one.
-    let services = calls::called_by(view, pod, &[line]).into_iter().filter(|it| it.metadata.namespace == *namespace);
-    services.take(MAX_CALLEES).find_map(|service| {
-        let callee = view.selected(namespace, &service.spec.selector).into_iter().find(|other| other.is_ready())?;
-        let workload = Some(view.workload(callee)).filter(|workload| *workload != view.workload(pod))?;
-        let failures = &view.recent_log(callee, &callee.spec.containers.first()?.name)?.failures;
-        let goes_on = |it: &&Failure| it.count > 1 && it.last.is_some() && !view.is_older(it.last, SAME_TIME);
-        let failure = failures.iter().filter(goes_on).find(|it| it.course(view.scene.now) != Course::Recovered)?;
-        Some(format!("meanwhile {} logs: {}", named(&workload), view.mask_of(callee).apply(&failure.line)))
-    })
 }
 
 fn cause_in_line(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {

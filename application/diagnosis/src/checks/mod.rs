@@ -14,6 +14,7 @@ mod backups;
 mod batch;
 mod blame;
 mod budgets;
+mod callees;
 mod calls;
 mod capacity;
 mod certificates;

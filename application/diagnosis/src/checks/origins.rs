@@ -10,6 +10,7 @@ use crate::view::{COMPARISON, View};
 use serde::de::IgnoredAny;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use steersman_domain::{Pod, VolumeMount};
 
 /// A shorter word occurs in a setting by chance.
 const MIN_WORD: usize = 3;
@@ -17,6 +18,8 @@ const MIN_WORD: usize = 3;
 const MAX_WORD: usize = 100;
 /// The number of files or variables that a clause names. With more, it says nothing.
 const MAX_NAMED: usize = 3;
+/// The number of volumes or mounts of a pod that are compared with each other.
+const MAX_VOLUMES: usize = 100;
 
 /// The phrases by which a program misses a key of its settings.
 const NO_KEY: &[&str] = &["keyerror", "missing", "required", "no section", "no option", "no such key", "reading '"];
@@ -24,6 +27,18 @@ const NO_KEY: &[&str] = &["keyerror", "missing", "required", "no section", "no o
 pub(super) const LOCAL_SOCKET: &[&str] = &["server on socket", "through socket"];
 /// The phrases for an address that the pod does not have.
 const FOREIGN_ADDRESS: &[&str] = &["cannot assign requested address", "eaddrnotavail", "failed listening"];
+/// The phrases of TLS libraries for a server that speaks plain text, and the settings that ask for TLS.
+const NO_TLS: &[&str] = &[
+    "wrong version number",
+    "http response to https client",
+    "does not look like a tls handshake",
+    "record layer failure",
+    "plaintext connection",
+    "does not support ssl",
+];
+const ASKS_FOR_TLS: &[&str] = &["https://", "rediss://", "amqps://", "sslmode=require", "sslmode=verify"];
+/// The phrases for a lack of memory, and for a child process that the kernel has killed.
+const NO_MEMORY: &[&str] = &["out of memory", "outofmemory", "memoryerror", "signal 9", "sigkill"];
 
 /// Returns the last quotation of a line, which is mostly the subject of its complaint.
 fn last_quoted(line: &str) -> Option<&str> {
@@ -62,6 +77,8 @@ pub(super) fn origin(
         return Some("a client tries such a socket in its own container if it is given no host".to_owned());
     }
     absent_key(given, line)
+        .or_else(|| needless_tls(given, line))
+        .or_else(|| memory_limit(container, line))
         .or_else(|| similar_path(given, line))
         .or_else(|| foreign_address(container, given, line))
         .or_else(|| invalid_json(given, line))
@@ -91,7 +108,7 @@ fn called_address(container: Observed<'_>, given: &Configuration<'_>, line: &str
 
 fn absent_key(given: &Configuration<'_>, line: &str) -> Option<String> {
     let key = last_quoted(line).filter(|key| mentions(line, NO_KEY) && !key.contains(is_separator))?;
-    let files = Vec::from_iter(given.files.iter().filter(|file| !file.is_secret()));
+    let files = Vec::from_iter(given.files.iter().filter(|file| !file.is_secret() && file.has_keys()));
     if files.iter().flat_map(|file| file.text.lines()).any(|text| key_of(text) == key) {
         return None;
     }
@@ -148,6 +165,19 @@ fn foreign_address(container: Observed<'_>, given: &Configuration<'_>, line: &st
     Some(format!("{place} has {}, which is no address of its pod", foreign(text)?))
 }
 
+fn needless_tls(given: &Configuration<'_>, line: &str) -> Option<String> {
+    if !mentions(line, NO_TLS) {
+        return None;
+    }
+    let place = public(given.find(|text| mentions(text, ASKS_FOR_TLS)))?.place;
+    Some(format!("{place} asks for TLS, but the server answers without it"))
+}
+
+fn memory_limit(container: Observed<'_>, line: &str) -> Option<String> {
+    let limit = container.spec.resources.limits.get("memory")?;
+    mentions(line, NO_MEMORY).then(|| format!("its memory limit of {limit} may be too low"))
+}
+
 fn invalid_json(given: &Configuration<'_>, line: &str) -> Option<String> {
     if !mentions(line, &["json", "invalid character"]) {
         return None;
@@ -165,22 +195,26 @@ fn named_file(container: Observed<'_>, given: &Configuration<'_>, line: &str) ->
     }
     container.spec.volume_mounts.iter().find_map(|mount| {
         let is_file = Path::new(mount.mount_path.as_str()).extension().is_some();
-        let volume = container.pod.spec.volumes.iter().find(|volume| volume.name == mount.name)?;
-        let host = volume.host_path.as_ref().filter(|_| is_file && has_word(line, &mount.mount_path))?;
-        Some(format!("that file is the host path {}", host.path))
+        if !is_file || !has_word(line, &mount.mount_path) {
+            return None;
+        }
+        Some(format!("that file is the host path {}", host_path(container.pod, mount)?))
     })
+}
+
+fn host_path<'p>(pod: &'p Pod, mount: &VolumeMount) -> Option<&'p str> {
+    let volume = pod.spec.volumes.iter().find(|volume| volume.name == mount.name)?;
+    Some(&volume.host_path.as_ref()?.path)
 }
 
 /// Returns a clause that names the files with a container's settings, if there are few.
 pub(super) fn files_of_settings(container: Observed<'_>, given: &Configuration<'_>) -> Option<String> {
     // A Secret of one line is a password.
     let files = given.files.iter().filter(|file| !file.is_secret() || file.text.trim().contains('\n'));
-    let mut titles = Vec::from_iter(files.map(File::title));
-    for mount in container.spec.volume_mounts.iter().filter(|mount| mount.read_only).take(MAX_WORD) {
-        let volume = container.pod.spec.volumes.iter().find(|volume| volume.name == mount.name);
-        let host =
-            volume.and_then(|volume| volume.host_path.as_ref()).filter(|_| mount.mount_path.starts_with("/etc/"));
-        titles.extend(host.map(|host| format!("the host path {}", host.path)));
+    let mut titles = Vec::from_iter(files.filter(|file| file.has_keys()).map(File::title));
+    let mounts = container.spec.volume_mounts.iter().take(MAX_VOLUMES);
+    for mount in mounts.filter(|mount| mount.read_only && mount.mount_path.starts_with("/etc/")) {
+        titles.extend(host_path(container.pod, mount).map(|path| format!("the host path {path}")));
     }
     (1..MAX_NAMED).contains(&titles.len()).then(|| format!("it has settings in {}", titles.join(" and ")))
 }
@@ -191,7 +225,7 @@ pub(super) fn oddities(container: Observed<'_>, given: &Configuration<'_>) -> Ve
     let empty = empty.map(|variable| format!("the variable {} is empty", variable.title()));
     let spec = &container.pod.spec;
     let mounts = Vec::from_iter(spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.volume_mounts));
-    let volumes = spec.volumes.iter().take(MAX_WORD).filter(|volume| volume.persistent_volume_claim.is_none());
+    let volumes = spec.volumes.iter().take(MAX_VOLUMES).filter(|volume| volume.persistent_volume_claim.is_none());
     let unmounted = volumes.filter(|volume| mounts.iter().all(|mount| mount.name != volume.name));
     let unmounted = unmounted.map(|volume| format!("no container mounts the volume {}", volume.name));
     // Charts have many such settings for features that are turned off.

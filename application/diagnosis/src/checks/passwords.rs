@@ -1,9 +1,9 @@
 //! Logins that are refused. The passwords of both sides are compared, and never shown.
 
-use super::calls;
 use super::configured::Configuration;
 use super::environment::{Environment, Variable};
 use super::observed::{Explanation, Observed};
+use super::{calls, configuration};
 use crate::finding::named;
 use crate::hiding::{confidential_part, is_confidential, words_of};
 use crate::messages::mentions;
@@ -143,6 +143,12 @@ fn credentials<'a>(given: &Configuration<'a>) -> Vec<Credential<'a>> {
     variables.chain(files.map(|file| Credential { title: file.title(), value: file.text.trim() })).collect()
 }
 
+/// Returns a clause that names the only password of a container whose login is refused.
+pub(super) fn lead(given: &Configuration<'_>, line: &str) -> Option<String> {
+    let [only] = &credentials(given)[..] else { return None };
+    mentions(line, WRONG_PASSWORD).then(|| format!("its password is in {}", only.title))
+}
+
 fn is_credential(variable: &Variable<'_>) -> bool {
     is_confidential(&variable.name) || variable.value.is_some_and(|value| value.contains("://") && value.contains('@'))
 }
@@ -225,6 +231,9 @@ fn other_user(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>, l
 pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
     if !is_refused_login(line) {
         return None;
+    }
+    if let Some(explanation) = configuration::outdated_password(view, container) {
+        return Some(explanation);
     }
     let given = &Configuration::of(view, container.pod, container.spec);
     let environment = &given.environment;

@@ -1,18 +1,21 @@
 //! Settings of a pod or a Service by which an address does not lead where a program expects.
 
+use super::addresses::{configured_addresses, evident_addresses};
 use super::calls;
 use super::observed::{Explanation, Observed};
 use crate::finding::{Finding, named};
-use crate::logs::lines::is_failed_connection;
+use crate::logs::lines::{is_failed_connection, is_rejected};
 use crate::messages::mentions;
 use crate::view::View;
-use steersman_domain::{Pod, Resource as _, Service};
+use steersman_domain::{Key, Pod, Resource as _, Service};
 
 pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
     if mentions(line, &["address already in use", "address in use", "eaddrinuse"]) {
         shared_port(container)
     } else if is_failed_connection(line) {
         aliased_service(view, container.pod, line)
+    } else if is_rejected(line) {
+        shared_service(view, container.pod)
     } else {
         None
     }
@@ -43,8 +46,14 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
 fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation> {
     let has =
         |text: &str| line.split(|it: char| !it.is_ascii_alphanumeric() && !"-.".contains(it)).any(|it| it == text);
+    if pod.spec.host_aliases.is_empty() {
+        return None;
+    }
+    // Many libraries do not say which connection has failed.
+    let configured = if evident_addresses(line).is_empty() { configured_addresses(view, pod) } else { Vec::new() };
+    let is_configured = |host: &str| configured.iter().any(|address| address.host == host);
     for alias in &pod.spec.host_aliases {
-        for host in alias.hostnames.iter().filter(|host| has(host) || has(&alias.ip)) {
+        for host in alias.hostnames.iter().filter(|host| has(host) || has(&alias.ip) || is_configured(host)) {
             let Some(key) = calls::service_key(view, &pod.metadata.namespace, host) else { continue };
             if view.peek(&key).and_then(Service::from_object).is_some_and(|it| it.spec.cluster_ip != alias.ip) {
                 return Some(Explanation {
@@ -55,6 +64,23 @@ fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation
         }
     }
     None
+}
+
+/// Explains the rejected requests of a workload whose labels have put it behind the Service of an older one.
+fn shared_service(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
+    let own = view.workload(pod);
+    let created = |workload: &Key| view.peek(workload)?.meta().creation_timestamp;
+    view.services_of(pod).into_iter().find_map(|key| {
+        let service = view.peek(&key).and_then(Service::from_object)?;
+        let mut others = view.workloads_with(&key.namespace, &service.spec.selector).into_iter();
+        let is_meant = |other: &Key| other.name == key.name || created(other) < created(&own);
+        let other = others.find(|other| *other != own && own.name != key.name && is_meant(other))?;
+        let service = named(&key);
+        Some(Explanation {
+            why: format!("{service} selects its pods beside those of {}", named(&other)),
+            remedy: format!("Is it meant to get the requests of {service}? If not, give its pods other labels."),
+        })
+    })
 }
 
 /// Reports a Service that serves each client only from the client's node, and has no pod on that of a pod.

@@ -1,10 +1,11 @@
 //! Probes that fail, and containers that run but are not ready.
 
 use super::addresses::evident_addresses;
-use super::explanations;
 use super::inside::{Miss, Port};
 use super::logs::{self, with_log};
 use super::observed::{self, Explanation, Observed};
+use super::target_ports::way_to;
+use super::{calls, explanations};
 use crate::finding::{Finding, one_line};
 use crate::messages::{after, mentions};
 use crate::scene::Subject;
@@ -12,7 +13,7 @@ use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
 use std::time::Duration;
 use steersman_domain::compose::HEALTH_CHECK;
 use steersman_domain::meta::condition;
-use steersman_domain::{Container, IntOrString, Probe, ProbeKind, Protocol, Time};
+use steersman_domain::{Container, IntOrString, Pod, Probe, ProbeKind, Protocol, Time};
 
 /// The errors that show a wrong probe. A program that is merely still starting does not respond like this.
 const WRONG_REQUEST: &[&str] =
@@ -118,10 +119,28 @@ fn listens_elsewhere(view: &View<'_>, container: Observed<'_>, probe: &Probe, er
         Miss::Local(_) if is_command => return None,
         // The program may only be slow to start.
         Miss::Nowhere => return None,
-        Miss::Local(_) => format!("Make the program listen on 0.0.0.0:{number}: a probe calls the pod's address."),
-        Miss::Elsewhere(_) => miss.remedy("the port of the probe", number),
+        Miss::Elsewhere(_) if is_command || !miss.is_only_on_localhost() => {
+            remedy_for_other_port(view, container.pod, &miss, number)
+        }
+        _ => format!("Make the program listen on 0.0.0.0:{number}: a probe calls the pod's address."),
     };
     Some(Explanation { why: format!("the program {miss}{}", miss.origin(view, container.pod, number)), remedy })
+}
+
+/// Decides by the clients of a pod whether its probe or its program has the wrong port. A probe that follows the
+/// program would let a rollout replace the pods that work with pods that no client reaches.
+fn remedy_for_other_port(view: &View<'_>, pod: &Pod, miss: &Miss, probed: u16) -> String {
+    if let Some(way) = way_to(view, pod, probed) {
+        return format!("Make the program listen on 0.0.0.0:{probed}: {way} leads there too.");
+    }
+    let otherwise = format!("Otherwise make the program listen on 0.0.0.0:{probed}.");
+    match miss.only_port() {
+        Some(used) => match way_to(view, pod, used) {
+            Some(way) => format!("Set the port of the probe to {used}, to which {way} leads."),
+            None => format!("Do its clients call port {used}? Then set the port of the probe to it. {otherwise}"),
+        },
+        None => format!("Do its clients call one of those ports? Then set the port of the probe to it. {otherwise}"),
+    }
 }
 
 fn remedy_for_closed_port(container: &Container, kind: ProbeKind, probe: &Probe) -> String {
@@ -234,6 +253,9 @@ pub(super) fn unready(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> 
 
     let log = view.log(container.pod, &container.spec.name, Run::Current, "unready");
     let mut findings = logs::cause_in_log(view, container.pod, &log);
+    if findings.is_empty() && container.is_init {
+        findings = calls::awaited_services(view, container);
+    }
     // An init container may just have much to do. Unless its log shows a cause, it gets more time.
     let may_be_working = container.is_init && !view.is_older(since, LONG_GRACE);
     if findings.is_empty() {

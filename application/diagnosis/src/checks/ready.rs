@@ -1,5 +1,6 @@
 //! Failures behind pods that are ready. This takes requests for each pod, so some pods stand for all.
 
+use super::logs::LOG_ERRORS;
 use super::observed::Observed;
 use super::{access, calls, check, configuration, exits, inside, logs, neighbours, probes, usage};
 use crate::finding::{Finding, named};
@@ -10,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::compose::is_stopped;
 use steersman_domain::{Key, Object, Pod, ProbeKind, Str};
 
-/// The number of pods that stand for a workload, in the diagnosis of a named object. Otherwise one pod does.
+/// The number of pods that stand for a workload.
 const PODS_PER_WORKLOAD: usize = 3;
-/// The number of workloads whose ready pods one diagnosis examines.
-const MAX_WORKLOADS: usize = 200;
+/// The number of ready pods that one diagnosis examines.
+const MAX_PODS: usize = 200;
 /// The same for one namespace.
-const MAX_WORKLOADS_OF_NAMESPACE: usize = 50;
+const MAX_PODS_OF_NAMESPACE: usize = 50;
 /// The components of Kubernetes log errors in their normal work. They are examined if the user names them.
 const SYSTEM_NAMESPACE: &str = "kube-system";
 
@@ -23,6 +24,26 @@ const SYSTEM_NAMESPACE: &str = "kube-system";
 struct Ready<'a> {
     workload: Key,
     pods: Vec<&'a Pod>,
+}
+
+/// The numbers of the pods that have been examined.
+#[derive(Default)]
+struct Places {
+    total: usize,
+    by_namespace: BTreeMap<Str, usize>,
+}
+
+impl Places {
+    /// Counts a pod, unless it exceeds a limit.
+    fn take(&mut self, namespace: &Str) -> bool {
+        let of_namespace = self.by_namespace.entry(namespace.clone()).or_default();
+        let is_free = self.total < MAX_PODS && *of_namespace < MAX_PODS_OF_NAMESPACE;
+        if is_free {
+            self.total += 1;
+            *of_namespace += 1;
+        }
+        is_free
+    }
 }
 
 /// Checks an object, then its ready pods, then the ready pods of all that they depend on.
@@ -33,29 +54,68 @@ pub(crate) fn check_in_depth(view: &View<'_>, object: &Object) -> Vec<Finding> {
     findings.into_iter().map(|finding| finding.affecting(&object.key())).collect()
 }
 
-/// Examines the ready pods among those that have been checked so far.
+/// Examines the ready pods among those that have been checked so far. Each workload gets a place for its newest pod
+/// before any gets a second one.
 pub(crate) fn check_ready_pods(view: &View<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
+    let mut places = Places::default();
     let mut seen = BTreeSet::new();
-    let mut examined: BTreeMap<Str, usize> = BTreeMap::new();
-    let mut total = 0;
+    let mut examined = Vec::new();
     // Following a call checks the pods of its Service, so each pass finds the next link of the chains.
     loop {
         let mut workloads = ready_workloads(view);
         workloads.retain(|ready| seen.insert(ready.workload.clone()));
         if workloads.is_empty() {
-            return findings;
+            break;
         }
         for ready in workloads.into_iter().filter(|ready| view.has_budget(&ready.workload.namespace)) {
-            let of_namespace = examined.entry(ready.workload.namespace.clone()).or_default();
-            if total < MAX_WORKLOADS && *of_namespace < MAX_WORKLOADS_OF_NAMESPACE {
-                total += 1;
-                *of_namespace += 1;
-                findings.extend(view.on_account_of(&ready.workload.namespace, || ready_workload(view, &ready)));
+            if places.take(&ready.workload.namespace) {
+                let of_newest = sample(view, &ready.workload, ready.pods[0]);
+                examined.push((ready, of_newest));
             } else {
                 view.skip_detail("ready pods", &named(&ready.workload), "there are too many; name one of them");
             }
         }
+    }
+    for (ready, of_newest) in examined {
+        findings.extend(with_older_pods(view, &ready, of_newest, &mut places));
+    }
+    findings
+}
+
+/// Examines further pods of a workload, since one replica can fail alone.
+fn with_older_pods(
+    view: &View<'_>,
+    ready: &Ready<'_>,
+    mut findings: Vec<Finding>,
+    places: &mut Places,
+) -> Vec<Finding> {
+    let Ready { workload, pods } = ready;
+    let mut examined = 1;
+    for pod in pods.iter().take(PODS_PER_WORKLOAD).skip(1) {
+        if view.has_budget(&workload.namespace) && places.take(&workload.namespace) {
+            findings.extend(sample(view, workload, pod));
+            examined += 1;
+        }
+    }
+    if examined > 1 {
+        name_single_pod(&mut findings, examined);
+    }
+    let left_out = pods.len() - examined;
+    if left_out > 0 && view.is_named() {
+        let what = format!("{left_out} of the {} ready pods of {}", pods.len(), named(workload));
+        view.skip(what, "the newest ones stand for them");
+    }
+    findings
+}
+
+/// Names the pod with errors in its log, if the other examined pods have none.
+fn name_single_pod(findings: &mut [Finding], examined: usize) {
+    let mut of_logs = findings.iter_mut().filter(|finding| finding.reason == LOG_ERRORS);
+    if let (Some(only), None) = (of_logs.next(), of_logs.next())
+        && let Some(pod) = &only.witness
+    {
+        only.remedy = format!("{} Of the {examined} pods that were examined, only {} fails.", only.remedy, pod.name);
     }
 }
 
@@ -77,15 +137,9 @@ fn ready_workloads<'a>(view: &View<'a>) -> Vec<Ready<'a>> {
     workloads.into_iter().map(|(workload, (_, pods))| Ready { workload, pods }).collect()
 }
 
-fn ready_workload(view: &View<'_>, ready: &Ready<'_>) -> Vec<Finding> {
-    let Ready { workload, pods } = ready;
-    let samples = if view.is_named() { PODS_PER_WORKLOAD } else { 1 };
-    if pods.len() > samples && view.is_named() {
-        let what = format!("{} of the {} ready pods of {}", pods.len() - samples, pods.len(), named(workload));
-        view.skip(what, "the newest ones stand for them");
-    }
-    let findings = pods.iter().take(samples).flat_map(|pod| ready_pod(view, pod));
-    findings.map(|finding| finding.affecting(workload)).collect()
+fn sample(view: &View<'_>, workload: &Key, pod: &Pod) -> Vec<Finding> {
+    let findings = view.on_account_of(&workload.namespace, || ready_pod(view, pod));
+    findings.into_iter().map(|finding| finding.affecting(workload)).collect()
 }
 
 fn ready_pod(view: &View<'_>, pod: &Pod) -> Vec<Finding> {

@@ -204,7 +204,9 @@ fn add_backend(view: &View<'_>, traffic: &RouteTraffic, backend: &Backend, findi
     let note = match course {
         Course::Healthy => return,
         _ if way.is_stopped() => format!("the {requests} get a status 5xx, since the service is stopped"),
-        Course::Usual(percent) => format!("{percent} % of the {requests} get a status 5xx, which is not new"),
+        Course::Usual(percent) => {
+            format!("{percent} % of the {requests} get a status 5xx, which is not clearly more than before")
+        }
         Course::Failing(failures) if !way.is_renewed_since(failures.last) => {
             if let Some(repaired) = way.recent_repair(view, &failures) {
                 let age = view.age(Some(repaired));
@@ -233,7 +235,10 @@ fn report(view: &View<'_>, way: &Way<'_>, failures: &Failures, findings: &mut Ve
     let line = format!("{failed} of {requests} {} {outcome}", way.requests(view));
     let mut is_explained = false;
     for finding in findings.iter_mut().filter(|finding| way.is_explained_by(finding)) {
-        let known = finding.clone().evidence(&line).affecting(&way.route);
+        let mut known = finding.clone().evidence(&line).affecting(&way.route);
+        if known.is_onset_cut && Some(failures.began) < known.onset {
+            known = known.began(Some(failures.began));
+        }
         *finding = if failures.is_severe { known.into_error() } else { known };
         is_explained = true;
     }

@@ -27,6 +27,20 @@ pub(super) fn declares(pod: &Pod, number: u16) -> bool {
     declared_ports(pod).any(|declared| declared.container_port == i32::from(number))
 }
 
+/// Returns the first way by which clients reach a port of a pod, such as `port 80 of service/web`.
+pub(super) fn way_to(view: &View<'_>, pod: &Pod, number: u16) -> Option<String> {
+    let is_published = |port: &&ContainerPort| port.host_port != 0 && port.container_port == i32::from(number);
+    if let Some(published) = declared_ports(pod).find(is_published) {
+        return Some(format!("its hostPort {}", published.host_port));
+    }
+    view.services_of(pod).into_iter().find_map(|key| {
+        // The ports of a headless Service forward nothing.
+        let service = view.peek(&key).and_then(Service::from_object).filter(|service| !service.is_headless())?;
+        let port = service.spec.ports.iter().find(|port| target_port(port, pod) == Some(number))?;
+        Some(format!("port {} of {}", port.port, named(&key)))
+    })
+}
+
 /// Returns whether any port of a Service leads to a port that a pod declares.
 fn leads_to_declared_port(service: &Service, pod: &Pod) -> bool {
     service.spec.ports.iter().filter_map(|port| target_port(port, pod)).any(|number| declares(pod, number))

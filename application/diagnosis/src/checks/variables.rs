@@ -4,8 +4,8 @@ use super::environment::{Environment, MIN_QUOTED, Variable};
 use super::observed::{Explanation, Observed};
 use super::passwords;
 use crate::finding::named;
-use crate::hiding::is_confidential;
-use crate::logs::lines::is_failed_connection;
+use crate::hiding::{URL_DELIMITERS, is_confidential, url_password};
+use crate::logs::lines::{is_failed_connection, is_failed_lookup};
 use crate::messages::mentions;
 use crate::near;
 use crate::view::View;
@@ -43,6 +43,7 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
         nul_byte(variable, line)
             .or_else(|| stray_characters(variable, line))
             .or_else(|| unexpanded(&environment, variable, line))
+            .or_else(|| unencoded_password(&environment, variable, line))
             .or_else(|| set_twice(&environment, variable, line))
     };
     injected(view, container, &environment, line)
@@ -143,6 +144,24 @@ fn unexpanded(environment: &Environment<'_>, variable: &Variable<'_>, line: &str
         });
     }
     None
+}
+
+/// Explains a URL whose password has a character at which parsers end it.
+fn unencoded_password(environment: &Environment<'_>, variable: &Variable<'_>, line: &str) -> Option<Explanation> {
+    let url = variable.value?;
+    let written = &url[url_password(url)?];
+    let reference = written.strip_prefix("$(").and_then(|rest| rest.strip_suffix(')'));
+    let password = reference.map_or(Some(written), |name| environment.get(name)?.value)?;
+    // Some parsers take the last @, so that such a URL works with them.
+    let is_misread = password.split(URL_DELIMITERS).any(|piece| quotes(line, piece))
+        || is_failed_lookup(line)
+        || passwords::is_refused_login(line)
+        || (mentions(line, MALFORMED) && mentions(line, &["url", "uri", "port", "host"]));
+    (password.contains(URL_DELIMITERS) && is_misread).then(|| Explanation {
+        why: format!("the password in the URL of {} has one of the characters @ / # ?", variable.title()),
+        remedy: "Percent-encode it there, as %40 for @, or give the program the password apart from the URL."
+            .to_owned(),
+    })
 }
 
 fn set_twice(environment: &Environment<'_>, variable: &Variable<'_>, line: &str) -> Option<Explanation> {

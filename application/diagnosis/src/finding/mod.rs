@@ -76,6 +76,9 @@ pub struct Finding {
     /// The time of the first error, if a log or a measurement shows it.
     #[serde(skip)]
     pub(crate) onset: Option<Time>,
+    /// The failure is older than the part of the log that was read, so another source may know an earlier `onset`.
+    #[serde(skip)]
+    pub(crate) is_onset_cut: bool,
     #[serde(skip)]
     pub(crate) changed: Option<ChangedField>,
     /// A restart, a drain, an update or a release may be its cause, so its alert waits.
@@ -106,6 +109,7 @@ impl Finding {
             witness: None,
             quoted: BTreeSet::new(),
             onset: None,
+            is_onset_cut: false,
             changed: None,
             is_expected: false,
             place: String::new(),

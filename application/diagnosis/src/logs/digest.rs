@@ -195,6 +195,12 @@ impl Digest {
         self.served.contains(&requests.pattern)
     }
 
+    /// Returns whether scanners ask for files, and no visitor is known to have been turned away at `/`.
+    pub(crate) fn is_only_scanned(&self) -> bool {
+        let mut rejections = self.failures.iter().filter(|failure| failure.weight == Weight::Rejection);
+        self.failures.iter().any(Failure::is_of_scanner) && !rejections.any(Failure::is_for_root)
+    }
+
     pub(crate) fn has_served_any(&self) -> bool {
         !self.served.is_empty()
     }

@@ -45,6 +45,8 @@ const ABOUT_CLIENTS: &[&str] = &[
     "is forbidden, client: ",
     "handshake error",
     "ssl_do_handshake",
+    "bad request version",
+    "bad request syntax",
     "broken pipe",
     "brokenpipe",
     "connection reset by peer",
@@ -175,7 +177,20 @@ impl Failure {
 
     /// Returns whether it is a request that balancers, monitors or scanners send to any server.
     pub(crate) fn is_stray(&self) -> bool {
-        self.pattern == "//" || mentions(&self.line, &[" /.", ".php", "/wp-"])
+        self.is_for_root() || self.is_of_scanner()
+    }
+
+    pub(super) fn is_for_root(&self) -> bool {
+        self.pattern == "//"
+    }
+
+    pub(super) fn is_of_scanner(&self) -> bool {
+        mentions(&self.line, &[" /.", ".php", "/wp-"])
+    }
+
+    /// Returns whether a server reports the mistake of a client.
+    pub(crate) fn is_about_client(&self) -> bool {
+        mentions(&self.line, ABOUT_CLIENTS) && !mentions(&self.line, OWN_TROUBLE)
     }
 
     /// Returns whether its lines came within a moment, and none has come for a while.
@@ -188,8 +203,7 @@ impl Failure {
         let is_retried = mentions(&self.line, &["retry", "retrie"]) && self.successes * REPEATED >= self.count;
         // A server whose every request fails is at fault, whatever it says about its clients.
         let serves_nothing = self.requests >= REPEATED && self.served == 0;
-        let is_about_client = mentions(&self.line, ABOUT_CLIENTS) && !mentions(&self.line, OWN_TROUBLE);
-        is_retried || (is_about_client && !serves_nothing) || mentions(&self.line, TOLERATED)
+        is_retried || (self.is_about_client() && !serves_nothing) || mentions(&self.line, TOLERATED)
     }
 
     fn has_recovered(&self, silence: Option<Duration>) -> bool {

@@ -262,6 +262,10 @@ pub(super) fn is_doubtful(line: &str) -> bool {
         && Level::of(line).is_none()
 }
 
+pub(crate) fn is_information(line: &str) -> bool {
+    Level::of(line) == Some(Level::Information)
+}
+
 pub(crate) fn is_warning(line: &str) -> bool {
     Level::of(line) == Some(Level::Warning)
 }

@@ -1,18 +1,51 @@
 //! The confidential values of pods, and the findings and notes that might quote them.
 
+use super::index::Index;
 use super::{ROOT_CERTIFICATE, View};
 use crate::edit::setting_of;
 use crate::finding::{Finding, one_line};
-use crate::hiding::{Mask, confidential_part, confidential_variables, is_confidential};
+use crate::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
 use crate::scene::Want;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use steersman_domain::{ConfigMap, Key, Kind, Pod, Resource as _};
 
 /// The number of containers whose names are compared with each confidential value.
 const MAX_CONTAINERS: usize = 10;
 
+/// A key of a ConfigMap.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MapKey<'a> {
+    map: &'a str,
+    key: &'a str,
+}
+
+/// Returns the keys from which a pod's confidential variables get their values, whatever the names of those keys.
+fn passwords_in_maps(pod: &Pod) -> impl Iterator<Item = MapKey<'_>> {
+    let variables = pod.spec.init_containers.iter().chain(&pod.spec.containers).flat_map(|container| &container.env);
+    variables.filter_map(|variable| {
+        let selector = variable.value_from.as_ref()?.config_map_key_ref.as_ref()?;
+        is_confidential(&variable.name).then_some(MapKey { map: &selector.name, key: &selector.key })
+    })
+}
+
 impl<'a> View<'a> {
+    /// Returns whether an object is a ConfigMap from whose key any pod gets a confidential variable.
+    pub(crate) fn is_password_of_pod(&self, object: &Key, key: &str) -> bool {
+        if object.kind != Kind::ConfigMap {
+            return false;
+        }
+        let index = self.passwords.get_or_build(&object.namespace, || {
+            let mut index = Index::new();
+            let pods = self.peek_all(&Key::new(Kind::Pod, &object.namespace, "")).into_iter();
+            for pod in pods.filter_map(Pod::from_object).map(|pod| &**pod) {
+                passwords_in_maps(pod).for_each(|password| index.insert(password.map, password.key, pod));
+            }
+            index
+        });
+        !index.get(&object.name, key).is_empty()
+    }
+
     /// Returns the keys and the values of a Secret, if the user may read it. No finding may show such a value.
     pub(crate) fn secret_values(&self, secret: &Key) -> &'a [(String, String)] {
         self.peek(secret);
@@ -48,16 +81,11 @@ impl<'a> View<'a> {
     /// Returns the confidential values that a pod gets from a ConfigMap, or may have got before a change.
     fn confidential_entries(&self, pod: &Pod, source: &Key) -> Vec<&'a str> {
         let Some(map) = self.peek(source).and_then(ConfigMap::from_object) else { return Vec::new() };
-        let mut variables = BTreeMap::new();
-        for variable in pod.spec.init_containers.iter().chain(&pod.spec.containers).flat_map(|it| &it.env) {
-            if let Some(selector) = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref())
-                && selector.name == source.name
-                && is_confidential(&variable.name)
-            {
-                variables.insert(selector.key.as_str(), variable.name.as_str());
-            }
-        }
-        let part = |key: &str, value: &'a str| confidential_part(variables.get(key).copied().unwrap_or(key), value);
+        let passwords = BTreeSet::from_iter(passwords_in_maps(pod));
+        let part = |key: &str, value: &'a str| {
+            let is_password = passwords.contains(&MapKey { map: &source.name, key });
+            if is_password { Some(value) } else { confidential_part(key, value) }
+        };
         let mut values: Vec<&str> = map.data.iter().filter_map(|(key, value)| part(key, value)).collect();
         if values.is_empty() {
             return values;
@@ -81,6 +109,10 @@ impl<'a> View<'a> {
         let mut masks: Vec<Rc<Mask>> = pods.map(|pod| self.mask_of(pod)).collect();
         if masks.is_empty() {
             masks.push(Rc::default());
+        }
+        // The name of a missing Service may come from a Secret. No mask has the name of one that exists.
+        if finding.object.kind == "Service" && masks.iter().any(|mask| mask.has(&finding.object.name)) {
+            finding.object.name = HIDDEN.into();
         }
         let Finding { cause, change, remedy, evidence, .. } = finding;
         for text in [cause, change, remedy].into_iter().chain(evidence) {

@@ -29,7 +29,7 @@ use steersman_domain::ledger::Resources;
 use steersman_domain::{Event, Key, Object, Pod, Service, Time};
 use steersman_kubernetes::human_duration;
 
-pub(crate) use budget::{COMPARISON, LOG_BYTES_PER_STEP};
+pub(crate) use budget::{BYTES_PER_STEP, COMPARISON, LOG_BYTES_PER_STEP};
 pub(crate) use events::last_seen;
 pub(crate) use owners::controller_key;
 pub(crate) use pods::{Run, has_labels};
@@ -77,6 +77,8 @@ pub(crate) struct View<'a> {
     workloads: Indexes<'a, Object>,
     /// Services by one entry of their selectors.
     services: Indexes<'a, Service>,
+    /// Pods by the ConfigMap and the key of each of their confidential variables.
+    passwords: Indexes<'a, Pod>,
     /// The NetworkPolicies, with their selectors resolved to addresses.
     pub(crate) policies: OnceCell<Policies>,
     /// The sum of the requests of the pods on each node.
@@ -107,6 +109,7 @@ impl<'a> View<'a> {
             labels: Indexes::new(),
             workloads: Indexes::new(),
             services: Indexes::new(),
+            passwords: Indexes::new(),
             policies: OnceCell::new(),
             allocated: OnceCell::new(),
             shrinking: OnceCell::new(),

@@ -24,7 +24,14 @@ struct Case {
     budget: Counts,
 }
 
-const CASES: [Case; 5] = [
+const CASES: [Case; 6] = [
+    Case {
+        name: "variables of one large key",
+        objects: one_large_key,
+        size: 2000,
+        has_errors: false,
+        budget: [100_000, 100_000, 24_000_000],
+    },
     Case {
         name: "missing keys",
         objects: missing_keys,
@@ -77,6 +84,15 @@ fn missing_keys(count: usize) -> Vec<Value> {
         json!({"name": format!("V{at}"), "valueFrom": {"configMapKeyRef": reference}})
     };
     vec![map, pod(json!({"env": (0..count).map(variable).collect::<Value>()}))]
+}
+
+/// Returns a ConfigMap whose only key is full of addresses, and a pod whose variables all refer to it.
+fn one_large_key(count: usize) -> Vec<Value> {
+    let data = json!({"peers": "a:99 ".repeat(count * 5)});
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "large"}, "data": data});
+    let source = json!({"configMapKeyRef": {"name": "large", "key": "peers"}});
+    let variables: Value = (0..count).map(|at| json!({"name": format!("V{at}"), "valueFrom": source})).collect();
+    vec![map, pod(json!({"env": variables}))]
 }
 
 fn missing_maps(count: usize) -> Vec<Value> {

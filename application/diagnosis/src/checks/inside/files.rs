@@ -28,6 +28,8 @@ const NO_FILE: &[&str] = &["no such file", "enoent", "filenotfound", "can't open
 const WRONG_TYPE: &[&str] = &["is a directory", "eisdir", "not a directory", "enotdir", "not a file", "not a regular"];
 const DENIED: &[&str] = &["permission denied", "eacces", "not writable"];
 const FULL: &[&str] = &["no space left", "enospc"];
+/// The phrases of web servers for a directory without a page of its own.
+const NO_INDEX: &[&str] = &["directory index of", "no matching directoryindex"];
 /// The words of shells for a line that ends with a carriage return, beside those for a missing file.
 const BAD_SCRIPT: &[&str] = &["bad interpreter", "illegal option", "invalid option", "syntax error", "\\r", "^m"];
 /// The directories into which package managers install, beside the code of a project.
@@ -64,6 +66,9 @@ pub(in crate::checks) fn explain(view: &View<'_>, container: Observed<'_>, line:
 /// Returns an explanation for a message that the spec of the pod does not explain.
 pub(in crate::checks) fn explain_further(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
     let look = Look::at(view, container, line)?;
+    if mentions(line, NO_INDEX) {
+        return look.without_index();
+    }
     let facts = look.of_line().next()?;
     view.spend(&container.pod.metadata.namespace, facts.names.len() * COMPARISON);
     if mentions(line, FULL) {
@@ -72,6 +77,17 @@ pub(in crate::checks) fn explain_further(view: &View<'_>, container: Observed<'_
         return Some(Explanation { why, remedy: "Remove data there, or give it a larger volume.".to_owned() });
     }
     if mentions(line, ABSENT) { look.absent(facts) } else { None }
+}
+
+/// Completes the sentence "the directory …", if it has few files.
+fn content(directory: &FileFacts) -> Option<String> {
+    // The node keeps the versions of a ConfigMap or a Secret under such names.
+    let names = Vec::from_iter(directory.names.iter().map(String::as_str).filter(|name| !name.starts_with("..")));
+    match names.len() {
+        0 => Some("is empty".to_owned()),
+        1..=MAX_NAMES => Some(format!("has only {}", names.join(", "))),
+        _ => None,
+    }
 }
 
 /// Returns the words of a text that may be paths, the last one first, and absolute ones before the others.
@@ -92,7 +108,7 @@ fn paths_in(text: &str) -> Vec<&str> {
 
 impl<'a> Look<'a> {
     fn at<'v: 'a>(view: &View<'v>, container: Observed<'a>, line: &'a str) -> Option<Self> {
-        if ![ABSENT, WRONG_TYPE, DENIED, FULL, BAD_SCRIPT].iter().any(|words| mentions(line, words)) {
+        if ![ABSENT, WRONG_TYPE, DENIED, FULL, BAD_SCRIPT, NO_INDEX].iter().any(|words| mentions(line, words)) {
             return None;
         }
         let paths = paths_in(line);
@@ -247,6 +263,19 @@ impl<'a> Look<'a> {
         Some(Explanation { why, remedy })
     }
 
+    /// Explains a mounted site without an index page. The message also has the path of the request, which is no file.
+    fn without_index(&self) -> Option<Explanation> {
+        let (facts, volume) = self.of_line().find_map(|facts| Some((facts, self.volume(facts)?)))?;
+        let source = match &volume.host_path {
+            Some(host) => format!("the host path {}", host.path),
+            None => format!("the volume {}", volume.name),
+        };
+        Some(Explanation {
+            why: format!("{} from {source} {}", facts.found, content(facts)?),
+            remedy: "Mount the directory that has the index page.".to_owned(),
+        })
+    }
+
     /// Explains a missing file by the directory that should have it.
     fn absent(&self, facts: &FileFacts) -> Option<Explanation> {
         if facts.exists() || facts.file_type != FileType::Directory {
@@ -289,11 +318,8 @@ impl<'a> Look<'a> {
                 remedy: "Correct the host path, or put the files there.".to_owned(),
             });
         }
-        // The node keeps the versions of a ConfigMap or a Secret under such names.
-        let names = Vec::from_iter(facts.names.iter().map(String::as_str).filter(|name| !name.starts_with("..")));
-        let content = if names.is_empty() { "is empty".to_owned() } else { format!("has only {}", names.join(", ")) };
-        (names.len() <= MAX_NAMES).then(|| Explanation {
-            why: format!("{found} on the volume {} {content}", volume.name),
+        Some(Explanation {
+            why: format!("{found} on the volume {} {}", volume.name, content(facts)?),
             remedy: "Correct the path, or put the file there.".to_owned(),
         })
     }

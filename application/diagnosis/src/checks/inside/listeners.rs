@@ -6,7 +6,7 @@ use crate::scene::Subject;
 use crate::view::{GRACE, View};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use steersman_domain::inspection::{Listener, Sockets};
 use steersman_domain::{Pod, Protocol};
@@ -19,6 +19,7 @@ const NEXT_PORT: Duration = Duration::from_secs(5);
 const MAX_NAMED: usize = 4;
 /// Linux gives the sockets of clients their ports from this one on.
 const FIRST_EPHEMERAL: u16 = 32768;
+const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// A port of a pod.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,6 +88,13 @@ impl Miss {
         }
     }
 
+    /// Returns whether the program has other ports, but none that a changed setting could lead clients to.
+    pub(in crate::checks) fn is_only_on_localhost(&self) -> bool {
+        // The pod of a process has another address of the loopback as its own.
+        let is_localhost = |address: &SocketAddr| LOCALHOST.contains(&address.ip());
+        matches!(self, Miss::Elsewhere(addresses) if addresses.iter().all(is_localhost))
+    }
+
     /// Returns the remedy for a setting that leads to a port on which the program does not listen.
     pub(in crate::checks) fn remedy(&self, setting: &str, wanted: u16) -> String {
         let correction = match self.only_port() {
@@ -94,6 +102,7 @@ impl Miss {
             None => format!("Correct {setting}"),
         };
         match self {
+            _ if self.is_only_on_localhost() => format!("Make the program listen on 0.0.0.0:{wanted}."),
             Miss::Elsewhere(_) => {
                 format!(
                     "{correction}. Or, if no client uses its present port, make the program listen on 0.0.0.0:{wanted}."
