@@ -34,7 +34,13 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         Verb::Changed { is_removal: true, .. } => "put back what it has removed".to_owned(),
         Verb::Changed { .. } | Verb::Modified => format!("undo it{}", command(view, change)),
     };
-    if change.relation > Relation::Used || is_protection(change) || matches!(change.verb, Verb::Deleted) {
+    // A Service that follows a changed program to its port may send its requests to a wrong program.
+    let has_left_port = finding.reason == "TargetPort" && change.key.kind != Kind::Service;
+    if change.relation > Relation::Used
+        || is_protection(change)
+        || has_left_port
+        || matches!(change.verb, Verb::Deleted)
+    {
         return Some(format!("Was that change a mistake? Then {step}. If not: {remedy}"));
     }
     Some(match &change.verb {

@@ -291,7 +291,8 @@ pub(crate) fn is_rejected(line: &str) -> bool {
 }
 
 pub(super) fn is_exception(line: &str) -> bool {
-    !line.starts_with([' ', '\t']) && (line.contains("Exception: ") || line.contains("Error: "))
+    let signs = ["Exception: ", "Error: ", "Segmentation fault"];
+    !line.starts_with([' ', '\t']) && signs.iter().any(|sign| line.contains(sign))
 }
 
 /// Returns whether a line of an access log has a status from 500 to 509.
@@ -343,6 +344,7 @@ mod tests {
             "2030/01/02 10:00:00 [error] 7#7: upstream closed",
             "wget: download timed out",
             "KeyError: 'price'",
+            "Segmentation fault (core dumped)",
             r#"10.0.0.1 - - [02/Jan/2030] "GET / HTTP/1.1" 502 12"#,
         ] {
             assert!(is_error(line), "{line}");
