@@ -28,7 +28,8 @@ fn steer_up_serves_nginx() {
     get_until(k.service_address("nginx", 8080), "Welcome to nginx!");
     let logs = || k.ok(&["logs", "--selector", "app=nginx", "--tail=-1"]);
     until(TIMEOUT, "the access log", || logs().contains("GET / HTTP/1.0"), logs);
-    has(&shell(&k, "deploy/nginx", "ps -o user,args | grep '[w]orker'"), "nginx    nginx: worker");
+    // The other pod may have served the request, while this one has not forked its workers yet.
+    shell_until(&k, "deploy/nginx", "ps -o user,args | grep '[w]orker'", "nginx    nginx: worker");
 
     let pod = k.ok(&["get", "pods", "--output", "jsonpath={.items[0].metadata.name}"]);
     let following = k.start(&["logs", "--follow", &pod]);
