@@ -28,9 +28,9 @@ const CASES: [Case; 6] = [
     Case {
         name: "variables of one large key",
         objects: one_large_key,
-        size: 2000,
+        size: 800,
         has_errors: false,
-        budget: [100_000, 100_000, 24_000_000],
+        budget: [1_000, 40_000, 2_500_000],
     },
     Case {
         name: "missing keys",
