@@ -7,6 +7,7 @@ use crate::edit::Edit;
 use crate::finding::{Finding, Severity, argument, named};
 use crate::history;
 use crate::view::View;
+use steersman_application::controllers::FIELD_MANAGER;
 use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::{Key, Kind, Str};
 
@@ -29,6 +30,10 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         // A check that reports a deleted object has advised its return already.
         Verb::Deleted if finding.object == (&change.key).into() => return None,
         Verb::Deleted => format!("restore {}", named(&change.key)),
+        // Room for a second replica of a database would put an empty one behind its Service.
+        Verb::Changed { path, .. } if is_scaled_by_user(change, path) && finding.reason != "Stopped" => {
+            return Some(format!("Is that number of replicas meant? If not, set it back. Otherwise: {remedy}"));
+        }
         // Without a failing program, the check knows the exact field.
         _ if finding.witness.is_none() => return None,
         Verb::Changed { is_removal: true, .. } => "put back what it has removed".to_owned(),
@@ -74,6 +79,10 @@ fn restored(change: &Change, remedy: &str) -> Option<String> {
     let similar = remedy.split_inclusive('?').next().filter(|start| start.starts_with("Did you mean"));
     let other_way = similar.unwrap_or("If it is no longer needed, remove the references to it.");
     Some(format!("Restore {}: apply its manifest again. {other_way}", named(&change.key)))
+}
+
+fn is_scaled_by_user(change: &Change, path: &str) -> bool {
+    path == "spec.replicas" && change.relation == Relation::Named && change.by != FIELD_MANAGER
 }
 
 /// Returns whether a change may have replaced a password or taken a right on purpose.
