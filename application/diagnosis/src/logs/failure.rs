@@ -1,6 +1,6 @@
 //! A failure that a running program logs, weighed against the work that the program logs before, between and after.
 
-use super::meaning::Weight;
+use super::meaning::{Request, Weight};
 use crate::messages::mentions;
 use std::time::Duration;
 use steersman_domain::Time;
@@ -177,11 +177,12 @@ impl Failure {
 
     /// Returns whether it is a request that balancers, monitors or scanners send to any server.
     pub(crate) fn is_stray(&self) -> bool {
-        self.is_for_root() || self.is_of_scanner()
+        // The pattern of a path has no words with digits, so a random one equals that of `/`.
+        self.pattern == "//" || self.is_of_scanner()
     }
 
     pub(super) fn is_for_root(&self) -> bool {
-        self.pattern == "//"
+        Request::parse(&self.line).is_some_and(|request| request.path == "/")
     }
 
     pub(super) fn is_of_scanner(&self) -> bool {
