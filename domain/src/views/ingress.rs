@@ -5,6 +5,16 @@ use crate::{Service, Str};
 use serde::Deserialize;
 use serde_json::Value;
 
+/// On an Ingress: the path that a release requests to check the site, such as `/up`. It has to return a 2xx or 3xx
+/// status. Without it, a release requests the path of each rule, and compares the response with the old version's.
+pub const CHECK_PATH: &str = "steersman.io/check-path";
+
+/// Returns whether a value of [`CHECK_PATH`] can be sent in a request.
+pub fn is_check_path(path: &str) -> bool {
+    const MAX_BYTES: usize = 1024;
+    path.starts_with('/') && path.len() <= MAX_BYTES && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#')
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct IngressClassSpec {

@@ -15,9 +15,9 @@ mod volumes;
 use super::object::{named, set_field};
 use super::relations::Relations;
 use super::report::Report;
-use super::{Object, Options, PublishedPort, names, other_keys, policies};
+use super::{Edition, Object, Options, PublishedPort, databases, names, other_keys, policies};
 use crate::Files;
-use crate::model::{Place, Project, Protocol, Service};
+use crate::model::{Place, Project, Protocol, Service, UpdateOrder};
 pub(super) use ports::protocol_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -67,8 +67,10 @@ pub(super) struct Pod<'a> {
     /// The content of the secrets and configs. Programs read those when they start.
     pub(super) inputs: String,
     pub(super) claims: BTreeSet<String>,
-    /// True if the pod has a port, a volume or a device that a second pod would compete for.
+    /// True if the pod has a host port or a device, which a second pod could not get.
     is_exclusive: bool,
+    /// True if the pod has a volume or a bind mount that a second pod would write to as well.
+    has_storage: bool,
     /// True if the pod belongs on the machine that has the project.
     pub(super) is_pinned: bool,
     pub(super) host_path: Option<Place>,
@@ -107,6 +109,7 @@ impl<'a> Pod<'a> {
             inputs: String::new(),
             claims: BTreeSet::new(),
             is_exclusive: false,
+            has_storage: false,
             is_pinned: false,
             host_path: None,
             devices: Vec::new(),
@@ -139,11 +142,19 @@ impl<'a> Pod<'a> {
     pub(super) fn kind(&self) -> Kind {
         if self.is_awaited() || self.service.deploy.mode.as_deref().is_some_and(|mode| mode.ends_with("-job")) {
             Kind::Job
-        } else if self.is_exclusive {
+        } else if self.is_exclusive || (self.has_storage && !self.may_share_storage()) {
             Kind::StatefulSet
         } else {
             Kind::Deployment
         }
+    }
+
+    /// Returns whether the old and the new pod may use the service's volumes at the same time. A database never may,
+    /// even if it gets `start-first` from an anchor that all services share.
+    fn may_share_storage(&self) -> bool {
+        self.service.deploy.update_config.order == Some(UpdateOrder::StartFirst)
+            && self.options.edition == Edition::Second
+            && databases::served_by(self.service).is_none()
     }
 
     /// Returns the number of pods, if the file sets it.

@@ -259,7 +259,11 @@ fn report_deploy(service: &Service, kind: Kind, report: &mut Report) {
     let is_concurrent =
         update.order == Some(UpdateOrder::StartFirst) || update.parallelism.is_some_and(|pods| pods != 1);
     if kind == Kind::StatefulSet && is_concurrent {
-        let rule = "a service with a host port, a volume or a device stops one pod before it starts the next";
+        let rule = if update.order == Some(UpdateOrder::StartFirst) {
+            "a database, or a service with a host port or a device, stops one pod before it starts the next"
+        } else {
+            "a service with a host port, a volume or a device stops one pod before it starts the next"
+        };
         report.warn(deploy.keys.of("update_config"), format!("update_config has no effect: {rule}: remove it"));
     }
 }

@@ -89,7 +89,7 @@ impl Pod<'_> {
     }
 
     fn mount_host_path(&mut self, written: &Mount, path: &str, read_only: bool) {
-        self.is_exclusive |= !read_only;
+        self.has_storage |= !read_only;
         let name = self.volumes.add(last_part(path), volumes::host_path(path), false);
         let mut mount = mount(&name, &written.target, read_only);
         match written.bind.propagation.as_deref() {

@@ -10,15 +10,17 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use steersman_domain::names::subdomain;
+use steersman_domain::views::ingress::{CHECK_PATH, is_check_path};
 use steersman_domain::{ServicePort, ServiceSpec, Str};
 
 const EXAMPLE: &str = "write `x-steersman: {host: shop.localhost, port: 8000}`";
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "the keys host and port")]
+#[serde(deny_unknown_fields, expecting = "the keys host, port and check_path")]
 struct Settings {
     host: String,
     port: Option<PortNumber>,
+    check_path: Option<String>,
 }
 
 /// A port, which is a text if it comes from a variable.
@@ -40,12 +42,16 @@ enum Invalid {
     Port,
     #[error("it needs a port, unless `ports` and `expose` have exactly one for TCP")]
     NoPort,
+    #[error("check_path {0:?} is not a URL path such as /up")]
+    CheckPath(String),
 }
 
 /// The host name of a service, and the port of its container that speaks HTTP.
 struct Site {
     host: String,
     port: u16,
+    /// The path that a release requests.
+    check_path: Option<String>,
 }
 
 impl Site {
@@ -60,7 +66,11 @@ impl Site {
             Some(PortNumber::Text(text)) => text.parse().map_err(|_| Invalid::Port)?,
             None => only_port(service).ok_or(Invalid::NoPort)?,
         };
-        if port == 0 { Err(Invalid::Port) } else { Ok(Self { host, port }) }
+        let check_path = match settings.check_path {
+            Some(path) if !is_check_path(&path) => return Err(Invalid::CheckPath(path)),
+            path => path,
+        };
+        if port == 0 { Err(Invalid::Port) } else { Ok(Self { host, port, check_path }) }
     }
 }
 
@@ -76,7 +86,7 @@ impl Pod<'_> {
         let service = self.service;
         let Some(extension) = service.extensions.get(EXTENSION) else { return };
         let place = &extension.place;
-        let Site { host, port } = match Site::new(&extension.value, service) {
+        let Site { host, port, check_path } = match Site::new(&extension.value, service) {
             Ok(site) => site,
             Err(invalid) => return self.report.refuse(place, format!("{EXTENSION}: {invalid}: {EXAMPLE}")),
         };
@@ -102,6 +112,10 @@ impl Pod<'_> {
         let backend = json!({"service": {"name": backend, "port": {"name": "http"}}});
         let path = json!({"path": "/", "pathType": "Prefix", "backend": backend});
         let spec = json!({"tls": [tls], "rules": [{"host": host, "http": {"paths": [path]}}]});
-        self.objects.push(Object::of_networking(place, "Ingress", &self.name, &spec));
+        let mut ingress = Object::of_networking(place, "Ingress", &self.name, &spec);
+        if let Some(path) = check_path {
+            ingress.annotate(CHECK_PATH, &path);
+        }
+        self.objects.push(ingress);
     }
 }

@@ -112,7 +112,7 @@ impl Pod<'_> {
             return;
         }
         self.objects.push(shared::claim(self.service.keys.of("image"), &claim));
-        self.is_exclusive = true;
+        self.has_storage = true;
         let source = self.use_claim(claim);
         let name = self.volumes.add(last_part(&directory), source, true);
         self.add_mount(mount(&name, &directory, false));

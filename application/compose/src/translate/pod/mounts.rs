@@ -79,7 +79,7 @@ impl Pod<'_> {
             if owner == self.key {
                 self.objects.push(shared::claim(place, &claim));
             }
-            self.is_exclusive = true;
+            self.has_storage = true;
             self.use_claim(claim)
         };
         let name = self.volumes.add(last_part(target), source, !written.volume.nocopy);
@@ -114,7 +114,7 @@ impl Pod<'_> {
             // The volume itself has been reported.
             Backing::Unsupported => return,
         };
-        self.is_exclusive = true;
+        self.has_storage = true;
         let name = self.volumes.add(key, source, is_filled);
         let read_only = read_only || shared::mount_options(volume).any(|option| option == "ro");
         let sub_path = written.volume.subpath.as_deref().unwrap_or_default().into();
