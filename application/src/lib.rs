@@ -67,6 +67,8 @@ pub mod service_account;
 pub mod snapshot;
 pub mod storage;
 #[doc(hidden)]
+pub mod traffic;
+#[doc(hidden)]
 pub mod volume_jobs;
 #[doc(hidden)]
 pub mod wall_clock;

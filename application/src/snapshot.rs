@@ -98,7 +98,7 @@ impl Snapshot {
         self.update_indexes(key, old.as_ref(), Some(object));
     }
 
-    fn remove(&mut self, key: &Key) {
+    pub(crate) fn remove(&mut self, key: &Key) {
         let table = self.tables.get_mut(&key.kind);
         if let Some(old) = table.and_then(|table| table.remove(key)) {
             self.update_indexes(key, Some(&old), None);

@@ -67,7 +67,8 @@ impl Extra {
     }
 
     /// Replaces a field by that of another entity, with the same text.
-    pub(crate) fn copy_from(&mut self, from: &Extra, field: &str) {
+    #[doc(hidden)]
+    pub fn copy_from(&mut self, from: &Extra, field: &str) {
         match from.entries().find(|(name, _)| *name == field) {
             Some((_, raw)) => self.insert(field, raw.to_owned()),
             None => self.remove(field),

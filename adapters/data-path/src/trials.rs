@@ -53,12 +53,13 @@ impl Trials {
     }
 }
 
-async fn make(proxy: &Proxy, trial: Trial) -> Outcome {
+async fn make(proxy: &Arc<Proxy>, trial: Trial) -> Outcome {
     match trial {
         Trial::FromContainer { pod, to } => outcome_of(to, connect_within(pod, to.into())).await,
         Trial::FromHost(to) => outcome_of(to, TcpStream::connect(to)).await,
         Trial::ToListener(addresses) => reach_listener(&addresses).await,
         Trial::FromGateway { service, pod } => reach_endpoint(proxy, &service, &pod).await,
+        Trial::Visit(visit) => Outcome::Visited(Box::pin(steersman_gateway::visit(proxy.clone(), *visit)).await),
         _ => Outcome::NotTried("its node does not know this trial".into()),
     }
 }

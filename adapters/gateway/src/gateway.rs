@@ -7,6 +7,7 @@ use crate::record::{Counters, Recorder};
 use crate::tally::{Tally, TallyGuard, counted_address};
 use crate::tls::Configs;
 use crate::unmatched::{MatchedHosts, Sites};
+use crate::upstream::PinnedPod;
 use parking_lot::{Mutex, RwLock};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -71,6 +72,8 @@ impl Default for RouteState {
 pub struct Gateway {
     pub(crate) proxy: Arc<Proxy>,
     pub(crate) limits: Limits,
+    /// Only the gateway of a visit has one.
+    pub(crate) pinned: Option<PinnedPod>,
     pub(crate) table: RwLock<Table<RouteState>>,
     /// A thread that needs both locks takes that of the table first.
     pub(crate) sites: Mutex<Sites>,
@@ -91,7 +94,20 @@ pub struct Gateway {
 impl Gateway {
     /// Creates a gateway without entries, and makes it the handler of a proxy. `log` gets a line of JSON for each request.
     pub fn new(proxy: Arc<Proxy>, limits: Limits, log: Option<SyncSender<Vec<u8>>>) -> Arc<Self> {
-        let gateway = Arc::new(Gateway {
+        let gateway = Arc::new(Gateway::without_clients(proxy, limits, log));
+        let handler = Arc::downgrade(&gateway);
+        gateway.proxy.use_handler(handler);
+        gateway
+    }
+
+    /// Creates a gateway that gets no connections from the proxy, and sends one Service's requests to a chosen pod.
+    pub(crate) fn for_visit(proxy: Arc<Proxy>, pinned: PinnedPod) -> Self {
+        Gateway { pinned: Some(pinned), ..Gateway::without_clients(proxy, Limits::default(), None) }
+    }
+
+    fn without_clients(proxy: Arc<Proxy>, limits: Limits, log: Option<SyncSender<Vec<u8>>>) -> Self {
+        Gateway {
+            pinned: None,
             retired: proxy.retirement(),
             descriptors: Arc::new(Semaphore::new(proxy.descriptors() / 2)),
             copies: Arc::new(Semaphore::new(MAX_COPIES)),
@@ -106,10 +122,7 @@ impl Gateway {
             clients: Tally::default(),
             proxy,
             limits,
-        });
-        let handler = Arc::downgrade(&gateway);
-        gateway.proxy.use_handler(handler);
-        gateway
+        }
     }
 
     /// Replaces or removes entries, by the names of their Secrets. Requests see all of these changes or none.

@@ -5,7 +5,8 @@
 //! `rate_limits`. `forward` chooses between the backend and its `canary`. `upstream` takes an endpoint from the proxy,
 //! and a connection to it from the `pool`. `sender` sends the request on that connection. hyper speaks the protocol on
 //! both sides. Bodies are streamed (`upload`, `download`), and when the response ends, its `record` goes to the metrics
-//! and the access log. `unmatched` keeps the sites whose requests find no rule.
+//! and the access log, and `outcomes` tells which requests failed. `unmatched` keeps the sites whose requests find no rule.
+//! `visit` sends the requests by which a release checks its sites.
 //!
 //! It runs on the threads of the proxy and reads no API: `adapters/data-path/src/gateway.rs` gives it the entries. Only
 //! [`acme`], which runs on the leader, has a client.
@@ -25,7 +26,9 @@ mod gateway;
 mod hashes;
 mod linger;
 mod metrics;
+mod outcomes;
 mod passwords;
+mod paths;
 mod pool;
 mod proxy_protocol;
 mod rate_limits;
@@ -39,7 +42,10 @@ mod tls;
 mod unmatched;
 mod upload;
 mod upstream;
+mod visit;
 mod visitor;
 
 pub use gateway::{Gateway, Limits, Published};
 pub use tls::inspect;
+#[doc(hidden)]
+pub use visit::visit;

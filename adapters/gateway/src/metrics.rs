@@ -1,19 +1,38 @@
 //! The traffic of routes, for monitors and autoscalers.
 
 use crate::gateway::Gateway;
-use crate::record::Counters;
+use crate::outcomes::ServiceCounts;
+use crate::record::{Counters, ServiceName};
 use crate::unmatched::Report;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use steersman_application::gateway::{METRICS, Source};
+use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_domain::MetricReport;
-use steersman_domain::ports::{Family, Meter, Page, Value};
+use steersman_domain::ports::{Family, Meter, Page, Series, Value};
 
 const REQUESTS: Family<'_> =
     Family::counter("steersman_gateway_requests", "Requests of a route, by the class of their status.");
 const BY_SERVICE: Family<'_> = Family::counter(
     "steersman_gateway_service_requests",
     "Requests of a route, by the Service that has got them and by whether their status is 5xx.",
+);
+const OUTCOMES: Family<'_> = Family::counter(
+    "steersman_gateway_service_outcomes",
+    "Requests of a route, by Service and by outcome: succeeded, client_error, regressed (a 4xx for a path that used to \
+     succeed), unanswered or server_error.",
+);
+const RECENT_OUTCOMES: Family<'_> = Family::gauge(
+    "steersman_gateway_service_recent_outcomes",
+    "Requests of a route in the last two to three minutes, by Service and by outcome.",
+);
+const OUTAGE: Family<'_> = Family::counter(
+    "steersman_gateway_service_outage_requests",
+    "Regressed and unanswered requests of a route that came in a run without any success, by Service.",
+);
+const LAST_FAILURE: Family<'_> = Family::gauge(
+    "steersman_gateway_service_last_failure",
+    "The status of the latest request with each failing outcome, by Service and with the start of its path.",
 );
 const RECENT: Family<'_> =
     Family::gauge("steersman_gateway_recent_requests", "Requests of a route in the last two to three minutes.");
@@ -51,6 +70,7 @@ impl Gateway {
         self.sites.lock().sweep(table.routes(), Instant::now());
         for route in table.routes().values() {
             route.data.counters.history.lock().advance(window, route.data.counters.totals());
+            route.data.counters.by_service.lock().values_mut().for_each(|traffic| traffic.age(window));
             let [requests, in_flight] =
                 route.data.counters.unreported.each_ref().map(|sum| sum.swap(0, Relaxed) as f64);
             let Source { kind, namespace, name } = &route.entry.source;
@@ -90,6 +110,49 @@ fn write_unmatched(reports: &[Report], now: Instant, page: &mut dyn Page) {
     });
 }
 
+/// The requests that a route has sent to one Service.
+struct Flow<'a> {
+    route: [(&'a str, &'a str); 3],
+    to: ServiceName,
+    counts: ServiceCounts,
+}
+
+impl Flow<'_> {
+    fn put(&self, series: &mut dyn Series, details: &[(&str, &str)], value: u64) {
+        let service = [("service_namespace", &*self.to.namespace), ("service", &*self.to.name)];
+        series.put(&[&self.route[..], &service, details].concat(), Value::Count(value));
+    }
+
+    /// Writes a series for each outcome that has ever occurred.
+    fn put_outcomes(&self, series: &mut dyn Series, outcomes: Outcomes) {
+        for outcome in Outcome::ALL.into_iter().filter(|outcome| self.counts.total.of(*outcome) > 0) {
+            self.put(series, &[("outcome", outcome.label())], outcomes.of(outcome));
+        }
+    }
+}
+
+fn write_flows(flows: &[Flow<'_>], page: &mut dyn Page) {
+    page.family(&BY_SERVICE, &mut |series| {
+        for flow in flows {
+            let errors = flow.counts.total.of(Outcome::ServerError);
+            flow.put(series, &[("code", "5xx")], errors);
+            flow.put(series, &[("code", "other")], flow.counts.total.requests() - errors);
+        }
+    });
+    page.family(&OUTCOMES, &mut |series| flows.iter().for_each(|it| it.put_outcomes(series, it.counts.total)));
+    page.family(&RECENT_OUTCOMES, &mut |series| flows.iter().for_each(|it| it.put_outcomes(series, it.counts.recent)));
+    page.family(&OUTAGE, &mut |series| {
+        flows.iter().filter(|it| it.counts.outage > 0).for_each(|it| it.put(series, &[], it.counts.outage));
+    });
+    page.family(&LAST_FAILURE, &mut |series| {
+        for flow in flows {
+            for (outcome, example) in &flow.counts.examples {
+                flow.put(series, &[("outcome", outcome.label()), ("path", &example.path)], example.status.into());
+            }
+        }
+    });
+}
+
 impl Meter for Gateway {
     fn read(&self, page: &mut dyn Page) {
         let routes: Vec<_> = self.table.read().routes().values().cloned().collect();
@@ -111,17 +174,12 @@ impl Meter for Gateway {
                 }
             }
         });
-        page.family(&BY_SERVICE, &mut |series| {
-            for ([kind, namespace, name], counters) in &used {
-                let by_service = counters.by_service.lock().clone();
-                for (to, count) in &by_service {
-                    let [within, service] = [("service_namespace", &*to.namespace), ("service", &*to.name)];
-                    for (code, count) in [("5xx", count.failures), ("other", count.requests - count.failures)] {
-                        series.put(&[*kind, *namespace, *name, within, service, ("code", code)], Value::Count(count));
-                    }
-                }
-            }
-        });
+        let mut flows = Vec::new();
+        for (route, counters) in &used {
+            let by_service = counters.by_service.lock();
+            flows.extend(by_service.iter().map(|(to, it)| Flow { route: *route, to: to.clone(), counts: it.counts() }));
+        }
+        write_flows(&flows, page);
         page.family(&RECENT, &mut |series| {
             // The requests without a route have no marks.
             for ([kind, namespace, name], counters) in used.iter().filter(|([(_, kind), ..], _)| !kind.is_empty()) {

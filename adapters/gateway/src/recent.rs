@@ -6,7 +6,7 @@ use std::time::Duration;
 const MARK_INTERVAL: Duration = Duration::from_secs(60);
 const SAMPLES: usize = 3;
 
-/// Numbers of requests by the class of their status.
+/// Numbers of requests by the class of their status, or by their outcome.
 pub(crate) type Counts = [u64; 5];
 
 /// Earlier values of a route's counters.

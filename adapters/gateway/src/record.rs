@@ -1,5 +1,6 @@
 //! The record of a request, for the metrics, the autoscalers and the access log.
 
+use crate::outcomes::{Finished, RequestLine, ServiceTraffic};
 use crate::rate_limits::InFlight;
 use crate::recent::{CounterHistory, Counts};
 use http::Request;
@@ -12,12 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::SyncSender;
 use std::time::{Instant, SystemTime};
 use steersman_application::gateway::{ServiceRef, Source};
-use steersman_application::releases::Count;
+use steersman_application::traffic::ABANDONED;
 use steersman_domain::meter::Histogram;
 use steersman_domain::{Str, Time};
-
-/// The status of a request whose client has left before its response, as in nginx.
-const ABANDONED: u16 = 499;
 
 /// The Services that a route counts apart. Its counters outlast its edits, each of which can name other Services.
 const MAX_SERVICES: usize = 64;
@@ -34,7 +32,7 @@ pub(crate) struct ServiceName {
 pub(crate) struct Counters {
     pub(crate) in_flight: AtomicU64,
     pub(crate) by_class: [AtomicU64; 5],
-    pub(crate) by_service: Mutex<BTreeMap<ServiceName, Count>>,
+    pub(crate) by_service: Mutex<BTreeMap<ServiceName, ServiceTraffic>>,
     pub(crate) duration: Histogram,
     /// The requests since the last report, and the sum of the samples of those in flight.
     pub(crate) unreported: [AtomicU64; 2],
@@ -46,11 +44,10 @@ impl Counters {
         self.by_class.each_ref().map(|count| count.load(Relaxed))
     }
 
-    fn count_for(&self, service: ServiceName, status: u16) {
+    fn count_for(&self, service: ServiceName, request: &Finished<'_>) {
         let mut by_service = self.by_service.lock();
         let has_room = by_service.len() < MAX_SERVICES || by_service.contains_key(&service);
-        let count = by_service.entry(if has_room { service } else { ServiceName::default() }).or_default();
-        count.add(Count { requests: 1, failures: u64::from(status >= 500) });
+        by_service.entry(if has_room { service } else { ServiceName::default() }).or_default().record(request);
     }
 }
 
@@ -107,6 +104,7 @@ pub(crate) struct Record {
     start: Instant,
     counters: Option<Arc<Counters>>,
     service: ServiceName,
+    request: RequestLine,
     /// The line for the access log, if there is one.
     line: Option<Json>,
     pub(crate) status: u16,
@@ -132,6 +130,7 @@ impl Record {
             start: Instant::now(),
             counters: None,
             service: ServiceName::default(),
+            request: RequestLine::of(request),
             line,
             status: ABANDONED,
             bytes: 0,
@@ -165,7 +164,8 @@ impl Drop for Record {
         let took = self.start.elapsed();
         if let Some(counters) = &self.counters {
             counters.in_flight.fetch_sub(1, Relaxed);
-            counters.count_for(std::mem::take(&mut self.service), self.status);
+            let finished = Finished { request: &self.request, status: self.status, took };
+            counters.count_for(std::mem::take(&mut self.service), &finished);
         }
         let counters = self.counters.as_ref().unwrap_or(&self.recorder.unrouted);
         counters.by_class[class_of(self.status)].fetch_add(1, Relaxed);

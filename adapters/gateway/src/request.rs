@@ -216,7 +216,7 @@ fn select(
     Ok(Selection::Rule { listener: listener.clone(), found, options, canary })
 }
 
-fn reroute<'a>(client: &'a Client, request: &'a mut Request<RequestBody>) -> Rerouted<'a> {
+pub(crate) fn reroute<'a>(client: &'a Client, request: &'a mut Request<RequestBody>) -> Rerouted<'a> {
     Box::pin(async move { route(client, &Visitor::direct(client), request, None).await })
 }
 

@@ -11,11 +11,12 @@ use http::uri::{Authority, Scheme};
 use http::{Request, Response, StatusCode, Uri, Version};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddrV4};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::gateway::{Backend, KeyPair, ServiceRef, Target, Timeouts};
+use steersman_domain::Uid;
 use steersman_network::proxy::{EndpointHandle, Exchange, ServiceKey};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -46,6 +47,14 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
 pub(crate) struct Scratch {
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
     service: Mutex<Option<ServiceKey>>,
+}
+
+/// The one pod that gets all requests for a Service port, whatever the endpoints of that Service are.
+#[derive(Debug)]
+pub(crate) struct PinnedPod {
+    pub(crate) service: ServiceRef,
+    pub(crate) pod: Uid,
+    pub(crate) address: SocketAddrV4,
 }
 
 /// The destination of a request.
@@ -138,7 +147,11 @@ impl Gateway {
         let mut last = scratch.service.lock();
         last.take_if(|last| *last.namespace != *to.namespace || *last.name != *to.name);
         let service = last.get_or_insert_with(|| ServiceKey::new(&*to.namespace, &*to.name));
-        self.proxy.exchange(service, to.port, client, tried, preferred)
+        match self.pinned.as_ref().filter(|pinned| pinned.service == *to) {
+            Some(pinned) if tried.is_empty() => self.proxy.exchange_at(service, pinned.pod.as_str(), pinned.address),
+            Some(_) => None,
+            None => self.proxy.exchange(service, to.port, client, tried, preferred),
+        }
     }
 
     /// Returns the response of a backend once its head has arrived.

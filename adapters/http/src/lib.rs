@@ -31,6 +31,7 @@ mod mount;
 pub(crate) mod node;
 mod older_servers;
 mod permits;
+mod release_inquiries;
 pub(crate) mod routing;
 pub mod serve;
 mod serve_waiting;
@@ -60,6 +61,8 @@ pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
 #[doc(hidden)]
 pub use crate::node::request_counts::sample_requests;
+#[doc(hidden)]
+pub use crate::release_inquiries::answer_inquiries;
 #[doc(hidden)]
 pub use crate::streams::volume::open_volume_restore;
 #[doc(hidden)]

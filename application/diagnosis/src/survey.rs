@@ -3,6 +3,7 @@
 
 mod sight;
 
+use crate::checks::recently_failed_releases;
 use crate::examine::{Examination, investigate};
 use crate::finding::Diagnosis;
 use crate::reader::Reader;
@@ -64,12 +65,14 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Works like [`examine`](crate::examine()).
+    /// Works like [`examine`](crate::examine()), and adds a warning for each release that has just failed.
     pub async fn of(reader: &dyn Reader, subject: &Subject, now: Time) -> Self {
         let examination = investigate(reader, subject, now).await;
         let reads = Reads::of(&examination);
         let sight = Sight::of(&examination, subject);
-        Survey { diagnosis: examination.diagnosis, reads, sight }
+        let mut diagnosis = examination.diagnosis;
+        diagnosis.findings.extend(recently_failed_releases(&examination.scene));
+        Survey { diagnosis, reads, sight }
     }
 
     /// Returns whether anything could be read.

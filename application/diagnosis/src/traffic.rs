@@ -54,6 +54,9 @@ pub struct Backend {
     pub service: String,
     /// Up to a week of requests, oldest first.
     pub slices: Vec<Slice>,
+    /// The status of its recent failures, if they are not 5xx. 499 stands for no response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
 }
 
 /// The requests since the slice before: of some seconds if they are recent, and of up to an hour if they are old.
@@ -64,7 +67,7 @@ pub struct Slice {
     pub end: Time,
     /// The number of all requests.
     pub requests: u64,
-    /// The number of those with a status 5xx.
+    /// The number of those that got a 5xx, or were part of a run of unanswered or regressed requests.
     pub failures: u64,
 }
 

@@ -99,6 +99,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(workloads::dependencies::Dependencies::default()),
         Box::new(workloads::dependents::Dependents::default()),
         Box::new(releases::Releases::new(api.clone())),
+        Box::new(releases::gate::AbandonedGates),
         Box::new(releases::Previews),
         Box::new(Bounded(disruption::Disruptions)),
         Box::new(storage::Storage::default()),

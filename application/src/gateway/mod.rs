@@ -25,6 +25,7 @@ mod stored;
 mod table;
 mod trace;
 pub mod variables;
+pub mod visit;
 
 pub use allowance::{Allowance, TooCostly};
 pub use entry::{

@@ -1,17 +1,22 @@
-//! Connections that a node opens and closes at once, to see whether a way is open. A trial sends no data.
+//! Connections that a node opens and closes at once, to see whether a way is open. Only a visit sends data.
 //!
 //! `connection` plans the trials, and a server sends them to the node's agent as a stream. The agent checks that a pod
 //! could open them itself, and the network of its host opens them. Servers and agents of different releases exchange
 //! these types as JSON, so they only gain variants.
 
 use crate::gateway::ServiceRef;
+use crate::gateway::visit::{self, Visit, VisitResult};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
 use steersman_domain::ports::{StdioOptions, StreamTarget};
 use steersman_domain::{Str, Uid};
 
 /// The most trials in one request. A plan stays below it.
 pub const MAX_TRIALS: usize = 32;
+
+/// The reason why a node that serves no traffic makes no trials.
+pub const NO_NETWORK: &str = "its node has no network";
 
 /// A TCP connection to try.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +40,13 @@ pub enum Trial {
         /// The pod of the endpoint.
         pod: Uid,
     },
+    /// An HTTP request through the gateway's code. Only a server may ask for one.
+    Visit(Box<Visit>),
+}
+
+/// Returns how much longer some trials can take than plain connections do.
+pub fn extra_time(trials: &[Trial]) -> Duration {
+    if trials.iter().any(|trial| matches!(trial, Trial::Visit(_))) { visit::MAX_DURATION } else { Duration::ZERO }
 }
 
 /// The result of a [`Trial`].
@@ -47,6 +59,8 @@ pub enum Outcome {
     Failed(String),
     /// No connection was opened, for this reason.
     NotTried(String),
+    /// A visit has ended with this result.
+    Visited(VisitResult),
 }
 
 /// The trials for one node.

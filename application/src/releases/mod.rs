@@ -4,18 +4,27 @@
 //! Secrets, since they include the values of Secrets. Both kinds are custom resources, which a cluster gets with its
 //! first release.
 
+mod inquiries;
 mod record;
 mod requests;
+pub(crate) mod sites;
+pub(crate) mod workloads;
 
+pub use crate::traffic::Count;
+use crate::traffic::Outcomes;
+pub use inquiries::{Inquiries, Inquiry, NotVisited, Reply};
 pub(crate) use record::compose_service;
 pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
-pub use requests::{Count, GatewayCounts, RequestBoard, RequestSample};
+pub use requests::{Flow, GatewayCounts, RequestBoard, RequestSample};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+pub use sites::{SITE_CHECKED, SiteCheck};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
 use steersman_domain::views::spec_of;
-use steersman_domain::{Object, ObjectMeta, OwnerReference, Str, Time};
+use steersman_domain::{Object, ObjectMeta, OwnerReference, Pod, Str, Time};
+pub use workloads::{has_downtime, template_of};
 
 /// The `apiVersion` of both kinds.
 pub const API_VERSION: &str = "steersman.io/v1";
@@ -29,6 +38,13 @@ pub const WRITTEN_BY: &str = "steersman.io/release";
 /// The label of the namespace of a preview, and of the roles and limits that it has copied. Its value is the namespace
 /// of the project.
 pub const PREVIEW_OF: &str = "steersman.io/preview-of";
+
+/// On a Release: the hostnames that it may stop serving although they have visitors, separated by commas.
+/// `steer deploy --drop-host` sets it.
+pub const DROP_HOSTS: &str = "steersman.io/drop-hosts";
+/// On a Release: with the value `true`, only its pods decide the result, and neither its sites nor their traffic.
+/// `--no-site-checks` sets it.
+pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 
 /// The seconds that each step of a release may take, unless it names another limit.
 pub const DEFAULT_TIMEOUT_SECONDS: u64 = 300;
@@ -146,12 +162,41 @@ pub struct Status {
     /// The requests of the project's routes in the minutes before the release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Count>,
+    /// The same requests by route and Service, which a space separates.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub baselines: BTreeMap<String, Outcomes>,
+    /// The Services whose requests count: those of the changed workloads and their dependents.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub affected_services: BTreeSet<Str>,
+    /// The sites that the release checks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<SiteCheck>,
+    /// The workloads whose new pods receive traffic only after a check.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub gated: BTreeSet<Reference>,
+    /// A step that was skipped. The message of a successful release includes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<Message>,
+    /// What `steer why` found just before a failed release was rolled back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Message>,
+    /// The fields that a failed release changed, one line per object and without their values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
     /// The container whose log explains the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_container: Option<ContainerName>,
     /// The time of the final phase.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
+}
+
+/// A text that may quote a program. The server hides the values of Secrets in every field named `message`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Message {
+    /// The text.
+    pub message: String,
 }
 
 /// A container in the namespace of a release.
@@ -162,6 +207,14 @@ pub struct ContainerName {
     pub pod: Str,
     /// Its name.
     pub container: Str,
+}
+
+impl ContainerName {
+    /// Returns the container of a pod that most likely answers requests: the first one that declares a port.
+    pub(crate) fn serving(pod: &Pod) -> Option<Self> {
+        let container = pod.spec.containers.iter().min_by_key(|container| container.ports.is_empty())?;
+        Some(ContainerName { pod: pod.metadata.name.clone(), container: container.name.clone() })
+    }
 }
 
 impl Release {
@@ -181,7 +234,17 @@ impl Release {
         format!("{}/{}", self.metadata.name, self.metadata.uid.as_str())
     }
 
-    fn owner_reference(&self) -> OwnerReference {
+    /// Returns whether its sites and their traffic decide its result.
+    pub(crate) fn checks_sites(&self) -> bool {
+        self.metadata.annotations.get(NO_SITE_CHECKS).is_none_or(|value| value != "true")
+    }
+
+    /// Returns whether it may stop serving a hostname that has visitors.
+    pub(crate) fn may_drop(&self, host: &str) -> bool {
+        self.metadata.annotations.get(DROP_HOSTS).is_some_and(|hosts| hosts.split(',').any(|named| named == host))
+    }
+
+    pub(crate) fn owner_reference(&self) -> OwnerReference {
         OwnerReference {
             api_version: API_VERSION.into(),
             kind: RELEASE.kind.clone(),

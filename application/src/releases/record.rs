@@ -157,6 +157,9 @@ pub struct Record {
     pub removed: Vec<Reference>,
     /// The Ingresses and routes whose requests count for the verdict.
     pub routes: Vec<Reference>,
+    /// The fields that the release changes, one line per object and without their values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
 }
 
 /// The two records of a release.

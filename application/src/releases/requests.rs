@@ -1,5 +1,6 @@
 //! The counts of the gateways, on their way to the controller of releases.
 
+use crate::traffic::{FailedRequest, Outcome, Outcomes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,31 +8,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The samples that are taken after the controller has last read one. It reads less often than they are taken.
 const SAMPLES_PER_READ: u8 = 10;
 
-/// A number of requests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The requests that a route sends to one Service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Flow {
+    /// The route, as `KIND/NAMESPACE/NAME`.
+    pub route: String,
+    /// The Service, as `NAMESPACE/NAME`. It is empty if the requests reached none, or the gateway does not name it.
+    pub service: String,
+}
+
+/// The requests of one flow at the gateway of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Count {
-    /// All requests.
-    pub requests: u64,
-    /// Those with a status 5xx.
-    pub failures: u64,
-}
-
-impl Count {
-    /// Adds another count.
-    pub fn add(&mut self, other: Count) {
-        self.requests = self.requests.saturating_add(other.requests);
-        self.failures = self.failures.saturating_add(other.failures);
-    }
-}
-
-/// The requests of one route at the gateway of one node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GatewayCounts {
-    /// The requests since the gateway has started.
-    pub total: Count,
-    /// The requests of the last minutes.
-    pub recent: Count,
+    /// The requests since the gateway started.
+    pub total: Outcomes,
+    /// The requests of the last two to three minutes.
+    pub recent: Outcomes,
+    /// The latest request with each kind of failure.
+    pub examples: BTreeMap<Outcome, FailedRequest>,
     /// True for an agent, which reports its counts only every few seconds.
     pub is_delayed: bool,
 }
@@ -39,10 +34,21 @@ pub struct GatewayCounts {
 /// The counts of all gateways at one time.
 #[derive(Clone, Debug, Default)]
 pub struct RequestSample {
-    /// The counts by route, as `KIND/NAMESPACE/NAME`, and by node.
-    pub routes: BTreeMap<String, BTreeMap<String, GatewayCounts>>,
-    /// True if a server has not responded.
+    /// The counts by flow and by node.
+    pub flows: BTreeMap<Flow, BTreeMap<String, GatewayCounts>>,
+    /// True if a server did not respond.
     pub is_partial: bool,
+}
+
+impl RequestSample {
+    /// Returns the flows of a route.
+    pub(crate) fn of_route<'a>(
+        &'a self,
+        route: &'a str,
+    ) -> impl Iterator<Item = (&'a Flow, &'a BTreeMap<String, GatewayCounts>)> {
+        let first = Flow { route: route.to_owned(), service: String::new() };
+        self.flows.range(first..).take_while(move |(flow, _)| flow.route == route)
+    }
 }
 
 /// The latest sample. Samples are taken only while a release reads them.

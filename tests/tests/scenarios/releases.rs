@@ -2,20 +2,16 @@
 
 mod previews;
 mod project;
+mod sites;
 
 use crate::fixture::{Setup, TestEnv, check};
 use crate::history::{History, State, image};
-use project::{OBSERVE_SECONDS, config, create, deploy, entry, project, result, roll_back, send, spec, status, web};
+use project::{config, create, deploy, entry, project, result, roll_back, send, spec, status, web};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 use steersman_application::client::Propagation;
-use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::controllers::{Settings, all_with_api};
-use steersman_application::releases::{Count, GatewayCounts, Phase, Record, Reference, RequestSample};
+use steersman_application::releases::{Phase, Record, Reference};
 use steersman_domain::{ConfigMap, Deployment, Job, Kind, Secret};
-use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
 /// Plays a scenario after the good release 1, and checks its history.
 fn after_first_release(scenario: impl AsyncFnOnce(&mut TestEnv) + Send, expect: impl FnOnce(&History)) {
@@ -236,46 +232,6 @@ fn an_undo_unblocks_a_stateful_set() {
         assert_eq!(deploy(env, 3, &set("hanging")).await.phase, Phase::Undone);
         let state = env.state().await;
         assert!(state.available("db") == 1 && image(state.active("db")[0]) == "v1");
-    };
-    after_first_release(scenario, |_| {});
-}
-
-#[test]
-fn a_rise_of_errors_at_the_gateway_undoes_a_release() {
-    let scenario = async |env: &mut TestEnv| {
-        let board = Arc::<ApiBoard>::default();
-        env.cluster.kill_controllers();
-        let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
-        let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
-        let controllers = env.cluster.spawn("controllers-with-a-board", run);
-        let cluster = env.cluster.clone();
-        // Ten requests a second, which fail as soon as the pods with errors have replaced the others.
-        let gateway = env.cluster.spawn("gateway", async move {
-            let mut total = Count::default();
-            loop {
-                let is_failing = State::of(cluster.snapshot()).rolled_out("web", "errors", 2);
-                total.add(Count { requests: 10, failures: if is_failing { 10 } else { 0 } });
-                let nodes = [("n".to_owned(), GatewayCounts { total, ..GatewayCounts::default() })];
-                let routes = [("Ingress/default/web".to_owned(), nodes.into())].into();
-                board.requests().put(RequestSample { routes, is_partial: false });
-                cluster.sleep(Duration::from_secs(1)).await;
-            }
-        });
-        let routed = |image| {
-            let routes = vec![Reference { kind: "Ingress".to_owned(), name: "web".to_owned() }];
-            Record { routes, ..project("migration-1", image) }
-        };
-        let status = deploy(env, 2, &routed("v2")).await;
-        assert!(
-            status.message.starts_with(&format!("the pods have run for {OBSERVE_SECONDS}s, and 0 of ")),
-            "{status:?}"
-        );
-        let status = deploy(env, 3, &routed("errors")).await;
-        assert!(status.phase == Phase::Undone && status.message.contains("got a status 5xx"), "{status:?}");
-        assert!(status.failed_container.is_some_and(|failed| failed.pod.starts_with("web-")));
-        assert_runs(env, "v2").await;
-        drop((gateway, controllers));
-        env.cluster.start_controllers();
     };
     after_first_release(scenario, |_| {});
 }

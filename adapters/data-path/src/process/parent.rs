@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::network::trial::{Outcome, Trial};
+use steersman_application::network::trial::{Outcome, Trial, extra_time};
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::condition;
 use steersman_domain::meter::MetricsSnapshot;
@@ -262,7 +262,8 @@ impl TrafficDrain for NetworkProcess {
 
     async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {
         let count = trials.len();
-        match call(self.socket(), Call::Try(trials), Duration::ZERO).await {
+        let deadline = extra_time(&trials);
+        match call(self.socket(), Call::Try(trials), deadline).await {
             Ok(outcomes) => outcomes,
             Err(error) => vec![Outcome::NotTried(format!("the network process did not respond: {error}")); count],
         }

@@ -1,5 +1,6 @@
 //! One host name of one listener: when a request has last matched a rule, and the requests without a rule since then.
 
+use crate::paths::printable;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use steersman_application::gateway::Source;
@@ -7,10 +8,6 @@ use steersman_domain::Str;
 
 /// The time for which a request, or the loss of a rule, says something about a site.
 const RECENT: Duration = Duration::from_secs(600);
-/// The length of a path in a report. It shows the mistake in a rule.
-const MAX_PATH_CHARACTERS: usize = 48;
-/// A segment of this length may be a token, as in the URL of a webhook. The reported path ends before it.
-const MIN_TOKEN: usize = 16;
 
 /// The reason to doubt the rules of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,16 +54,6 @@ pub(super) struct Site {
     /// The time at which a route has last lost a rule. A rule that is only added cannot break a site.
     narrowed: Option<Instant>,
     pub(super) misses: Option<Misses>,
-}
-
-/// Returns the start of a path, with `_` for each character that a terminal or a chat might interpret.
-fn printable(path: &str) -> String {
-    // The parameters after a semicolon can have the ID of a session.
-    let path = path.split_once(';').map_or(path, |(start, _)| start);
-    let plain = |it: char| if it.is_ascii_alphanumeric() || "/.-_%".contains(it) { it } else { '_' };
-    let words = path.split_inclusive('/').take_while(|segment| segment.trim_end_matches('/').len() < MIN_TOKEN);
-    let start: String = words.flat_map(str::chars).take(MAX_PATH_CHARACTERS).map(plain).collect();
-    if start.chars().count() < path.chars().count() { start + "…" } else { start }
 }
 
 impl Site {

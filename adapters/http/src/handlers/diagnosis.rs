@@ -30,6 +30,8 @@ struct Permitted {
     reader: ServerReader,
     mirror: Option<Mirrored>,
     service: ApiService,
+    /// The only namespace whose objects may be listed.
+    confined_to: Option<Str>,
 }
 
 /// Returns the reader of a host program, with history and logs.
@@ -42,11 +44,16 @@ pub(crate) fn reader_of(service: &ApiService) -> impl Reader + use<> {
     Permitted::new(service, None, None)
 }
 
+/// Returns a reader of what the viewers of one namespace may see.
+pub(crate) fn reader_within(service: &ApiService, namespace: &Str, viewer: User) -> impl Reader + use<> {
+    Permitted { confined_to: Some(namespace.clone()), ..Permitted::new(service, Some(viewer), None) }
+}
+
 impl Permitted {
     fn new(service: &ApiService, user: Option<User>, at: Option<Revision>) -> Self {
         let others = service.config().peers.clone().map(|peers| Arc::new(PeerLogs(peers)) as Arc<dyn OtherServers>);
         let reader = ServerReader { server: service.server().clone(), user, at, others };
-        Permitted { reader, mirror: service.mirrored().cloned(), service: service.clone() }
+        Permitted { reader, mirror: service.mirrored().cloned(), service: service.clone(), confined_to: None }
     }
 }
 
@@ -69,6 +76,9 @@ impl OtherServers for PeerLogs {
 impl Reader for Permitted {
     async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
         yield_now().await;
+        if self.confined_to.as_ref().is_some_and(|namespace| namespace != collection.namespace()) {
+            return Err("they are outside of the namespace".to_owned());
+        }
         let objects = self.reader.list(collection).await?;
         let Some(mirror) = &self.mirror else { return Ok(objects) };
         if let Some(refusal) = mirror.coverage.borrow().refusal(collection) {

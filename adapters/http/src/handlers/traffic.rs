@@ -189,20 +189,24 @@ impl Inquiry<'_> {
         for route in &mut traffic.routes {
             let name = route.route.to_string();
             let mut readings = Vec::new();
-            for (node, count) in counts.take(&name) {
-                let Some(count) = count else {
+            let by_node = counts.take(&name);
+            for (node, count) in &by_node {
+                let Some(count) = count.clone() else {
                     traffic.gaps.insert(format!("node {node} runs an earlier release"));
                     continue;
                 };
                 route.requests = route.requests.saturating_add(count.requests);
                 route.failures = route.failures.saturating_add(count.failures);
-                readings.extend(count.readings(&name, &node));
+                readings.extend(count.readings(&name, node));
             }
             let sent = slices.entry(route.route.namespace.clone()).or_default();
             if let Some(namespace) = namespaces.get(&route.route.namespace)
                 && *sent < MAX_SLICES_OF_NAMESPACE
             {
                 route.failing = self.service.trends().book().failing_backends(&route.route, namespace, &readings, now);
+                for backend in &mut route.failing {
+                    backend.status = by_node.values().flatten().find_map(|it| it.outage_status(&backend.service));
+                }
                 *sent += route.failing.iter().map(|backend| backend.slices.len()).sum::<usize>();
             }
         }

@@ -3,6 +3,7 @@
 pub(crate) mod links;
 pub(crate) mod log_relay;
 pub(crate) mod node_metrics;
+mod outcomes;
 pub(crate) mod request_counts;
 pub(crate) mod stream_link;
 pub(crate) mod stream_relay;

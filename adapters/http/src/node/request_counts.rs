@@ -1,5 +1,6 @@
 //! Picks the requests of each route from the metrics of the gateways, for `steer why`, releases and trends.
 
+use super::outcomes::{self, FlowCounts, Flows, gateway_of, label, service_of};
 use super::unmatched::{self, Streak, Streaks};
 use crate::service::ApiService;
 use futures_util::future::{BoxFuture, join_all};
@@ -8,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::releases::{self, GatewayCounts, RequestSample};
+use steersman_application::releases::{self, Flow, GatewayCounts, RequestSample};
+use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_diagnosis::Unmatched;
 use steersman_diagnosis::trends::Reading;
 use steersman_domain::ports::{Family, Labels, Meter as _, Page, Series, Value};
@@ -36,22 +38,41 @@ pub(crate) struct Count {
     /// The same total by `NAMESPACE/NAME` of the Service; the empty name has the requests that have reached none.
     #[serde(default)]
     by_service: BTreeMap<String, releases::Count>,
+    /// The outcomes of the same requests. Only the gateways of 0.1.5 and later report them.
+    #[serde(default)]
+    flows: BTreeMap<String, FlowCounts>,
 }
 
 impl Count {
-    /// Returns the counter of each Service, or one for the whole route if the gateway names no Service.
+    /// Returns the status with which a Service's requests mostly fail, if that is not a 5xx.
+    pub(crate) fn outage_status(&self, service: &str) -> Option<u16> {
+        self.flows.get(service)?.outage_status()
+    }
+
+    /// Returns the counts of each Service, or those of the whole route if the gateway reports no outcomes.
+    fn into_flows(self) -> Vec<(String, GatewayCounts)> {
+        let Count { requests, failures, total, is_delayed, flows, .. } = self;
+        if flows.is_empty() {
+            let [total, recent] = [total, releases::Count { requests, failures }].map(Outcomes::of_count);
+            return vec![(String::new(), GatewayCounts { total, recent, is_delayed, ..GatewayCounts::default() })];
+        }
+        flows.into_iter().map(|(service, flow)| (service, GatewayCounts { is_delayed, ..flow.counts })).collect()
+    }
+
+    /// Returns the counter of each Service, or one for the whole route if the gateway names no Service. A request
+    /// counts as failed if it got a 5xx, or was part of an outage.
     pub(crate) fn readings(self, route: &str, node: &str) -> impl Iterator<Item = Reading> {
-        let Count { requests, failures, total, mut by_service, .. } = self;
+        let Count { requests, failures, total, mut by_service, flows, .. } = self;
         if by_service.is_empty() {
             by_service.insert(String::new(), total);
         }
-        let recent = releases::Count { requests, failures };
-        by_service.into_iter().map(move |(service, total)| Reading {
-            route: route.into(),
-            service,
-            node: node.into(),
-            total,
-            recent,
+        by_service.into_iter().map(move |(service, mut total)| {
+            let mut recent = releases::Count { requests, failures };
+            if let Some(FlowCounts { counts, outage }) = flows.get(&service) {
+                total.failures = total.failures.saturating_add(*outage);
+                recent.failures += counts.recent.of(Outcome::Regressed) + counts.recent.of(Outcome::Unanswered);
+            }
+            Reading { route: route.into(), service, node: node.into(), total, recent }
         })
     }
 }
@@ -143,13 +164,19 @@ impl RequestCounts {
     }
 
     fn into_sample(self, is_partial: bool) -> RequestSample {
-        let of_gateway = |(node, count): (String, Option<Count>)| {
-            let Count { requests, failures, total, is_delayed, .. } = count?;
-            Some((node, GatewayCounts { total, recent: releases::Count { requests, failures }, is_delayed }))
-        };
-        let routes =
-            self.routes.into_iter().map(|(route, nodes)| (route, nodes.into_iter().filter_map(of_gateway).collect()));
-        RequestSample { routes: routes.collect(), is_partial }
+        let mut sample = RequestSample { is_partial, ..RequestSample::default() };
+        for (route, nodes) in self.routes {
+            for (node, count) in nodes {
+                for (service, counts) in count.map(Count::into_flows).unwrap_or_default() {
+                    sample
+                        .flows
+                        .entry(Flow { route: route.clone(), service })
+                        .or_default()
+                        .insert(node.clone(), counts);
+                }
+            }
+        }
+        sample
     }
 }
 
@@ -182,6 +209,7 @@ struct Reader {
     total: Sums,
     recent: Sums,
     by_service: Sums,
+    flows: Flows,
     unmatched: Streaks,
     is_delayed: bool,
 }
@@ -196,6 +224,7 @@ impl Reader {
                 total: sum_of(&total),
                 is_delayed: self.is_delayed,
                 by_service: self.by_service.0.remove(&gateway).unwrap_or_default(),
+                flows: self.flows.take(&gateway),
             });
             let (route, node) = gateway;
             counts.routes.entry(route).or_default().insert(node, count);
@@ -211,6 +240,7 @@ impl Page for Reader {
             RECENT => series(&mut self.recent),
             BY_SERVICE => series(&mut self.by_service),
             unmatched::REQUESTS | unmatched::AGES => series(&mut self.unmatched),
+            name if outcomes::FAMILIES.contains(&name) => series(&mut self.flows.reader_of(name)),
             _ => {}
         }
     }
@@ -219,14 +249,8 @@ impl Page for Reader {
 impl Series for Sums {
     fn put(&mut self, labels: &Labels<'_>, value: Value<'_>) {
         let Value::Count(requests) = value else { return };
-        let label = |wanted| labels.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value);
-        let route = ["kind", "namespace", "name"].map(label).join("/");
-        let failures = if label("code") == "5xx" { requests } else { 0 };
-        let service = match label("service") {
-            "" => String::new(),
-            name => format!("{}/{name}", label("service_namespace")),
-        };
-        let of_gateway = self.0.entry((route, label("node").to_owned())).or_default();
-        of_gateway.entry(service).or_default().add(releases::Count { requests, failures });
+        let failures = if label(labels, "code") == "5xx" { requests } else { 0 };
+        let of_gateway = self.0.entry(gateway_of(labels)).or_default();
+        of_gateway.entry(service_of(labels)).or_default().add(releases::Count { requests, failures });
     }
 }

@@ -5,20 +5,23 @@ use crate::service::ApiService;
 use crate::streams::dialer::Dialer;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::network::trial::{Outcome, TrialRequest};
+use steersman_application::network::trial::{Outcome, TrialRequest, extra_time};
 use steersman_domain::Str;
 use steersman_domain::ports::StreamOutput;
 
-/// The wait for a node: about twice what its slowest trial takes.
+/// The wait for a node: about twice what its slowest connection takes.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the outcomes of trials, or the reason why the node has made none.
 pub(crate) async fn ask(service: &ApiService, node: &Str, request: TrialRequest) -> Result<Vec<Outcome>, String> {
-    match tokio::time::timeout(TIMEOUT, outcomes(Dialer::for_node(service, node), request)).await {
-        Ok(Ok(outcomes)) => Ok(outcomes),
-        Ok(Err(error)) => Err(reason(node, error)),
-        Err(_) => Err(format!("node {node} did not respond")),
-    }
+    send(service, node, request).await.map_err(|error| reason(node, error))
+}
+
+/// Works like [`ask`], with an error that tells a refusal from an outage.
+pub(crate) async fn send(service: &ApiService, node: &Str, request: TrialRequest) -> Result<Vec<Outcome>, ApiError> {
+    let limit = TIMEOUT + extra_time(&request.trials);
+    let outcomes = tokio::time::timeout(limit, outcomes(Dialer::for_node(service, node), request)).await;
+    outcomes.unwrap_or_else(|_| Err(ApiError::Unavailable(format!("node {node} did not respond"))))
 }
 
 async fn outcomes(dialer: Dialer, request: TrialRequest) -> Result<Vec<Outcome>, ApiError> {
@@ -31,7 +34,7 @@ async fn outcomes(dialer: Dialer, request: TrialRequest) -> Result<Vec<Outcome>,
     outcomes.ok_or_else(|| ApiError::Unavailable("the response of the node is unreadable".into()))
 }
 
-fn reason(node: &str, error: ApiError) -> String {
+pub(crate) fn reason(node: &str, error: ApiError) -> String {
     let too_old = format!("node {node} cannot be asked, since it or its server runs an earlier release of steer");
     match error {
         ApiError::NotSupported(_) => too_old,

@@ -2,10 +2,10 @@
 //! the draining of all other traffic.
 
 use super::activity::Activity;
-use super::backend::{Backend, Lease};
+use super::backend::{Backend, Lease, Pod};
 use super::connection::{connect_backend, is_local_exhaustion};
 use super::port::Port;
-use super::spec::PodUid;
+use super::spec::{Endpoint, EndpointState, PodUid};
 use super::tunnel::{PodStream, Upstream};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -90,6 +90,12 @@ impl Exchange {
         let now = Instant::now();
         let lease = port.table.lock().backends().iter().find(|backend| *backend.pod.uid.0 == *pod)?.lease(now)?;
         lease.guard.set(Activity::Request);
+        Some(Exchange { lease, port })
+    }
+
+    pub(super) fn unlisted(port: Arc<Port>, pod: PodUid, address: SocketAddrV4) -> Option<Self> {
+        let endpoint = Endpoint { pod: pod.clone(), address, node: None, state: EndpointState::Ready };
+        let lease = Arc::new(Backend::new(Arc::new(Pod::new(pod)), &endpoint, false)).lease(Instant::now())?;
         Some(Exchange { lease, port })
     }
 

@@ -204,6 +204,18 @@ impl Proxy {
         Exchange::with_pod(self.tcp_port(service, port)?, pod)
     }
 
+    /// Takes a pod of this node by its address, even if no Service lists it yet.
+    #[doc(hidden)]
+    pub fn exchange_at(&self, service: &ServiceKey, pod: &str, address: SocketAddrV4) -> Option<Exchange> {
+        let binding = BindRequest {
+            service: service.clone(),
+            protocol: Protocol::Tcp,
+            port: address.port(),
+            address: Ipv4Addr::LOCALHOST.into(),
+        };
+        Exchange::unlisted(Arc::new(Port::new(binding, Arc::default(), self.shared.clone())), pod.into(), address)
+    }
+
     fn tcp_port(&self, service: &ServiceKey, port: u16) -> Option<Arc<Port>> {
         Some(self.state.lock().services.by_key.get(service)?.ports.get(&(Protocol::Tcp, port, None))?.port.clone())
     }

@@ -90,7 +90,7 @@ pub(crate) use consequences::fold_consequences;
 pub(crate) use intended::mark_expected;
 pub(crate) use pending::pending_rollouts;
 pub(crate) use ready::{check_in_depth, check_ready_pods};
-pub(crate) use releases::note_failed_releases;
+pub(crate) use releases::{note_failed_releases, recently_failed_releases};
 pub(crate) use requests::add_failing_requests;
 pub use servers::{repository_failure, server_not_live, server_trouble};
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};

@@ -7,6 +7,7 @@ use super::{batch, blame, certificates, configuration, containers, lingering, lo
 use crate::finding::{Finding, argument};
 use crate::messages::mentions;
 use crate::view::{GRACE, LONG_GRACE, View, last_seen};
+use steersman_application::releases::SITE_CHECKED;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Event, Job, Pod, PodPhase, Resource as _};
 
@@ -190,6 +191,13 @@ fn readiness_gate(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     let conditions = &pod.status.conditions;
     let containers_ready = condition(conditions, "ContainersReady")?;
     let since = containers_ready.last_transition_time;
+    if containers_ready.is_true()
+        && let Some(check) = condition(conditions, SITE_CHECKED).filter(|check| !check.is_true())
+    {
+        let cause = format!("the new version gets no traffic, because its site check fails: {}", check.message);
+        let remedy = format!("Fix the new version, and deploy again. See `steer logs {}`.", argument(&pod.key()));
+        return Some(blame::of_pod(view, pod, "SiteCheck", cause).remedy(remedy).since(since));
+    }
     if !containers_ready.is_true() || !view.is_older(since, GRACE * 2) {
         return None;
     }

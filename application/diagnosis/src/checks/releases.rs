@@ -1,12 +1,16 @@
 //! Releases of `steer deploy` that have failed. The project mostly works as it did before, so they are only notes. If
 //! it does not, its workloads have findings of their own.
 
-use crate::finding::ObjectRef;
-use crate::scene::Subject;
+use crate::finding::{Finding, ObjectRef, one_line};
+use crate::scene::{Scene, Subject};
 use crate::view::View;
 use std::collections::BTreeMap;
-use steersman_application::releases::{Phase, RELEASE, Release, WRITTEN_BY};
+use std::time::Duration;
+use steersman_application::releases::{Phase, RELEASE, Release, Status, WRITTEN_BY};
 use steersman_domain::{Key, Kind, Object, Pod, Resource as _};
+
+/// How long a failed release is reported to alerts. It outlasts a change of leader and a short outage of the webhook.
+const ALERT_DURATION: Duration = Duration::from_secs(600);
 
 /// Adds a note for each project of the subject whose last release was undone or has failed.
 pub(crate) fn note_failed_releases(view: &View<'_>) {
@@ -45,5 +49,40 @@ fn note_release(view: &View<'_>, key: &Key, release: &Release) {
     let pod = pod.and_then(|pod| view.peek(&pod)).and_then(Pod::from_object).map(|pod| &**pod);
     let name = ObjectRef::from(key).with_namespace();
     let age = view.age(status.finished_at);
-    view.note(pod, &format!("{name}, the last one of its project, {end} {age} ago: {}", status.message));
+    let mut text = one_line(&format!("{name}, the last one of its project, {end} {age} ago: {}", status.message));
+    for line in explanation(status) {
+        text.push_str(&format!("\n  {line}"));
+    }
+    view.note_lines(pod, &text);
+}
+
+/// Returns what the diagnosis found before a release was rolled back, and what that release changed.
+fn explanation(status: &Status) -> Vec<String> {
+    let findings = status.findings.iter().flat_map(|finding| finding.message.lines()).map(str::to_owned);
+    findings.chain(status.changes.iter().map(|change| format!("Changed: {change}"))).collect()
+}
+
+/// Returns a warning for each release that has just failed. The command that started it may be gone, so alerts report
+/// it. A diagnosis has only the note, since the project works as it did before.
+pub(crate) fn recently_failed_releases(scene: &Scene) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for object in scene.snapshot.dynamic(&RELEASE) {
+        let Release { spec, status: Some(status), .. } = Release::of(object) else { continue };
+        let end = match status.phase {
+            _ if status.finished_at.is_none_or(|end| scene.now.since(end) > ALERT_DURATION) => continue,
+            Phase::Undone => "was rolled back",
+            Phase::Failed => "failed",
+            _ => continue,
+        };
+        let cause = format!("release {} of {} {end}: {}", spec.number, spec.project, status.message);
+        let remedy = format!("See `steer why -n {}` for details.", object.meta().namespace);
+        let mut finding = Finding::warning(&object.key(), "ReleaseFailed", cause).remedy(remedy);
+        finding.change = one_line(&status.changes.join("; "));
+        // A chat message has no evidence, so the cause includes the diagnosis.
+        if let Some(first) = status.findings.first().and_then(|finding| finding.message.lines().next()) {
+            finding.cause = format!("{}. Diagnosis: {}", finding.cause, one_line(first));
+        }
+        findings.push(finding.since(status.finished_at));
+    }
+    findings
 }

@@ -8,7 +8,7 @@ use crate::traffic::{Backend, Course, DELAY, Failures, LASTING, RouteTraffic, Sl
 use crate::view::{View, has_labels};
 use std::collections::BTreeSet;
 use steersman_application::gateway::GATEWAY_GROUP;
-use steersman_application::releases::Count;
+use steersman_application::traffic::{ABANDONED, Count};
 use steersman_domain::compose::is_stopped;
 use steersman_domain::meta::condition;
 use steersman_domain::views::gateway_api::RouteSpec;
@@ -29,6 +29,8 @@ struct Way<'a> {
     /// The workloads and the pods of those Services that are in the namespace of the route.
     workloads: BTreeSet<Key>,
     pods: Vec<&'a Pod>,
+    /// What the failing requests get, such as `a status 5xx`.
+    result: String,
 }
 
 impl<'a> Way<'a> {
@@ -41,6 +43,11 @@ impl<'a> Way<'a> {
             services: known.map_or_else(|| all.collect(), |service| vec![service]),
             workloads: BTreeSet::new(),
             pods: Vec::new(),
+            result: match backend.status {
+                None => "a status 5xx".to_owned(),
+                Some(ABANDONED) => "no response".to_owned(),
+                Some(status) => format!("the status {status}"),
+            },
         };
         way.services.dedup();
         for key in way.services.iter().filter(|key| key.namespace == traffic.route.namespace) {
@@ -178,7 +185,7 @@ pub(crate) fn add_failing_requests(view: &View<'_>, findings: &mut Vec<Finding>)
         // Without a past, the requests of the last minutes count as those of one moment, which is not brand new.
         let end = Time::from_secs(view.scene.now.secs() - LASTING.as_secs().cast_signed());
         let slice = Slice { end, requests: route.requests, failures: route.failures };
-        let whole = [Backend { service: String::new(), slices: vec![slice] }];
+        let whole = [Backend { service: String::new(), slices: vec![slice], status: None }];
         let backends = if route.failing.is_empty() { &whole[..] } else { &route.failing[..] };
         for backend in backends.iter().filter(|backend| is_on_the_way(&entrances, backend)) {
             view.spend(&route.route.namespace, backend.slices.len());
@@ -201,24 +208,25 @@ fn add_backend(view: &View<'_>, traffic: &RouteTraffic, backend: &Backend, findi
     }
     let way = Way::of(view, traffic, backend);
     let requests = way.requests(view);
+    let result = &way.result;
     let note = match course {
         Course::Healthy => return,
-        _ if way.is_stopped() => format!("the {requests} get a status 5xx, since the service is stopped"),
+        _ if way.is_stopped() => format!("the {requests} get {result}, since the service is stopped"),
         Course::Usual(percent) => {
-            format!("{percent} % of the {requests} get a status 5xx, which is not clearly more than before")
+            format!("{percent} % of the {requests} get {result}, which is not clearly more than before")
         }
         Course::Failing(failures) if !way.is_renewed_since(failures.last) => {
             if let Some(repaired) = way.recent_repair(view, &failures) {
                 let age = view.age(Some(repaired));
-                format!("some {requests} got a status 5xx, perhaps only before the update of {age} ago")
+                format!("some {requests} got {result}, perhaps only before the update of {age} ago")
             } else if report(view, &way, &failures, findings) {
                 return;
             } else {
-                format!("{} {requests} have just got a status 5xx", failures.failures)
+                format!("{} {requests} have just got {result}", failures.failures)
             }
         }
         Course::Stopped(last) | Course::Failing(Failures { last, .. }) => {
-            format!("some {requests} got a status 5xx, but none in the last {}", view.age(Some(last)))
+            format!("some {requests} got {result}, but none in the last {}", view.age(Some(last)))
         }
     };
     view.note(None, &note);
@@ -231,7 +239,8 @@ fn report(view: &View<'_>, way: &Way<'_>, failures: &Failures, findings: &mut Ve
         return false;
     }
     let Failures { failures: failed, requests, .. } = failures;
-    let outcome = format!("got a status 5xx, the first at least {} ago", view.age(Some(failures.began)));
+    let result = &way.result;
+    let outcome = format!("got {result}, the first at least {} ago", view.age(Some(failures.began)));
     let line = format!("{failed} of {requests} {} {outcome}", way.requests(view));
     let mut is_explained = false;
     for finding in findings.iter_mut().filter(|finding| way.is_explained_by(finding)) {

@@ -1,12 +1,11 @@
 //! Tells from the past of a backend whether its requests still fail, and whether that is new.
 //!
 //! The past is cut at each significant change of the share of failures, and the last part is the present. A fixed
-//! window would dilute an outage with the successes before it, and would keep one that is over. Significance is a
-//! logarithm of odds, so that the same rules hold for one request in a minute and for thousands in a second.
+//! window would dilute an outage with the successes before it, and would keep one that is over.
 
 use super::{DELAY, RECENT, Slice};
 use std::time::Duration;
-use steersman_application::releases::Count;
+use steersman_application::traffic::{Count, Thresholds};
 use steersman_domain::Time;
 
 /// Fewer failures than this may be an accident, such as the replacement of a pod.
@@ -15,12 +14,15 @@ const MIN_FAILURES: u64 = 3;
 const MIN_SHARE: f64 = 0.05;
 /// The share from which new failures are an error.
 const SEVERE_SHARE: f64 = 0.2;
-/// The share from which a site is down, whatever its past.
-const DOWN_SHARE: f64 = 0.75;
-/// The evidence for a change. Chance gives it once in 100,000 times, and alerts look at many cuts many times a day.
-const CHANGE: f64 = 12.0;
-/// The same for an unbroken run of failures, for which there is only one cut to look at.
-const RUN_OF_FAILURES: f64 = 7.0;
+/// A change has to double or halve the share. Chance gives the evidence once in 100,000 times, and alerts look at many
+/// cuts many times a day. An unbroken run of failures needs less, since there is only one cut to look at.
+const THRESHOLDS: Thresholds = Thresholds {
+    min_failures: MIN_FAILURES,
+    min_rise: 0.0,
+    min_factor: 2.0,
+    min_evidence: 12.0,
+    min_evidence_of_outage: 7.0,
+};
 /// The evidence that failures have stopped: one success after an outage, or fifty after one failure in ten.
 const RECOVERY: f64 = 5.0;
 /// The time for which failures must go on. Shorter ones come with the replacement of a pod.
@@ -32,65 +34,26 @@ const NEW: Duration = Duration::from_secs(24 * 3600);
 /// The requests from which a slice alone shows an outage.
 const TELLING_SLICE: u64 = 10;
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Sum {
-    requests: u64,
-    failures: u64,
-}
-
-impl Sum {
-    fn of<'a>(slices: impl IntoIterator<Item = &'a Slice>) -> Self {
-        slices.into_iter().fold(Sum::default(), Sum::with)
+fn sum<'a>(slices: impl IntoIterator<Item = &'a Slice>) -> Count {
+    let mut sum = Count::default();
+    for slice in slices {
+        sum.add(Count { requests: slice.requests, failures: slice.failures.min(slice.requests) });
     }
-
-    fn with(self, slice: &Slice) -> Self {
-        let failures = self.failures.saturating_add(slice.failures.min(slice.requests));
-        Sum { requests: self.requests.saturating_add(slice.requests), failures }
-    }
-
-    fn share(self) -> f64 {
-        self.failures as f64 / self.requests.max(1) as f64
-    }
-
-    fn is_down(self) -> bool {
-        self.failures >= MIN_FAILURES && self.share() >= DOWN_SHARE
-    }
-
-    /// Returns the logarithm of the likelihood of these outcomes, if each request fails with a probability.
-    fn likelihood(self, probability: f64) -> f64 {
-        let term = |count: u64, probability: f64| if count == 0 { 0.0 } else { count as f64 * probability.ln() };
-        term(self.failures, probability) + term(self.requests - self.failures, 1.0 - probability)
-    }
-
-    /// Returns the evidence that two parts have different shares.
-    fn contrast(self, other: Sum) -> f64 {
-        let common = (self.failures as f64 + other.failures as f64) / (self.requests as f64 + other.requests as f64);
-        [self, other].iter().map(|part| part.likelihood(part.share()) - part.likelihood(common)).sum()
-    }
-
-    /// Returns whether the share has changed from this part to a later one by enough to matter.
-    fn changes_to(self, later: Sum) -> bool {
-        let has_doubled = self.share().max(later.share()) >= 2.0 * self.share().min(later.share());
-        if later.is_down() && !self.is_down() {
-            let is_run = later.failures == later.requests && -later.likelihood(self.share()) >= RUN_OF_FAILURES;
-            return self.failures == 0 || is_run || self.contrast(later) >= CHANGE;
-        }
-        (has_doubled || self.is_down() != later.is_down()) && self.contrast(later) >= CHANGE
-    }
+    sum
 }
 
 /// Returns the index of the first slice after the clearest change, if there is one.
 fn clearest_change(slices: &[Slice]) -> Option<usize> {
-    let all = Sum::of(slices);
-    let mut before = Sum::default();
+    let all = sum(slices);
+    let mut before = Count::default();
     let mut changes = Vec::new();
     for (index, slice) in slices.iter().enumerate() {
         let requests = all.requests - before.requests;
-        let after = Sum { requests, failures: (all.failures - before.failures).min(requests) };
-        if before.requests > 0 && before.changes_to(after) {
+        let after = Count { requests, failures: (all.failures - before.failures).min(requests) };
+        if before.requests > 0 && before.changes_to(after, &THRESHOLDS) {
             changes.push((index, before.contrast(after)));
         }
-        before = before.with(slice);
+        before.add(sum([slice]));
     }
     changes.into_iter().max_by(|one, other| one.1.total_cmp(&other.1)).map(|(index, _)| index)
 }
@@ -99,7 +62,7 @@ fn clearest_change(slices: &[Slice]) -> Option<usize> {
 /// successes, so that it looks like a part of its own.
 fn mixed_start(before: &[Slice], first: &Slice) -> Option<Time> {
     let (mixed, earlier) = before.split_last()?;
-    let has_risen = Sum::of([mixed]).share() > 2.0 * Sum::of(earlier).share();
+    let has_risen = sum([mixed]).share() > 2.0 * sum(earlier).share();
     (has_risen && first.end.since(mixed.end) <= DELAY).then_some(mixed.end)
 }
 
@@ -136,7 +99,7 @@ pub(crate) enum Course {
 pub(crate) fn course_of(slices: &[Slice], now: Time) -> Course {
     let Some(last) = slices.iter().rposition(|slice| slice.failures > 0) else { return Course::Healthy };
     let last_failure = slices[last].end;
-    let recent = Sum::of(slices.iter().filter(|slice| now.since(slice.end) < RECENT));
+    let recent = sum(slices.iter().filter(|slice| now.since(slice.end) < RECENT));
     let stopped = if recent.failures >= MIN_FAILURES { Course::Stopped(last_failure) } else { Course::Healthy };
     let mut from = 0;
     // With the successes after it, a short outage would be no change at all, and would pass for a usual share.
@@ -144,26 +107,30 @@ pub(crate) fn course_of(slices: &[Slice], now: Time) -> Course {
         from += index;
     }
     let Some(first) = slices[from..].iter().find(|slice| slice.failures > 0) else { return stopped };
-    let failing = Sum::of(&slices[from..=last]);
+    let failing = sum(&slices[from..=last]);
     if failing.failures < MIN_FAILURES || failing.share() < MIN_SHARE {
         return Course::Healthy;
     }
     let duration = last_failure.since(first.end);
     let mean_gap = duration / u32::try_from(failing.failures - 1).unwrap_or(u32::MAX);
     let is_quiet = now.since(last_failure) > (mean_gap * 3).clamp(QUIET, RECENT);
-    if is_quiet || -Sum::of(&slices[last + 1..]).likelihood(failing.share()) >= RECOVERY {
+    if is_quiet || -sum(&slices[last + 1..]).log_likelihood(failing.share()) >= RECOVERY {
         return stopped;
     }
-    let present = Sum::of(&slices[from..]);
+    let present = sum(&slices[from..]);
     if present.share() < MIN_SHARE {
         return stopped;
     }
-    let is_outage = |slice: &Slice| slice.requests >= TELLING_SLICE && Sum::default().with(slice).is_down();
-    let past = Sum::of(slices[..from].iter().filter(|slice| !is_outage(slice)));
-    let is_new = past.requests > 0 && present.share() > past.share() && past.changes_to(present);
-    if !present.is_down() && (!is_new || now.since(first.end) > NEW) {
+    let is_outage = |slice: &Slice| slice.requests >= TELLING_SLICE && sum([slice]).is_down(&THRESHOLDS);
+    let past = sum(slices[..from].iter().filter(|slice| !is_outage(slice)));
+    let is_new = past.requests > 0 && past.has_risen_to(present, &THRESHOLDS);
+    if !present.is_down(&THRESHOLDS) && (!is_new || now.since(first.end) > NEW) {
         // An outage that successes have followed is no usual share.
-        return if failing.is_down() { stopped } else { Course::Usual((present.share() * 100.0).round() as u64) };
+        return if failing.is_down(&THRESHOLDS) {
+            stopped
+        } else {
+            Course::Usual((present.share() * 100.0).round() as u64)
+        };
     }
     let began = mixed_start(&slices[..from], first).unwrap_or(first.end);
     Course::Failing(Failures {
@@ -171,10 +138,11 @@ pub(crate) fn course_of(slices: &[Slice], now: Time) -> Course {
         failures: present.failures,
         began,
         last: last_failure,
-        past: Count { requests: past.requests, failures: past.failures },
+        past,
         is_severe: present.share() >= SEVERE_SHARE,
-        is_down: present.is_down(),
-        is_lasting: last_failure.since(began) >= LASTING || (present.is_down() && now.since(began) >= LASTING),
+        is_down: present.is_down(&THRESHOLDS),
+        is_lasting: last_failure.since(began) >= LASTING
+            || (present.is_down(&THRESHOLDS) && now.since(began) >= LASTING),
     })
 }
 

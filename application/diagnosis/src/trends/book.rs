@@ -214,7 +214,7 @@ impl Book {
             if failures > 0 || record.is_some_and(|record| record.has_recent_failures()) {
                 let mut slices = record.map(|record| record.slices(now)).unwrap_or_default();
                 slices.extend((requests > 0).then_some(Slice { end: now, requests, failures }));
-                backends.push(Backend { service: service.to_owned(), slices });
+                backends.push(Backend { service: service.to_owned(), slices, status: None });
             }
         }
         backends

@@ -127,4 +127,10 @@ impl<'a> View<'a> {
         let mask = quoted.map(|pod| self.mask_of(pod)).unwrap_or_default();
         self.notes.borrow_mut().insert(one_line(&mask.apply(text)));
     }
+
+    /// Works like [`View::note`] for a text that keeps its line breaks.
+    pub(crate) fn note_lines(&self, quoted: Option<&Pod>, text: &str) {
+        let mask = quoted.map(|pod| self.mask_of(pod)).unwrap_or_default();
+        self.notes.borrow_mut().insert(mask.apply(text));
+    }
 }

@@ -11,7 +11,7 @@ use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::fencing::Servers;
 use crate::gateway::Certificates;
 use crate::pod_certificates::PodSigner;
-use crate::releases::RequestBoard;
+use crate::releases::{Inquiries, RequestBoard};
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +59,7 @@ pub struct ApiBoard {
     service_cidr: OnceLock<String>,
     servers: Mutex<Option<Servers>>,
     requests: RequestBoard,
+    inquiries: Inquiries,
 }
 
 impl ApiBoard {
@@ -126,6 +127,12 @@ impl ApiBoard {
     #[doc(hidden)]
     pub fn requests(&self) -> &RequestBoard {
         &self.requests
+    }
+
+    /// Returns the visits and diagnoses that releases wait for.
+    #[doc(hidden)]
+    pub fn inquiries(&self) -> &Inquiries {
+        &self.inquiries
     }
 
     /// Returns the current data.

@@ -41,13 +41,13 @@ mod view;
 
 use super::cluster::api_access::ApiBoard;
 use super::{Moment, Outcome, Reconciler};
-use crate::gateway::{ENTRY_NAMESPACE, Source, kind_of};
+use crate::gateway::{ENTRY_NAMESPACE, Entry, Source, kind_of};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::Change;
-use steersman_domain::{Key, Object, Secret};
+use steersman_domain::{Key, Object, Secret, Time};
 use triggers::{KINDS, Readers, reconciled_source};
 use view::View;
 
@@ -72,6 +72,12 @@ struct Pause {
     generation: i64,
     /// The end, in monotonic time.
     until: Duration,
+}
+
+/// Returns the entry that an Ingress in a snapshot would get, without its certificates. Returns `None` if the gateway
+/// does not serve that Ingress.
+pub(super) fn dry_run(snapshot: &Snapshot, ingress: &Key, now: Time) -> Option<Entry> {
+    ingress::dry_run(&mut View::new(snapshot, ingress, now, None))
 }
 
 impl Gateways {

@@ -276,11 +276,20 @@ fn why_unready(pod: &Pod) -> Problem {
     }
 }
 
-/// Returns the pods of the new template of a Deployment or a StatefulSet.
+/// Returns why a pod cannot start, once that has lasted long enough to fail its release.
+pub(super) fn lasting_obstacle(pod: &Pod, now: Time) -> Option<String> {
+    obstacle(pod, now)?;
+    let mut waiting = containers(pod).filter_map(|status| status.state.waiting.as_ref());
+    waiting.find(|waiting| !waiting.message.is_empty()).map(|waiting| waiting.message.to_string())
+}
+
+/// Returns the pods of a workload's current template. For a DaemonSet, these are all of its pods.
 pub(super) fn new_pods<'a>(workload: &Object, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
-    match workload {
-        Object::Deployment(deployment) => of_deployment(deployment, snapshot).pods,
-        Object::StatefulSet(set) => of_stateful_set(set, snapshot).pods,
-        _ => Vec::new(),
-    }
+    let rollout = match workload {
+        Object::Deployment(deployment) => of_deployment(deployment, snapshot),
+        Object::StatefulSet(set) => of_stateful_set(set, snapshot),
+        Object::DaemonSet(set) => return snapshot.controlled::<Pod>(&set.metadata.uid).collect(),
+        _ => return Vec::new(),
+    };
+    if rollout.is_observed { rollout.pods } else { Vec::new() }
 }

@@ -6,17 +6,30 @@
 //! Failed  ←     Undoing      → Undone
 //! ```
 //!
-//! `start` saves the state before the release. `target` has the writes that lead to a state, which are the same for a
-//! release, a rollback and an undo. `health` and `requests` judge the pods and the gateway's counts, and `run` moves
-//! from phase to phase. Each step begins only when the snapshot shows the one before, so any leader can continue.
+//! `run` moves from phase to phase. Each step begins only when the snapshot shows the one before, so any leader can
+//! continue.
+//!
+//! | Step | Modules |
+//! |---|---|
+//! | Before anything changes | `start` saves the current state. `preflight` tries the new `routing`, and visits the sites that `impact` finds at risk. `pulls` fetches images |
+//! | Writing | `target` has the writes that lead to a state, which are the same for a release, a rollback and an undo |
+//! | Judging | `health` judges the pods, `site_checks` makes `visits` to the `backends` and opens their `gate`, and `requests` compares the visitors' traffic |
 
+mod backends;
+pub(crate) mod gate;
 mod health;
+mod impact;
+mod preflight;
 mod previews;
+mod pulls;
 mod records;
 mod requests;
+mod routing;
 mod run;
+mod site_checks;
 mod start;
 mod target;
+mod visits;
 
 use super::cluster::api_access::ApiBoard;
 use super::cluster::cleanup::delete;
@@ -38,6 +51,8 @@ use steersman_domain::{Key, Kind, Object};
 const RETAINED: usize = 10;
 /// The interval at which a release in progress reads the clock and the gateway's counts.
 const TICK: Duration = Duration::from_millis(500);
+/// The shortest wait for the reply to an inquiry. No change of an object announces a reply.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The controller. Its keys are Releases.
 #[derive(Debug)]
@@ -85,14 +100,14 @@ impl Reconciler for Releases {
             return clean_up(&release, snapshot);
         }
         let mut memory = Memory::of(memory, &release, now);
-        let (status, mut outcome) = Run::new(snapshot, &release, &mut memory, self.board.requests(), now).advance();
+        let (status, mut outcome) = Run::new(snapshot, &release, &mut memory, &self.board, now).advance();
+        outcome.requeue_after(memory.last_asked().map_or(TICK, |asked| poll_interval(now.monotonic, asked)));
         self.active.insert(key.clone(), memory);
         outcome.why.push(format!("{}: {}", status.phase, status.message));
         if release.status.as_ref() != Some(&status) {
             let changed = Dynamic::of(object).map(|release| release.with_status(&json!(status)));
             outcome.writes.extend(changed.map(|release| Write::Update(release, Part::Status)));
         }
-        outcome.requeue_after(TICK);
         outcome
     }
 
@@ -104,6 +119,22 @@ impl Reconciler for Releases {
             memory.rejection = error.filter(|error| !is_passing(error)).map(ApiError::to_string);
         }
     }
+}
+
+/// Most replies come within milliseconds, so the interval grows with the time that one has been awaited.
+fn poll_interval(now: Duration, asked: Duration) -> Duration {
+    (now.saturating_sub(asked) / 2).clamp(MIN_POLL_INTERVAL, TICK)
+}
+
+/// Returns the number of a later rollback that is waiting for a release. Such a rollback interrupts it.
+fn waiting_rollback(release: &Release, snapshot: &Snapshot) -> Option<u64> {
+    let all = snapshot.dynamic_in(&RELEASE, &release.metadata.namespace);
+    let later = all.filter(|other| {
+        let (project, number) = other.meta().name.rsplit_once('-').unwrap_or_default();
+        project == release.spec.project && number.parse().is_ok_and(|number: u64| number > release.spec.number)
+    });
+    let rollback = later.map(Release::of).find(|it| it.spec.rollback_to.is_some() && !it.phase().is_final())?;
+    Some(rollback.spec.number)
 }
 
 /// Returns the releases of the same project, including this one.
@@ -120,6 +151,7 @@ fn clean_up(release: &Release, snapshot: &Snapshot) -> Outcome {
     let saved = RecordName::Before.secret_names(&release.metadata.name);
     let saved = saved.filter_map(|name| snapshot.object(&Key::new(Kind::Secret, namespace, &name)));
     outcome.writes.extend(saved.map(delete));
+    outcome.writes.extend(pulls::clean_up(release, snapshot));
 
     let mut all = of_project(release, snapshot);
     all.sort_by_key(|other| std::cmp::Reverse(other.spec.number));

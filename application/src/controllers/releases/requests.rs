@@ -1,61 +1,108 @@
-//! The requests of a release at the gateways, and the rule for a clear rise of errors.
+//! Compares the visitors' requests during a release with those before it.
 
-use crate::releases::{Count, GatewayCounts, RequestSample};
-use std::collections::BTreeMap;
+use crate::releases::{Flow, GatewayCounts, RequestSample};
+use crate::traffic::{ABANDONED, Count, FailedRequest, Outcome, Outcomes, Thresholds};
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::Str;
 
-/// Fewer failures than this may be an accident.
-const MIN_FAILURES: u64 = 5;
-/// The points by which the percentage of failures has to exceed that of the minutes before the release.
-const MIN_RISE: u64 = 10;
+/// The rise of 5xx and unanswered requests that fails a release. Fewer failures may be an accident. The evidence keeps
+/// chance from failing a release of a site that always has some errors.
+const ERRORS: Thresholds =
+    Thresholds { min_failures: 5, min_rise: 0.1, min_factor: 1.0, min_evidence: 6.0, min_evidence_of_outage: 7.0 };
+/// The same for 4xx on paths that used to succeed. The rise is larger, because a release may remove a page on purpose.
+const REGRESSIONS: Thresholds = Thresholds { min_rise: 0.4, ..ERRORS };
 /// The sample that follows the start of an observation may have been taken before it.
 const FIRST_FRESH_SAMPLE: u64 = 2;
+/// The flows whose baselines a status keeps.
+const MAX_BASELINES: usize = 200;
 
-/// The requests since all pods have become ready. Earlier ones do not count, since a service with a volume has a gap
-/// in every rollout.
+/// The requests that decide the result of a release.
+pub(super) struct Scope<'a> {
+    /// The project's routes, as `KIND/NAMESPACE/NAME`.
+    pub(super) routes: &'a [String],
+    /// The names of the Services that the release affects.
+    pub(super) services: &'a BTreeSet<Str>,
+}
+
+impl Scope<'_> {
+    fn flows<'s>(&'s self, sample: &'s RequestSample) -> Vec<(&'s Flow, &'s BTreeMap<String, GatewayCounts>)> {
+        let mut counted = Vec::new();
+        for route in self.routes {
+            let flows = Vec::from_iter(sample.of_route(route));
+            let is_affected = flows.iter().any(|(flow, _)| self.services.contains(service_name(flow)));
+            let is_unattributed = flows.iter().all(|(flow, _)| flow.service.is_empty());
+            // The requests that reached no Service count with the rest of their route.
+            counted.extend(flows.into_iter().filter(|(flow, _)| match service_name(flow) {
+                "" => is_affected || (is_unattributed && !self.services.is_empty()),
+                name => self.services.contains(name),
+            }));
+        }
+        counted
+    }
+
+    /// Returns the requests of the last few minutes, as the status of a release keeps them.
+    pub(super) fn baselines(&self, sample: &RequestSample) -> BTreeMap<String, Outcomes> {
+        let mut baselines = BTreeMap::new();
+        for (flow, nodes) in self.flows(sample).into_iter().take(MAX_BASELINES) {
+            let sum: &mut Outcomes = baselines.entry(baseline_key(flow)).or_default();
+            nodes.values().for_each(|counts| sum.add(counts.recent));
+        }
+        baselines
+    }
+}
+
+fn service_name(flow: &Flow) -> &str {
+    flow.service.split_once('/').map_or("", |(_, name)| name)
+}
+
+fn baseline_key(flow: &Flow) -> String {
+    format!("{} {}", flow.route, flow.service)
+}
+
+/// The requests since all pods became ready. Earlier ones do not count, since a service with a volume has a gap in every
+/// rollout.
 #[derive(Debug)]
 pub(super) struct Observation {
     first_sample: u64,
-    /// The last totals by route and node. It is `None` until the first fresh sample.
-    last: Option<BTreeMap<(String, String), Last>>,
-    pub(super) seen: Count,
-    pub(super) is_partial: bool,
+    /// The last totals by flow and node. It is `None` until the first fresh sample.
+    last: Option<BTreeMap<(Flow, String), Last>>,
+    seen: BTreeMap<Flow, Seen>,
+    is_partial: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Last {
-    total: Count,
+    total: Outcomes,
     /// True while the totals may be older than the observation. The next report of an agent is then left out.
     is_stale: bool,
 }
 
-fn counts_of<'a>(
-    sample: &'a RequestSample,
-    routes: &'a [String],
-) -> impl Iterator<Item = ((String, String), &'a GatewayCounts)> {
-    let known = routes.iter().filter_map(|route| sample.routes.get_key_value(route));
-    known.flat_map(|(route, nodes)| nodes.iter().map(|(node, counts)| ((route.clone(), node.clone()), counts)))
+#[derive(Debug, Default)]
+struct Seen {
+    outcomes: Outcomes,
+    examples: BTreeMap<Outcome, FailedRequest>,
 }
 
-/// Returns the requests of the last minutes.
-pub(super) fn recent(sample: &RequestSample, routes: &[String]) -> Count {
-    let mut sum = Count::default();
-    counts_of(sample, routes).for_each(|(_, counts)| sum.add(counts.recent));
-    sum
+/// Requests that clearly fail more often than before the release.
+#[derive(Debug)]
+pub(super) struct Rise {
+    /// The name of the Service; empty if the requests reached none.
+    pub(super) service: String,
+    route: String,
+    outcome: Outcome,
+    now: Count,
+    before: Count,
+    example: Option<FailedRequest>,
 }
 
 impl Observation {
     /// Begins after the sample with this number.
     pub(super) fn after(number: u64) -> Self {
-        Observation { first_sample: number + FIRST_FRESH_SAMPLE, last: None, seen: Count::default(), is_partial: false }
-    }
-
-    /// Returns whether any gateway has been asked.
-    pub(super) fn has_samples(&self) -> bool {
-        self.last.is_some()
+        Observation { first_sample: number + FIRST_FRESH_SAMPLE, last: None, seen: BTreeMap::new(), is_partial: false }
     }
 
     /// Adds the requests since the last sample. A repeated sample adds nothing.
-    pub(super) fn add(&mut self, number: u64, sample: &RequestSample, routes: &[String]) {
+    pub(super) fn add(&mut self, number: u64, sample: &RequestSample, scope: &Scope<'_>) {
         if number < self.first_sample {
             return;
         }
@@ -63,84 +110,175 @@ impl Observation {
         // A gateway that appears now has had no requests, unless its server has been silent.
         let is_from_zero = self.last.is_some() && !self.is_partial;
         let last = self.last.get_or_insert_default();
-        for (gateway, counts) in counts_of(sample, routes) {
-            let start = if is_from_zero { Count::default() } else { counts.total };
-            let last = last.entry(gateway).or_insert(Last { total: start, is_stale: counts.is_delayed });
-            if counts.total == last.total {
-                continue;
+        for (flow, nodes) in scope.flows(sample) {
+            for (node, counts) in nodes {
+                // The flow without a Service can join the scope late, with counts from before the release.
+                let start = if is_from_zero && !flow.service.is_empty() { Outcomes::default() } else { counts.total };
+                let first = Last { total: start, is_stale: counts.is_delayed };
+                let last = last.entry((flow.clone(), node.clone())).or_insert(first);
+                if counts.total == last.total {
+                    continue;
+                }
+                // The totals of a gateway that has restarted are lower, and count from here.
+                if !last.is_stale && counts.total.requests() > last.total.requests() {
+                    let new = counts.total.since(last.total);
+                    let seen = self.seen.entry(flow.clone()).or_default();
+                    seen.outcomes.add(new);
+                    let fresh = counts.examples.iter().filter(|(outcome, _)| new.of(**outcome) > 0);
+                    seen.examples.extend(fresh.map(|(outcome, example)| (*outcome, example.clone())));
+                }
+                *last = Last { total: counts.total, is_stale: false };
             }
-            // The totals of a gateway that has restarted are lower, and count from here.
-            if !last.is_stale && counts.total.requests > last.total.requests {
-                let requests = counts.total.requests - last.total.requests;
-                self.seen.add(Count { requests, failures: counts.total.failures.saturating_sub(last.total.failures) });
-            }
-            *last = Last { total: counts.total, is_stale: false };
         }
     }
 
-    /// Returns the cause of a failure, if the errors have clearly risen.
-    pub(super) fn rise_above(&self, baseline: Count) -> Option<String> {
-        let Count { requests, failures } = self.seen;
-        let is_clear = failures >= MIN_FAILURES && percent(self.seen) >= percent(baseline) + MIN_RISE;
-        is_clear.then(|| {
-            let before = format!("{} of {} before the release", baseline.failures, baseline.requests);
-            format!("{failures} of {requests} requests at the gateway got a status 5xx, against {before}")
+    /// Judges each flow by itself, so that a busy site cannot hide the failure of a quiet one.
+    pub(super) fn rise_above(&self, baselines: &BTreeMap<String, Outcomes>) -> Option<Rise> {
+        self.seen.iter().find_map(|(flow, Seen { outcomes, examples })| {
+            let baseline = baselines.get(&baseline_key(flow)).copied().unwrap_or_default();
+            let (outcome, before, now) = if has_risen(baseline.errors(), outcomes.errors(), &ERRORS) {
+                let errors = [Outcome::Unanswered, Outcome::ServerError].into_iter();
+                (errors.max_by_key(|outcome| outcomes.of(*outcome))?, baseline.errors(), outcomes.errors())
+            } else if has_risen(baseline.regressions(), outcomes.regressions(), &REGRESSIONS) {
+                (Outcome::Regressed, baseline.regressions(), outcomes.regressions())
+            } else {
+                return None;
+            };
+            let example = examples.get(&outcome).cloned();
+            Some(Rise {
+                service: service_name(flow).to_owned(),
+                route: flow.route.clone(),
+                outcome,
+                now,
+                before,
+                example,
+            })
         })
+    }
+
+    /// Returns what the visitors got, for the message of a successful release.
+    pub(super) fn summary(&self) -> String {
+        let mut all = Outcomes::default();
+        self.seen.values().for_each(|seen| all.add(seen.outcomes));
+        let failures = all.errors().failures + all.regressions().failures;
+        let gap = if self.is_partial { " (a server did not report its gateway's counts)" } else { "" };
+        match all.requests() {
+            _ if self.last.is_none() => "no gateway reported its requests".to_owned(),
+            0 => format!("there were no visitors{gap}"),
+            requests => format!("{failures} of {requests} requests from visitors failed{gap}"),
+        }
     }
 }
 
-/// Returns the percentage of failures. A few of them are no evidence that the site has been failing.
-fn percent(count: Count) -> u64 {
-    if count.failures < MIN_FAILURES {
-        return 0;
+fn has_risen(before: Count, now: Count, thresholds: &Thresholds) -> bool {
+    // A handful of requests that all failed, or any number without a failure, gives no error rate to compare with.
+    let has_usual_errors =
+        before.failures > 0 && (before.failures >= thresholds.min_failures || before.failures < before.requests);
+    let before = if has_usual_errors { before } else { Count::default() };
+    before.has_risen_to(now, thresholds)
+}
+
+impl Rise {
+    /// Describes the failures. `hosts` are the hostnames of their Service.
+    pub(super) fn message(&self, hosts: &BTreeSet<&str>) -> String {
+        let site = match (hosts.first(), self.service.as_str()) {
+            (Some(host), service) => format!("for {host} to service/{service}"),
+            (None, "") => format!("through {}", self.route),
+            (None, service) => format!("to service/{service}"),
+        };
+        let result = match self.outcome {
+            Outcome::Unanswered => "got no response",
+            Outcome::Regressed => "got a status 4xx for paths that used to work",
+            Outcome::ServerError | Outcome::Succeeded | Outcome::ClientError => "got a status 5xx",
+        };
+        let example = match &self.example {
+            Some(FailedRequest { status: ABANDONED, path }) => format!(" (for example {path})"),
+            Some(FailedRequest { status, path }) => format!(" (for example {status} for {path})"),
+            None => String::new(),
+        };
+        let Rise { now, before, .. } = self;
+        format!(
+            "{} of {} requests {site} {result}{example}, against {} of {} before the release",
+            now.failures, now.requests, before.failures, before.requests
+        )
     }
-    count.failures.saturating_mul(100) / count.requests.max(1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Observes the totals of one gateway, which are pairs of requests and failures.
-    fn observe(totals: &[[u64; 2]], is_delayed: bool) -> Observation {
-        let routes = ["Ingress/shop/web".to_owned()];
+    fn flow(service: &str) -> Flow {
+        Flow { route: "Ingress/shop/web".to_owned(), service: format!("shop/{service}") }
+    }
+
+    /// Observes the totals of one gateway. The unaffected Service `blog` has the same ones.
+    fn observe(totals: &[Outcomes], is_delayed: bool) -> Observation {
+        let scope = Scope { routes: &[flow("web").route], services: &["web".into()].into() };
         let mut observation = Observation::after(0);
-        for (number, [requests, failures]) in (1..).zip(totals.iter().copied()) {
-            let counts = GatewayCounts { total: Count { requests, failures }, is_delayed, ..GatewayCounts::default() };
-            let nodes = BTreeMap::from([("n".to_owned(), counts)]);
-            let both = [(routes[0].clone(), nodes.clone()), ("Ingress/shop/other".to_owned(), nodes)];
-            observation.add(number, &RequestSample { routes: both.into(), is_partial: false }, &routes);
+        for (number, total) in (1..).zip(totals.iter().copied()) {
+            let nodes = BTreeMap::from([("n".to_owned(), GatewayCounts { total, is_delayed, ..Default::default() })]);
+            let flows = [(flow("web"), nodes.clone()), (flow("blog"), nodes)].into();
+            observation.add(number, &RequestSample { flows, is_partial: false }, &scope);
         }
         observation
     }
 
+    fn errors([requests, failures]: [u64; 2]) -> Outcomes {
+        Outcomes::of_count(Count { requests, failures })
+    }
+
+    fn rise(seen: Outcomes, before: Outcomes) -> Option<Rise> {
+        let observation = observe(&[Outcomes::default(), Outcomes::default(), seen], false);
+        observation.rise_above(&[(baseline_key(&flow("web")), before)].into())
+    }
+
     #[test]
     fn the_gap_of_the_rollout_does_not_count_even_if_it_is_reported_late() {
-        let live = observe(&[[100, 0], [120, 20], [150, 20]], false);
-        assert_eq!(live.seen, Count { requests: 30, failures: 0 });
-        let delayed = observe(&[[100, 0], [100, 0], [100, 0], [150, 20], [170, 21]], true);
-        assert_eq!(delayed.seen, Count { requests: 20, failures: 1 });
+        let live = observe(&[[100, 0], [120, 20], [150, 20]].map(errors), false);
+        assert_eq!(live.summary(), "0 of 30 requests from visitors failed");
+        let delayed = observe(&[[100, 0], [100, 0], [100, 0], [150, 20], [170, 21]].map(errors), true);
+        assert_eq!(delayed.summary(), "1 of 20 requests from visitors failed");
     }
 
     #[test]
     fn a_gateway_that_restarts_counts_from_its_new_totals() {
-        let observation = observe(&[[0, 0], [100, 50], [110, 50], [3, 0], [13, 1]], false);
-        assert_eq!(observation.seen, Count { requests: 20, failures: 1 });
+        let observation = observe(&[[0, 0], [100, 50], [110, 50], [3, 0], [13, 1]].map(errors), false);
+        assert_eq!(observation.summary(), "1 of 20 requests from visitors failed");
     }
 
     #[test]
     fn only_a_clear_rise_fails_a_release() {
-        for (seen, [requests, failures], is_failure) in [
+        for (seen, before, is_failure) in [
             ([4, 4], [100, 0], false),
             ([5, 5], [0, 0], true),
             ([5, 5], [2, 2], true),
             ([100, 9], [100, 0], false),
             ([100, 10], [100, 0], true),
             ([100, 35], [100, 30], false),
-            ([100, 40], [100, 30], true),
+            ([1000, 410], [1000, 300], true),
+            ([8, 8], [100, 30], true),
+            // A site that always fails three requests in ten has such runs by chance.
+            ([10, 5], [100, 30], false),
+            ([100, 40], [100, 30], false),
+            ([20, 7], [10, 3], false),
         ] {
-            let rise = observe(&[[0, 0], [0, 0], seen], false).rise_above(Count { requests, failures });
-            assert_eq!(rise.is_some(), is_failure, "{seen:?} after {failures} of {requests}");
+            assert_eq!(rise(errors(seen), errors(before)).is_some(), is_failure, "{seen:?} after {before:?}");
+        }
+    }
+
+    #[test]
+    fn timeouts_and_pages_that_stop_working_count_and_scanners_do_not() {
+        // Succeeded, client errors, regressed, unanswered and server errors.
+        for (seen, expected) in [
+            ([0, 0, 0, 6, 0], Some(Outcome::Unanswered)),
+            ([0, 0, 6, 0, 0], Some(Outcome::Regressed)),
+            ([10, 500, 10, 0, 0], Some(Outcome::Regressed)),
+            ([0, 500, 0, 0, 0], None),
+            ([90, 0, 10, 0, 0], None),
+        ] {
+            let found = rise(Outcomes(seen), Outcomes([100, 0, 0, 0, 0]));
+            assert_eq!(found.map(|rise| rise.outcome), expected, "{seen:?}");
         }
     }
 }

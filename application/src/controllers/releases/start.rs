@@ -16,7 +16,8 @@ pub(super) enum Start {
     AwaitManifests,
     /// These writes store its records.
     Save(Vec<Write>),
-    Ready,
+    /// Its records are stored, and it has this state to reach.
+    Ready(Target),
 }
 
 /// The reason why a release cannot start.
@@ -49,14 +50,14 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
         manifests
     };
     let namespace = &release.metadata.namespace;
-    Target::decode(&manifests, namespace)?;
+    let target = Target::decode(&manifests, namespace)?;
     writes.extend(records::save(
         &state_before(&manifests, namespace, snapshot),
         release,
         RecordName::Before,
         snapshot,
     )?);
-    Ok(if writes.is_empty() { Start::Ready } else { Start::Save(writes) })
+    Ok(if writes.is_empty() { Start::Ready(target) } else { Start::Save(writes) })
 }
 
 /// Returns the manifests of an earlier release, and removes the objects that have been added since.
@@ -69,7 +70,7 @@ fn of_rollback(number: u64, all: &[Release], snapshot: &Snapshot) -> Option<Reco
     let running = running.unwrap_or_default();
     let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
     let removed = added.cloned().collect();
-    Some(Record { objects, removed, routes: source.routes })
+    Some(Record { objects, removed, routes: source.routes, changes: Vec::new() })
 }
 
 /// Returns the present state of all objects that a release may change. It includes changes by hand since the last

@@ -5,15 +5,16 @@
 
 use crate::client::{DeleteOptions, Part, Propagation, Write};
 use crate::controllers::cluster::cleanup::delete;
-use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content};
+use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content, template_of};
 use crate::snapshot::Snapshot;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::object::DecodeError;
 use steersman_domain::views::decode_text;
-use steersman_domain::{Job, Key, Kind, Object, ObjectMeta, Pod, REVISION_HASH, Service, StatefulSet, Str};
+use steersman_domain::{Job, Key, Kind, Object, ObjectMeta, Pod, REVISION_HASH, ReplicaSet, Service, StatefulSet, Str};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
@@ -23,9 +24,13 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 #[derive(Debug, Default)]
 pub(super) struct Target {
     objects: Vec<Staged>,
+    /// The position of each object in `objects`.
+    positions: BTreeMap<Key, usize>,
     removed: Vec<Key>,
     /// The Ingresses and routes, as `KIND/NAMESPACE/NAME`.
     pub(super) routes: Vec<String>,
+    /// The changed fields, for the explanation of a failure.
+    pub(super) changes: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -96,7 +101,63 @@ impl Target {
         }
         let removed = record.removed.iter().filter_map(|reference| reference.key(namespace)).collect();
         let routes = record.routes.iter().map(|Reference { kind, name }| format!("{kind}/{namespace}/{name}"));
-        Ok(Target { objects, removed, routes: routes.collect() })
+        let positions = objects.iter().enumerate().map(|(position, staged)| (staged.object.key(), position)).collect();
+        Ok(Target { objects, positions, removed, routes: routes.collect(), changes: record.changes.clone() })
+    }
+
+    /// Returns the objects of this state, each with its stage.
+    pub(super) fn staged(&self) -> impl Iterator<Item = (u32, &Object)> {
+        self.objects.iter().map(|staged| (staged.stage, &staged.object))
+    }
+
+    pub(super) fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.staged().map(|(_, object)| object)
+    }
+
+    pub(super) fn removed(&self) -> &[Key] {
+        &self.removed
+    }
+
+    fn find(&self, key: &Key) -> Option<&Staged> {
+        self.objects.get(*self.positions.get(key)?)
+    }
+
+    pub(super) fn stage_of(&self, key: &Key) -> Option<u32> {
+        Some(self.find(key)?.stage)
+    }
+
+    /// Returns whether an object exists, and differs from this state.
+    pub(super) fn updates(&self, key: &Key, snapshot: &Snapshot) -> bool {
+        self.find(key).zip(snapshot.object(key)).is_some_and(|(wanted, live)| update(&wanted.object, live).is_some())
+    }
+
+    /// Returns the objects that have to be created or updated, and the Jobs that have to run.
+    pub(super) fn changed(&self, snapshot: &Snapshot) -> BTreeSet<Key> {
+        let changed = self.objects().filter(|wanted| match (snapshot.object(&wanted.key()), wanted) {
+            (None, _) => true,
+            (Some(Object::Job(live)), Object::Job(wanted)) => must_run_again(live, wanted),
+            (Some(live), _) => update(wanted, live).is_some(),
+        });
+        changed.map(Object::key).collect()
+    }
+
+    /// Returns the snapshot as it would be in this state, apart from the workloads.
+    pub(super) fn applied_to(&self, snapshot: &Snapshot) -> Snapshot {
+        let mut planned = snapshot.clone();
+        for wanted in self.objects().filter(|wanted| !is_workload(wanted.kind())) {
+            let key = wanted.key();
+            planned
+                .insert(&key, &snapshot.object(&key).map_or_else(|| wanted.clone(), |live| for_update(wanted, live)));
+        }
+        self.removed.iter().for_each(|key| planned.remove(key));
+        planned
+    }
+
+    /// Returns whether a pod belongs to a workload that this state writes or deletes.
+    pub(super) fn owns(&self, pod: &Pod, snapshot: &Snapshot) -> bool {
+        let metadata = snapshot.manager::<ReplicaSet>(&pod.metadata).map_or(&pod.metadata, |set| &set.metadata);
+        let workload = metadata.controller().and_then(|owner| snapshot.owner_key(&metadata.namespace, owner));
+        workload.is_some_and(|key| self.positions.contains_key(&key) || self.removed.contains(&key))
     }
 
     pub(super) fn stage_after(&self, stage: u32) -> Option<u32> {
@@ -115,12 +176,14 @@ impl Target {
         keys.find(|key| snapshot.object(key).is_none_or(|object| object.meta().is_deleting()))
     }
 
-    /// Returns the writes that the objects of a stage still need.
-    pub(super) fn missing(&self, stage: u32, stamp: &Stamp, snapshot: &Snapshot) -> Missing {
+    /// Returns the writes that the objects of a stage still need, apart from the `held` ones. Services and Ingresses may
+    /// have been held since an earlier stage.
+    pub(super) fn missing(&self, stage: u32, held: &BTreeSet<Key>, stamp: &Stamp, snapshot: &Snapshot) -> Missing {
         let mut missing = Missing::default();
-        let leaving: Vec<&Object> = self.leaving(stamp, snapshot).filter(|it| it.kind() == Kind::StatefulSet).collect();
+        let leaving: Vec<&Object> = self.leaving(stamp, snapshot).filter(|it| self.must_not_overlap(it)).collect();
         let mut must_leave_first = false;
-        for wanted in self.objects.iter().filter(|staged| staged.stage == stage).map(|staged| &staged.object) {
+        let due = self.staged().filter(|(own, object)| *own == stage || (*own < stage && can_be_held(object)));
+        for wanted in due.map(|(_, object)| object).filter(|object| !held.contains(&object.key())) {
             match (snapshot.object(&wanted.key()), wanted) {
                 // A renamed service must not run twice on its port or its volume.
                 (None, Object::StatefulSet(_)) if !leaving.is_empty() => must_leave_first = true,
@@ -134,10 +197,7 @@ impl Target {
                     }
                 }
                 (Some(live), _) => {
-                    let updated = for_update(wanted, live);
-                    if manifest_of(&updated) != manifest_of(live) {
-                        missing.writes.push(Write::Update(stamp.put_on(updated), Part::Main));
-                    }
+                    missing.writes.extend(update(wanted, live).map(|it| Write::Update(stamp.put_on(it), Part::Main)));
                 }
             }
         }
@@ -145,6 +205,21 @@ impl Target {
             leaving.into_iter().for_each(|set| missing.remove_first(set));
         }
         missing
+    }
+
+    /// Returns whether a workload that is deleted has to be gone before a new StatefulSet starts. That includes the
+    /// Deployment of a service that no longer asks for `start-first`.
+    fn must_not_overlap(&self, leaving: &Object) -> bool {
+        let ObjectMeta { namespace, name, .. } = leaving.meta();
+        match leaving.kind() {
+            Kind::StatefulSet => true,
+            Kind::Deployment => {
+                let has_claim = template_of(leaving)
+                    .is_some_and(|it| it.spec.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some()));
+                has_claim && self.positions.contains_key(&Key::new(Kind::StatefulSet, namespace, name))
+            }
+            _ => false,
+        }
     }
 
     fn leaving<'a>(&'a self, stamp: &'a Stamp, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Object> {
@@ -184,6 +259,15 @@ impl Stamp {
 
 fn is_workload(kind: Kind) -> bool {
     matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::Job)
+}
+
+fn can_be_held(object: &Object) -> bool {
+    matches!(object.key().kind_names().kind, "Service" | "Ingress")
+}
+
+/// Returns the live object with the wanted content, unless it has that already.
+fn update(wanted: &Object, live: &Object) -> Option<Object> {
+    Some(for_update(wanted, live)).filter(|updated| manifest_of(updated) != manifest_of(live))
 }
 
 /// A Job cannot be changed, so it is replaced. One that has completed with this spec does not run again.

@@ -3,7 +3,7 @@
 //! controller changes no pod itself. Source of the algorithm: Kubernetes
 //! `pkg/controller/deployment` (1.32).
 
-mod bounds;
+pub(crate) mod bounds;
 mod conditions;
 mod lost_sets;
 mod proportion;

@@ -14,6 +14,7 @@ use super::refusals::{Refusals, wait_after_ends};
 use super::template::pod_of;
 use crate::client::{ApiError, DeleteOptions, Write};
 use crate::controllers::ownership::claim;
+use crate::controllers::releases::gate;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;
@@ -235,12 +236,14 @@ impl ReplicaSetPass<'_> {
         let count = if is_rejected { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
         let count = count.min(pods_per_pass(&self.set.spec.template));
         outcome.why.push(format!("{missing} pods are missing: creating {count}"));
+        let is_gated = gate::applies_to_replica_set(self.set, self.snapshot);
         for name in state.names.next_names(&self.set.metadata, self.snapshot, count) {
             let note = self.note("SuccessfulCreate", format!("Created pod: {name}"));
-            outcome.write_with_event(
-                Write::Create(Object::Pod(Arc::new(pod_of(&**self.set, &self.set.spec.template, name)))),
-                note,
-            );
+            let mut pod = pod_of(&**self.set, &self.set.spec.template, name);
+            if is_gated {
+                gate::add(&mut pod);
+            }
+            outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         }
     }
 

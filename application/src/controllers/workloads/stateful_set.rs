@@ -16,6 +16,7 @@ use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::{Revision, Revisions};
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::ownership::claim;
+use crate::controllers::releases::gate;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;
@@ -323,7 +324,10 @@ impl StatefulSetPass<'_> {
     fn create(&self, ordinal: i32, outcome: &mut Outcome) -> bool {
         let serving = self.hold.as_ref().and_then(|hold| hold.serving.as_ref());
         let revision = if ordinal < self.partition() { self.current } else { serving.unwrap_or(self.update) };
-        let pod = pods::of_ordinal(self.set, revision, ordinal);
+        let mut pod = pods::of_ordinal(self.set, revision, ordinal);
+        if gate::applies_to_stateful_set(self.set, &pod, self.snapshot) {
+            gate::add(&mut pod);
+        }
         if let Some(other) = self.snapshot.get::<Pod>(&self.key.namespace, &pod.metadata.name) {
             outcome.why.push(format!("pod {} exists already and belongs to another owner", other.metadata.name));
             return true;

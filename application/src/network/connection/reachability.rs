@@ -94,6 +94,8 @@ impl Reachability {
                     }
                     reached.push(format!("{server} ({address})"));
                 }
+                // These plans have no visits.
+                Outcome::Visited(_) => {}
                 Outcome::Failed(error) => {
                     let message = format!("{client} cannot connect to {server}: {error}{hint}");
                     self.tried.push(Finding::stop("ConnectFailed", message));

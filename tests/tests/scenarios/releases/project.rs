@@ -88,8 +88,11 @@ pub(super) async fn create(env: &TestEnv, spec: &Spec) -> Release {
 
 /// Creates a release and sends its objects. The client does nothing more.
 pub(super) async fn send(env: &TestEnv, number: u64, record: &Record) {
-    let release = create(env, &spec(number)).await;
-    for secret in record.to_secrets(&release, RecordName::Manifests).expect("a small record") {
+    send_record(env, &create(env, &spec(number)).await, record).await;
+}
+
+pub(super) async fn send_record(env: &TestEnv, release: &Release, record: &Record) {
+    for secret in record.to_secrets(release, RecordName::Manifests).expect("a small record") {
         env.api.create(Object::Secret(Arc::new(secret)), &WriteOptions::default()).await.expect("created");
     }
 }

@@ -108,7 +108,7 @@ impl Planner<'_> {
         documents.iter_mut().for_each(|document| take_job_dependencies(&mut document.object));
         documents.iter_mut().for_each(keep_job);
         documents.sort_by_key(|document| rank(&document.object));
-        let mut record = Record { objects: Vec::new(), removed, routes };
+        let mut record = Record { objects: Vec::new(), removed, routes, changes: Vec::new() };
         let mut changes = Changes::default();
         for (document, Written { effect, object, earlier, .. }) in documents.iter().zip(self.dry_run(&documents).await?)
         {

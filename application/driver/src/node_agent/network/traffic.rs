@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::network::trial::{Outcome, Trial};
+use steersman_application::network::trial::{NO_NETWORK, Outcome, Trial};
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Condition, Pod, Uid};
 
@@ -53,7 +53,7 @@ pub trait TrafficDrain: Send + Sync + 'static {
     /// Opens connections and closes them, all at once. Returns their outcomes in the same order.
     #[doc(hidden)]
     async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {
-        vec![Outcome::NotTried("its node has no network".into()); trials.len()]
+        vec![Outcome::NotTried(NO_NETWORK.into()); trials.len()]
     }
 }
 

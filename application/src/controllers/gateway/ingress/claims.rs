@@ -5,11 +5,12 @@
 
 use crate::controllers::gateway::view::View;
 use crate::gateway::{Entry, Filter, Problem, Source, source_of};
+use crate::releases::PREVIEW_OF;
 use crate::snapshot::Snapshot;
 use imbl::OrdSet;
 use std::collections::BTreeSet;
 use steersman_domain::views::ingress::IngressSpec;
-use steersman_domain::{Key, ObjectMeta, Secret, Str};
+use steersman_domain::{Key, Namespace, ObjectMeta, Secret, Str};
 
 /// The annotation of an Ingress that lists the other namespaces that may use its host names, or `*` for all.
 const SHARED_WITH: &str = "steersman.io/share-hosts-with";
@@ -95,7 +96,11 @@ pub(super) fn claim(view: &mut View<'_>, host: &str) -> Claim {
 
     // If two namespaces begin to use a host name at the same time, both own it for a moment. The oldest Ingress
     // decides.
-    let owners: Vec<Owner<'_>> = entries.iter().filter_map(|key| owner_of_entry(snapshot, key)).collect();
+    let mut owners: Vec<Owner<'_>> = entries.iter().filter_map(|key| owner_of_entry(snapshot, key)).collect();
+    // A preview gives way to its own project. For example, the preview `api` must not keep `api.shop.example`.
+    let mut rivals: BTreeSet<Str> = owners.iter().map(|owner| owner.source.namespace.clone()).collect();
+    rivals.insert(namespace.clone());
+    owners.retain(|owner| previewed_by(snapshot, &owner.source.namespace).is_none_or(|it| !rivals.contains(it)));
     let Some(oldest) = owners.iter().min_by_key(|owner| (owner.meta.creation_timestamp, &owner.source)) else {
         return Claim::Owned;
     };
@@ -129,6 +134,11 @@ fn owning_entries(view: &mut View<'_>, host: &str) -> OrdSet<Key> {
         return view.linked(format!("hosts/*.{domain}"));
     }
     entries
+}
+
+/// Returns the namespace of the project that a preview's namespace belongs to.
+fn previewed_by<'a>(snapshot: &'a Snapshot, namespace: &str) -> Option<&'a Str> {
+    snapshot.get::<Namespace>("", namespace)?.metadata.labels.get(PREVIEW_OF)
 }
 
 fn source_of_entry(snapshot: &Snapshot, secret: &Key) -> Option<Source> {

@@ -10,9 +10,10 @@ mod tls;
 
 use super::annotations::Settings;
 use super::oversize;
-use super::view::View;
-use crate::gateway::{Attachment, Listener, Options};
+use super::view::{Parsed, View};
+use crate::gateway::{Attachment, Entry, Listener, Options};
 use status::IngressStatus;
+use steersman_domain::Str;
 use steersman_domain::views::ingress::IngressSpec;
 
 pub(super) fn reconcile(view: &mut View<'_>) {
@@ -30,6 +31,31 @@ pub(super) fn reconcile(view: &mut View<'_>) {
         return;
     }
 
+    let Compiled { entry, options, owned_hosts } = compile(view, &ingress);
+    view.publish_with(&entry, &options, &owned_hosts);
+
+    let served = IngressStatus::served(view);
+    let status = if entry.rules.is_empty() { IngressStatus::default() } else { served };
+    // Only the addresses are compared, because an Ingress without addresses may be stored without any status.
+    if !status.has_addresses_of(&ingress) {
+        view.set_status(&ingress, &status);
+    }
+}
+
+/// Returns the entry that an Ingress would get, or `None` if this controller does not serve it.
+pub(super) fn dry_run(view: &mut View<'_>) -> Option<Entry> {
+    let ingress = view.own::<IngressSpec>()?;
+    class::check(view, &ingress).ok()?;
+    Some(compile(view, &ingress).entry)
+}
+
+struct Compiled {
+    entry: Entry,
+    options: Options,
+    owned_hosts: Vec<Str>,
+}
+
+fn compile(view: &mut View<'_>, ingress: &Parsed<'_, IngressSpec>) -> Compiled {
     let mut entry = ingress.empty_entry();
     entry.attachments = vec![Attachment { listener: Listener::INGRESS.into(), hosts: Vec::new() }];
     let settings = Settings::read(view, ingress.meta, &mut entry);
@@ -40,7 +66,7 @@ pub(super) fn reconcile(view: &mut View<'_>) {
     }
     // The pods behind a relay have the certificates.
     if entry.listeners.is_empty() {
-        tls::add_certificates(view, &ingress, &hosts, &mut entry);
+        tls::add_certificates(view, ingress, &hosts, &mut entry);
     } else {
         tls::declare_hosts(&ingress.spec, &mut entry);
     }
@@ -59,12 +85,5 @@ pub(super) fn reconcile(view: &mut View<'_>) {
             entry.rules.clear();
         }
     }
-    view.publish_with(&entry, &options, &hosts.owned);
-
-    let served = IngressStatus::served(view);
-    let status = if entry.rules.is_empty() { IngressStatus::default() } else { served };
-    // Only the addresses are compared, because an Ingress without addresses may be stored without any status.
-    if !status.has_addresses_of(&ingress) {
-        view.set_status(&ingress, &status);
-    }
+    Compiled { entry, options, owned_hosts: hosts.owned }
 }

@@ -6,7 +6,7 @@ use steersman_domain::{Deployment, IntOrString, Str};
 const DEFAULT_BOUND: IntOrString = IntOrString::Text(Str::new_static("25%"));
 
 /// Returns whether the strategy is `RollingUpdate`.
-pub(super) fn is_rolling(deployment: &Deployment) -> bool {
+pub(crate) fn is_rolling(deployment: &Deployment) -> bool {
     deployment.spec.strategy.kind != "Recreate"
 }
 
@@ -29,7 +29,7 @@ pub(super) fn max_surge(deployment: &Deployment) -> i32 {
 }
 
 /// Returns how many of the desired pods may be unavailable.
-pub(super) fn max_unavailable(deployment: &Deployment) -> i32 {
+pub(crate) fn max_unavailable(deployment: &Deployment) -> i32 {
     let replicas = deployment.replicas();
     if !is_rolling(deployment) || replicas == 0 { 0 } else { fenceposts(deployment).1.min(replicas) }
 }

@@ -85,6 +85,8 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     let parts = Server { admin, service, provisioned, data_path: None, endpoint: api, authority, data_dir };
     let mut cluster = Cluster::new(&core, &options, &server, functions, storage, parts);
     cluster.membership.clone_from(&membership);
+    // Before the controllers start, which would otherwise carry on a release without its site checks.
+    core.api_access.inquiries().serve();
     cluster.loops.extend(spawn_loops(&core, servers, membership, kubeconfig));
     cluster.loops.extend(settings_loops);
     watch_servers(&mut cluster, &core);
@@ -95,7 +97,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.server.service.clone())));
-    sample_requests(&mut cluster, &core);
+    support_releases(&mut cluster, &core);
     record_trends(&mut cluster, &core);
     backups.start(&mut cluster, &core, &options, &settings)?;
     await_nodes(&cluster).await;
@@ -139,11 +141,14 @@ fn publish_endpoints(access: EndpointPublisher, core: &Arc<Core>, service: ApiSe
     tokio::spawn(core.supervised("endpoints", move |core| access.clone().run(core, service.clone())))
 }
 
-/// Starts to give the counts of the gateways to the controller of releases.
-fn sample_requests(cluster: &mut Cluster, core: &Arc<Core>) {
+/// Starts the loops that give the release controller its request counts, site checks and diagnoses.
+fn support_releases(cluster: &mut Cluster, core: &Arc<Core>) {
     let service = cluster.server.service.clone();
     let sample = move |core: &Arc<Core>| steersman_http::sample_requests(service.clone(), core.api_access.clone());
     cluster.loops.push(spawn(core.supervised("requests", sample)));
+    let service = cluster.server.service.clone();
+    let answer = move |core: &Arc<Core>| steersman_http::answer_inquiries(service.clone(), core.api_access.clone());
+    cluster.loops.push(spawn(core.supervised("inquiries", answer)));
 }
 
 /// Starts to record the past of workloads. A mirror has neither gateways nor measurements.

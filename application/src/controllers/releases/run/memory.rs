@@ -1,0 +1,73 @@
+//! What the leader remembers about a release between two reconciliations.
+
+use crate::controllers::Moment;
+use crate::controllers::releases::health::Problem;
+use crate::controllers::releases::preflight::Preflight;
+use crate::controllers::releases::pulls::Pull;
+use crate::controllers::releases::requests::Observation;
+use crate::controllers::releases::site_checks::SiteChecks;
+use crate::controllers::releases::target::Target;
+use crate::releases::{Phase, Release, Reply};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::{Key, Time, Uid};
+
+/// The measurements of one step of a release. A new leader begins them again, so that an outage of the servers uses up
+/// neither a time limit nor an observation.
+#[derive(Debug, Default)]
+pub(in crate::controllers::releases) struct Memory {
+    uid: Uid,
+    phase: Phase,
+    stage: u32,
+    pub(super) began: Duration,
+    /// The last time at which a workload or a Job of the release was still starting.
+    pub(super) unsettled_at: Time,
+    /// The decoded record, which saves work.
+    pub(super) target: Option<Arc<Target>>,
+    /// True once the snapshot has had all objects of the stage except the `held` ones, so that they need no further
+    /// comparison.
+    pub(super) is_written: bool,
+    /// The Services and Ingresses that wait for a site check.
+    pub(super) held: BTreeSet<Key>,
+    pub(super) preflight: Option<Preflight>,
+    /// The pulls that the rollout waits for. It is `None` until they are planned.
+    pub(super) pulls: Option<Vec<Pull>>,
+    /// These last from the first stage to the end of the observation.
+    pub(super) site_checks: Option<SiteChecks>,
+    pub(super) observation: Option<Observation>,
+    pub(super) failure: Option<Unexplained>,
+    /// The error of a write that the API has refused.
+    pub(in crate::controllers::releases) rejection: Option<String>,
+}
+
+/// A failure whose rollback waits for the diagnosis, which needs the failing pods.
+#[derive(Debug)]
+pub(super) struct Unexplained {
+    pub(super) problem: Problem,
+    pub(super) asked: Duration,
+    pub(super) findings: Reply<Vec<String>>,
+}
+
+impl Memory {
+    /// Returns the earlier memory if the release is still at the same step, and otherwise a new one.
+    pub(in crate::controllers::releases) fn of(earlier: Option<Memory>, release: &Release, now: Moment) -> Self {
+        let uid = release.metadata.uid.clone();
+        let phase = release.phase();
+        let stage = release.status.as_ref().map_or(0, |status| status.stage);
+        let site_checks = match earlier.filter(|memory| memory.uid == uid) {
+            Some(memory) if memory.phase == phase && memory.stage == stage => return memory,
+            Some(memory) if phase != Phase::Undoing => memory.site_checks,
+            Some(_) | None => None,
+        };
+        let unsettled_at = now.time.truncated();
+        Memory { uid, phase, stage, began: now.monotonic, unsettled_at, site_checks, ..Memory::default() }
+    }
+
+    /// Returns the time of the latest inquiry whose reply is still awaited.
+    pub(in crate::controllers::releases) fn last_asked(&self) -> Option<Duration> {
+        let of_preflight = self.preflight.as_ref().and_then(Preflight::last_asked);
+        let of_sites = self.site_checks.as_ref().and_then(SiteChecks::last_asked);
+        self.failure.as_ref().map(|failure| failure.asked).or(of_preflight).or(of_sites)
+    }
+}

@@ -1,0 +1,213 @@
+//! The phases in which a release can still fail: the rollout and the observation.
+
+use super::{Run, Verdict, plain};
+use crate::controllers::releases::health::{self, Problem};
+use crate::controllers::releases::pulls::{self, PullsVerdict};
+use crate::controllers::releases::requests::{Observation, Scope};
+use crate::controllers::releases::site_checks::{Progress, SiteChecks, SitesVerdict};
+use crate::controllers::releases::target::{Target, has_mark};
+use crate::releases::{ContainerName, Count, Message, Phase, RecordName, Reference, template_of};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::selector::Selector;
+use steersman_domain::{Kind, Object, Pod, Service};
+
+impl Run<'_> {
+    pub(super) fn proceed(&mut self) -> Result<(), Problem> {
+        let target = self.target(RecordName::Manifests)?;
+        self.record_baseline(&target);
+        let is_written = self.memory.is_written || self.status.phase == Phase::Observing;
+        // An undo would bring back a project that its user is taking down.
+        if is_written && let Some(key) = target.absent(self.status.stage, self.snapshot) {
+            let message = format!("{} was deleted during the release, which is not undone", Reference::of(&key));
+            self.enter(Phase::Failed, &message);
+            return Ok(());
+        }
+        if self.memory.site_checks.is_none() && !self.status.sites.is_empty() {
+            let namespace = &self.release.metadata.namespace;
+            self.memory.site_checks = Some(SiteChecks::new(&target, namespace, &self.status, self.snapshot, self.now));
+        }
+        if self.status.phase == Phase::Observing { self.observe(&target) } else { self.roll_out(&target) }
+    }
+
+    fn record_baseline(&mut self, target: &Target) {
+        if self.status.baseline.is_some() || target.routes.is_empty() {
+            return;
+        }
+        let Some(sample) = self.board.requests().read().1 else { return };
+        let scope = Scope { routes: &target.routes, services: &self.status.affected_services };
+        self.status.baselines = scope.baselines(&sample);
+        let mut sum = Count::default();
+        self.status.baselines.values().for_each(|outcomes| sum.add(outcomes.errors()));
+        self.status.baseline = Some(sum);
+    }
+
+    fn roll_out(&mut self, target: &Target) -> Result<(), Problem> {
+        let stage = self.status.stage;
+        let next_stage = target.stage_after(stage);
+        let verdict = match self.pull_images(target)? {
+            Some(pulling) => Verdict::Waiting(pulling),
+            None => self.write_and_check(target, next_stage.is_none())?,
+        };
+        let seconds = self.release.spec.observe_seconds;
+        if !self.is_ready(&verdict, self.timeout())? {
+            if let Verdict::Waiting(problem) = verdict {
+                self.enter(Phase::RollingOut, &problem.message);
+            }
+        } else if let Some(next) = next_stage {
+            self.status.stage = next;
+        } else if seconds > 0 {
+            self.enter(Phase::Observing, &format!("the pods are ready, and are observed for {seconds}s"));
+        } else {
+            self.succeed(target, "the pods are ready".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the pull that the rollout still waits for.
+    fn pull_images(&mut self, target: &Target) -> Result<Option<Problem>, Problem> {
+        if self.memory.pulls.is_none() {
+            let mark = self.release.mark();
+            let workloads = target.workloads(u32::MAX, self.snapshot);
+            let has_begun = self.status.stage > 0 || workloads.iter().any(|workload| has_mark(workload, &mark));
+            self.memory.pulls =
+                Some(if has_begun { Vec::new() } else { pulls::plan(target, self.release, self.snapshot) });
+        }
+        let Some(planned) = self.memory.pulls.as_ref().filter(|planned| !planned.is_empty()) else { return Ok(None) };
+        // A quota or a policy may refuse the extra pod, which is no reason to refuse the release.
+        if let Some(rejection) = self.memory.rejection.take() {
+            let message = format!("the images were not pulled in advance: {rejection}");
+            self.status.warning = Some(Message { message });
+        } else {
+            // The pull may need new credentials.
+            let others = target.objects().filter(|it| !is_pull_credential(it)).map(Object::key).collect();
+            let credentials = target.missing(0, &others, &self.stamp(), self.snapshot).writes;
+            if !credentials.is_empty() {
+                self.outcome.writes = credentials;
+                return Ok(Some(plain("its objects are written".to_owned())));
+            }
+            match pulls::advance(planned, self.snapshot, self.now.time, &mut self.outcome.writes) {
+                PullsVerdict::Done => {}
+                PullsVerdict::Waiting(problem) => return Ok(Some(problem)),
+                PullsVerdict::Failed(problem) => return Err(problem),
+            }
+        }
+        self.outcome.writes.extend(pulls::clean_up(self.release, self.snapshot));
+        self.memory.pulls = Some(Vec::new());
+        self.memory.began = self.now.monotonic;
+        Ok(None)
+    }
+
+    /// Writes the objects of the stage, and judges its workloads and its sites. The last stage also deletes the objects
+    /// that the project no longer has, once nothing needs them.
+    fn write_and_check(&mut self, target: &Target, is_last_stage: bool) -> Result<Verdict, Problem> {
+        let held = self.memory.site_checks.as_ref().map(SiteChecks::held).unwrap_or_default();
+        if held != self.memory.held {
+            self.memory.held = held;
+            self.memory.is_written = false;
+        }
+        let workloads = self.reach(target, self.status.stage)?;
+        if !self.memory.is_written || matches!(workloads, Verdict::Failed(_)) {
+            return Ok(workloads);
+        }
+        let are_workloads_ready = is_last_stage && matches!(workloads, Verdict::Ready);
+        let mut is_rolled_out = are_workloads_ready && self.memory.held.is_empty();
+        if is_rolled_out {
+            let removals = target.removals(&self.stamp(), self.snapshot);
+            is_rolled_out = removals.is_empty();
+            self.outcome.writes.extend(removals);
+        }
+        let sites = self.check_sites(target, are_workloads_ready, is_rolled_out);
+        if self.memory.site_checks.as_ref().is_some_and(|checks| checks.held() != self.memory.held) {
+            self.outcome.requeue_after(Duration::ZERO);
+        }
+        Ok(match (workloads, sites) {
+            (_, SitesVerdict::Failed(problem)) => Verdict::Failed(problem),
+            // The next stage awaits only the Jobs.
+            (Verdict::Ready, _) if !is_last_stage => Verdict::Ready,
+            (_, SitesVerdict::Waiting(Some(problem))) => Verdict::Waiting(problem),
+            (Verdict::Ready, SitesVerdict::Passed) if is_rolled_out => Verdict::Ready,
+            (Verdict::Ready, SitesVerdict::Passed) => Verdict::Waiting(plain("its objects are written".to_owned())),
+            (Verdict::Ready, SitesVerdict::Waiting(None)) => Verdict::Waiting(plain("checking the sites".to_owned())),
+            (workloads, _) => workloads,
+        })
+    }
+
+    fn check_sites(&mut self, target: &Target, are_workloads_ready: bool, is_rolled_out: bool) -> SitesVerdict {
+        let is_starting = self.memory.site_checks.is_some() && !are_workloads_ready && self.is_any_starting(target);
+        let Some(checks) = &mut self.memory.site_checks else { return SitesVerdict::Passed };
+        let progress = Progress { are_workloads_ready, is_rolled_out, is_starting, now: self.now };
+        checks.advance(&mut self.status, self.snapshot, self.board.inquiries(), progress, &mut self.outcome.writes)
+    }
+
+    fn observe(&mut self, target: &Target) -> Result<(), Problem> {
+        let window = Duration::from_secs(self.release.spec.observe_seconds);
+        let workloads = self.judge(target, self.status.stage);
+        let are_ready = matches!(workloads, Verdict::Ready);
+        let verdict = match (workloads, self.check_sites(target, are_ready, true)) {
+            (Verdict::Failed(problem), _) | (_, SitesVerdict::Failed(problem)) => Verdict::Failed(problem),
+            (Verdict::Ready, SitesVerdict::Waiting(problem)) => {
+                Verdict::Waiting(problem.unwrap_or_else(|| plain("checking the sites".to_owned())))
+            }
+            (workloads, _) => workloads,
+        };
+        let is_ready = self.is_ready(&verdict, window + self.timeout())?;
+        let mut result = format!("the pods have run for {}s", window.as_secs());
+        if !target.routes.is_empty() && !self.status.affected_services.is_empty() {
+            result = format!("{result}, and {}", self.observe_visitors(target)?);
+        }
+        if is_ready && self.elapsed() >= window {
+            self.succeed(target, result);
+        }
+        Ok(())
+    }
+
+    /// Returns what the visitors have got so far, or an error if their requests clearly fail more often than before.
+    fn observe_visitors(&mut self, target: &Target) -> Result<String, Problem> {
+        let (number, sample) = self.board.requests().read();
+        let observation = self.memory.observation.get_or_insert_with(|| Observation::after(number));
+        if let Some(sample) = sample {
+            observation.add(
+                number,
+                &sample,
+                &Scope { routes: &target.routes, services: &self.status.affected_services },
+            );
+        }
+        let Some(rise) = observation.rise_above(&self.status.baselines) else { return Ok(observation.summary()) };
+        let hosts = self.memory.site_checks.as_ref().map(|checks| checks.hosts_of(&rise.service)).unwrap_or_default();
+        Err(Problem { message: rise.message(&hosts), container: self.container_behind(target, &rise.service) })
+    }
+
+    /// Returns the container whose log has the errors of a Service: one of its own, or else any new one of the release.
+    fn container_behind(&self, target: &Target, service: &str) -> Option<ContainerName> {
+        let service = self.snapshot.get::<Service>(&self.release.metadata.namespace, service);
+        let selector = service.map(|service| Selector::from_map(&service.spec.selector));
+        let all = target.workloads(self.status.stage, self.snapshot);
+        let own = all.iter().copied().filter(|workload| {
+            selector
+                .as_ref()
+                .zip(template_of(workload))
+                .is_some_and(|(it, template)| it.matches(&template.metadata.labels))
+        });
+        let pod: &Arc<Pod> =
+            own.chain(self.judged(&all)).find_map(|workload| health::new_pods(workload, self.snapshot).pop())?;
+        ContainerName::serving(pod)
+    }
+
+    fn succeed(&mut self, target: &Target, result: String) {
+        let mut parts = vec![result];
+        parts.extend(self.memory.site_checks.iter().flat_map(|checks| checks.summary(&self.status)));
+        parts.extend(self.status.warning.take().map(|warning| warning.message));
+        let workloads = target.workloads(self.status.stage, self.snapshot);
+        let unready = workloads.into_iter().find_map(|workload| self.health(workload).waits);
+        parts.extend(unready.map(|problem| format!("an unchanged workload is not ready: {}", problem.message)));
+        self.enter(Phase::Succeeded, &parts.join("; "));
+    }
+}
+
+fn is_pull_credential(object: &Object) -> bool {
+    match object {
+        Object::Secret(secret) => secret.kind.starts_with("kubernetes.io/docker"),
+        _ => object.kind() == Kind::ServiceAccount,
+    }
+}

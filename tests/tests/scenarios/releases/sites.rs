@@ -1,0 +1,269 @@
+//! The verdict on a release's sites. The image of each pod decides what a visit and a visitor get.
+
+use super::project::{self, create, deploy, entry, result, roll_back, spec, status, web};
+use crate::Web;
+use crate::fixture::{Setup, TestEnv, check};
+use crate::history::{History, State, image};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{Client as _, DeleteOptions, WriteOptions};
+use steersman_application::controllers::cluster::api_access::ApiBoard;
+use steersman_application::controllers::{Settings, all_with_api};
+use steersman_application::gateway::visit::{Response, Visit};
+use steersman_application::releases::{
+    Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status,
+};
+use steersman_application::traffic::{Outcome, Outcomes};
+use steersman_domain::dynamic::builtin::INGRESS;
+use steersman_domain::{Pod, Service, Time};
+use steersman_driver::controllers::{ControllerHost, ReasonLog};
+
+/// Returns what a pod answers to `/`.
+fn response(pod: &Pod, visit: &Visit, now: Time) -> Result<Response, NotVisited> {
+    let age = now.since(pod.metadata.creation_timestamp.unwrap_or_default());
+    let port = visit.address.port();
+    let listening = vec!["0.0.0.0:8080".parse().expect("an address")];
+    Ok(match image(pod) {
+        _ if port != 8080 => Response::Refused { port, listening },
+        _ if visit.entries.concat().contains("RewritePath") => Response::Status(404),
+        "rejecting" => Response::Status(400),
+        "looping" => Response::RedirectLoop,
+        "silent" => Response::TimedOut,
+        "walled" | "walled-2" => Response::Status(401),
+        "warming" if age < Duration::from_secs(50) => Response::Status(503),
+        "relapsing" if age > Duration::from_secs(8) => Response::Status(500),
+        "on-old-node" => return Err(NotVisited::Unsupported("its node is too old".to_owned())),
+        _ => Response::Status(200),
+    })
+}
+
+/// Returns what the visitors of a Service get, who ask for other paths than `/`.
+fn outcome(state: &State, app: &str) -> Outcome {
+    let has = |wanted| state.active(app).iter().any(|pod| pod.is_ready() && image(pod) == wanted);
+    match app {
+        _ if has("errors") => Outcome::ServerError,
+        _ if has("lost-pages") => Outcome::Regressed,
+        // The neighbour starts to fail whenever `web` has this image.
+        "blog" if state.rolled_out("web", "noisy-neighbour", 2) => Outcome::ServerError,
+        _ => Outcome::Succeeded,
+    }
+}
+
+/// Plays a scenario with a gateway that answers visits, and has ten visitors a second for `web` and `blog`.
+fn with_gateway(scenario: impl AsyncFnOnce(&mut TestEnv) + Send, expect: impl FnOnce(&History)) {
+    let whole = async |env: &mut TestEnv| {
+        let board = Arc::<ApiBoard>::default();
+        board.inquiries().serve();
+        env.cluster.kill_controllers();
+        let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
+        let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
+        let tasks = [
+            env.cluster.spawn("controllers-with-a-board", run),
+            env.cluster.spawn("visits", answer_inquiries(env, Arc::clone(&board))),
+            env.cluster.spawn("visitors", count_visitors(env, board)),
+        ];
+        project::define_kinds(env).await;
+        assert_eq!(deploy(env, 1, &site("v1")).await.phase, Phase::Succeeded);
+        scenario(env).await;
+        drop(tasks);
+        env.cluster.start_controllers();
+    };
+    check(Setup { life: project::life, ..Setup::default() }, whole, expect);
+}
+
+fn answer_inquiries(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output = ()> + use<> {
+    let clock = env.cluster.clock();
+    async move {
+        loop {
+            match board.inquiries().next().await {
+                Inquiry::Visit { pod, visit, reply } => reply.send(response(&pod, &visit, clock.now()).map(Into::into)),
+                Inquiry::Diagnosis { objects, reply, .. } => reply.send(vec![format!("about {}", objects[0].meta().name)]),
+            }
+        }
+    }
+}
+
+fn count_visitors(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output = ()> + use<> {
+    let cluster = env.cluster.clone();
+    async move {
+        let mut totals = BTreeMap::<&str, Outcomes>::new();
+        loop {
+            let mut sample = RequestSample::default();
+            for app in ["web", "blog"] {
+                let total = totals.entry(app).or_default();
+                total.record(outcome(&State::of(cluster.snapshot()), app), 10);
+                let recent = Outcomes([100, 0, 0, 0, 0]);
+                let counts = GatewayCounts { total: *total, recent, ..GatewayCounts::default() };
+                let flow = Flow { route: format!("Ingress/default/{app}"), service: format!("default/{app}") };
+                sample.flows.insert(flow, [("n".to_owned(), counts)].into());
+            }
+            board.requests().put(sample);
+            cluster.sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+fn ingress(name: &str) -> Value {
+    let backend = json!({"service": {"name": name, "port": {"number": 8080}}});
+    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+    let spec = json!({"rules": [{"host": format!("{name}.example"), "http": {"paths": paths}}]});
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": spec})
+}
+
+/// Returns a project of two independent sites. Its first three objects are those of `web`.
+fn site(image: &str) -> Record {
+    let blog = |object: Value| serde_json::from_str(&object.to_string().replace("\"web\"", "\"blog\"")).expect("JSON");
+    let objects = [web(image), Web::service(), ingress("web"), blog(web("v1")), blog(Web::service()), ingress("blog")];
+    let routes = ["web", "blog"].map(|name| Reference { kind: "Ingress".to_owned(), name: name.to_owned() }).into();
+    let changes = vec!["deployment/web: image".to_owned()];
+    Record { objects: objects.map(|object| entry(0, object)).into(), routes, changes, ..Record::default() }
+}
+
+#[track_caller]
+fn assert_ends(status: &Status, phase: Phase, text: &str) {
+    assert!(status.phase == phase && status.message.contains(text), "expected {phase} with {text:?}: {status:?}");
+}
+
+fn assert_never_ready(history: &History, images: &[&str]) {
+    history.each(|step| {
+        let ready = step.state.pods("web").into_iter().find(|pod| pod.is_ready() && images.contains(&image(pod)));
+        assert_eq!(ready.map(|pod| &pod.metadata.name), None);
+    });
+    history.check_bounds("web", |state| state.available("web") == 2, 2, 3);
+}
+
+#[test]
+fn a_version_that_fails_its_check_never_gets_traffic() {
+    let cases = [("rejecting", "returned 400"), ("looping", "ended in a redirect loop"), ("silent", "got no response")];
+    let scenario = async |env: &mut TestEnv| {
+        for (number, (image, cause)) in (2..).zip(cases) {
+            let status = deploy(env, number, &site(image)).await;
+            assert_ends(&status, Phase::Undone, &format!("GET http://web.example/ {cause}"));
+            assert_eq!(status.findings[0].message, "about web");
+            assert_eq!(status.changes, ["deployment/web: image"]);
+        }
+    };
+    with_gateway(scenario, |history| assert_never_ready(history, &cases.map(|(image, _)| image)));
+}
+
+#[test]
+fn a_route_changes_only_after_it_has_been_tried() {
+    let scenario = async |env: &mut TestEnv| {
+        let mut record = site("v2");
+        record.objects[1].manifest["spec"]["ports"][0]["targetPort"] = 3000.into();
+        assert_ends(&deploy(env, 2, &record).await, Phase::Undone, "has to listen on 0.0.0.0:3000");
+        let mut record = site("v1");
+        record.objects[2].manifest["metadata"]["annotations"]["nginx.ingress.kubernetes.io/rewrite-target"] = "/a".into();
+        assert_ends(&deploy(env, 3, &record).await, Phase::Undone, "returned 404; before the release, it returned 200");
+    };
+    with_gateway(scenario, |history| {
+        history.each(|step| {
+            let service = step.state.get::<Service>("web").map(|service| json!(service).to_string());
+            assert!(!service.unwrap_or_default().contains("\"targetPort\":3000"));
+            assert!(!step.state.json(&INGRESS.key("default", "web")).to_string().contains("rewrite-target"));
+        });
+    });
+}
+
+#[test]
+fn a_route_that_cannot_work_is_refused_before_anything_changes() {
+    let scenario = async |env: &mut TestEnv| {
+        let mut taken = ingress("other");
+        taken["metadata"]["namespace"] = "kube-public".into();
+        let taken = INGRESS.object(taken).expect("an Ingress");
+        env.api.create(taken, &WriteOptions::default()).await.expect("created");
+        let cases = [
+            (2, "/spec/rules/0/host", "other.example", "belongs to Ingress kube-public/other"),
+            (2, "/spec/rules/0/host", "wbe.example", "confirm with `--drop-host web.example`"),
+            (2, "/spec/rules/0/http/paths/0/path", "/app", "would stop serving http://web.example/"),
+            (2, "/spec/rules/0/http/paths/0/backend/service/name", "wbe", "service default/wbe does not exist"),
+            (1, "/spec/selector/app", "wbe", "service/web would select no pods"),
+        ];
+        for (number, (object, field, value, cause)) in (2..).zip(cases) {
+            env.advance(Duration::from_secs(1)).await;
+            let mut record = site("v2");
+            *record.objects[object].manifest.pointer_mut(field).expect("a field") = value.into();
+            assert_ends(&deploy(env, number, &record).await, Phase::Failed, cause);
+        }
+    };
+    with_gateway(scenario, |history| {
+        history.each(|step| assert!(step.state.pods("web").iter().all(|pod| image(pod) == "v1")));
+    });
+}
+
+#[test]
+fn slow_starts_and_failing_neighbours_do_not_fail_a_release() {
+    let scenario = async |env: &mut TestEnv| {
+        let slow = create(env, &Spec { timeout_seconds: Some(300), ..spec(2) }).await;
+        project::send_record(env, &slow, &site("warming")).await;
+        assert_ends(&result(env, 2).await, Phase::Succeeded, "http://web.example/ returned 200");
+        assert_ends(&deploy(env, 3, &site("noisy-neighbour")).await, Phase::Succeeded, "and 0 of ");
+        assert_ends(&deploy(env, 4, &site("on-old-node")).await, Phase::Succeeded, "was not checked, because its node");
+    };
+    with_gateway(scenario, |history| _ = history.check_bounds("web", |state| state.available("web") == 2, 2, 3));
+}
+
+#[test]
+fn failures_after_the_check_undo_a_release() {
+    let scenario = async |env: &mut TestEnv| {
+        for (number, image, cause) in [
+            (2, "errors", "requests for web.example to service/web got a status 5xx"),
+            (3, "lost-pages", "got a status 4xx for paths that used to work"),
+            (4, "relapsing", "returned 500"),
+        ] {
+            let status = deploy(env, number, &site(image)).await;
+            assert_ends(&status, Phase::Undone, cause);
+            assert!(status.failed_container.is_some_and(|failed| failed.pod.starts_with("web-")));
+        }
+    };
+    with_gateway(scenario, |_| {});
+}
+
+#[test]
+fn a_site_counts_for_the_service_that_it_calls() {
+    let calling = |image: &str| {
+        let mut record = site(image);
+        let container = &mut record.objects[3].manifest["spec"]["template"]["spec"]["containers"][0];
+        container["env"] = json!([{"name": "API", "value": "http://web:8080"}]);
+        record
+    };
+    let scenario = async |env: &mut TestEnv| {
+        assert_eq!(deploy(env, 2, &calling("v1")).await.phase, Phase::Succeeded);
+        assert_ends(&deploy(env, 3, &calling("noisy-neighbour")).await, Phase::Undone, "for blog.example");
+    };
+    with_gateway(scenario, |_| {});
+}
+
+#[test]
+fn a_rollback_interrupts_a_release_and_cancels_the_waiting_ones() {
+    let scenario = async |env: &mut TestEnv| {
+        assert_eq!(deploy(env, 2, &site("v2")).await.phase, Phase::Succeeded);
+        project::send(env, 3, &site("silent")).await;
+        project::send(env, 4, &site("v4")).await;
+        env.until("the check fails", |state| status(state, 3).message.contains("got no response")).await;
+        let began = env.now();
+        assert_eq!(roll_back(env, 5, 1).await.phase, Phase::Succeeded);
+        assert!(env.now() - began < Duration::from_secs(10));
+        let state = env.state().await;
+        assert!(state.rolled_out("web", "v1", 2));
+        assert_ends(&status(&state, 3), Phase::Undone, "the rollback app-5 interrupted it");
+        assert_ends(&status(&state, 4), Phase::Failed, "the rollback app-5 cancelled it");
+    };
+    with_gateway(scenario, |history| assert_never_ready(history, &["silent", "v4"]));
+}
+
+#[test]
+fn the_pods_of_a_deleted_release_do_not_stay_gated() {
+    let scenario = async |env: &mut TestEnv| {
+        project::send(env, 2, &site("walled")).await;
+        env.until("the check fails", |state| status(state, 2).message.contains("returned 401")).await;
+        let key = RELEASE.key("default", "app-2");
+        env.api.delete(&key, &DeleteOptions::default()).await.expect("deleted");
+        env.until("the rollout ends", |state| state.rolled_out("web", "walled", 2)).await;
+        // From here on, 401 is what the site has always answered.
+        assert_ends(&deploy(env, 3, &site("walled-2")).await, Phase::Succeeded, "returned 401");
+    };
+    with_gateway(scenario, |_| {});
+}
