@@ -48,6 +48,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-files",
             "steersman-kubernetes",
             "steersman-network",
+            "steersman-projects",
+            "steersman-system",
+        ],
+    ),
+    // It reaches the cluster, files and images only through ports; ADR 0068.
+    (
+        "steersman-projects",
+        &[
+            "steersman-domain",
+            "steersman-application",
+            "steersman-compose",
+            "steersman-diagnosis",
+            "steersman-kubernetes",
         ],
     ),
     // It reads and translates Compose files without I/O; ADR 0052.
@@ -126,7 +139,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-serving",
         ],
     ),
-    ("steersman-simulate", &["steersman-application", "steersman-cli", "steersman-core", "steersman-kubernetes"]),
+    (
+        "steersman-simulate",
+        &["steersman-application", "steersman-cli", "steersman-core", "steersman-kubernetes", "steersman-projects"],
+    ),
     (
         "steersman",
         &[
@@ -143,6 +159,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-http",
             "steersman-kubernetes",
             "steersman-network",
+            "steersman-projects",
             "steersman-runtime",
             "steersman-serving",
             "steersman-simulate",

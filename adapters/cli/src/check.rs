@@ -1,9 +1,9 @@
 //! Checks of manifests before the cluster starts: kinds, field types and names.
 
-use crate::files::Document;
 use anyhow::{Context as _, anyhow, bail};
 use steersman_kubernetes::schema::{KINDS, kind_of};
 use steersman_kubernetes::{Gvk, check_fields};
+use steersman_projects::files::Document;
 
 /// Checks every document.
 ///

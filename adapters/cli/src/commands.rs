@@ -1,24 +1,21 @@
-//! The commands that work on an existing cluster, through its API or its kubeconfig. `develop` is a part of
-//! `apply`.
+//! The commands that work on an existing cluster, through its API or its kubeconfig. A command never imports
+//! another one: what they share lives outside this module.
 
 pub mod access;
 pub mod apply;
 pub mod authority;
 pub mod cluster;
-mod cluster_settings;
 pub mod compose;
 pub mod convert;
 pub mod dashboard;
 pub mod delete;
 pub mod deploy;
 pub mod describe;
-pub mod develop;
 pub mod events;
 pub mod exec;
 pub mod get;
 pub mod kubeconfig;
 pub mod logs;
-mod lookup;
 pub mod message;
 pub mod node;
 pub mod past;

@@ -3,7 +3,6 @@
 mod contents;
 mod definitions;
 
-use crate::files::{self, Document};
 use crate::out;
 use anyhow::{Context as _, bail, ensure};
 use async_trait::async_trait;
@@ -16,6 +15,7 @@ use steersman_application::snapshot::Snapshot;
 use steersman_diagnosis::{Collection, Log, Reader};
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::{Key, Kind, Object, Time};
+use steersman_projects::files::{self, Document};
 
 /// The fields with times of the past.
 const TIMES: [&str; 7] = [

@@ -5,6 +5,9 @@
 //! resolves `pods` by discovery and sends the request, [`table`] lays out the response, and [`out`]
 //! prints it with control characters escaped. [`errors`] words a failure as kubectl does.
 //!
+//! The commands that load, apply and release a project call [`steersman_projects`]. [`client`] and [`host`] implement
+//! its ports.
+//!
 //! To add a command, write a module in [`commands`] with its arguments and a function `run`, and give
 //! it a variant in `facade/src/bin/steer/cli.rs`.
 
@@ -15,26 +18,27 @@
 pub mod check;
 pub mod client;
 pub mod commands;
-mod commit;
-mod diagnosis;
+pub mod compose_flags;
+pub mod container_streams;
+pub mod develop;
 pub mod dump;
 pub mod errors;
+mod event_table;
 pub mod example;
-pub mod files;
-pub mod follow;
-mod hiding;
-mod lists;
+pub mod host;
 pub mod local;
-pub mod local_node;
+mod lookup;
 pub mod mcp;
 pub mod mirror;
 pub mod out;
+mod page;
+mod pods;
 mod point_in_time;
-mod project;
+mod project_logs;
+pub mod rollout_offer;
+mod servers;
 pub mod settings;
-pub mod sources;
 pub mod table;
-mod typed;
 
 use std::pin::Pin;
 

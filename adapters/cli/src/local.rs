@@ -5,6 +5,7 @@ use anyhow::bail;
 use std::ffi::OsString;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
+pub use steersman_projects::shell_quote;
 
 /// Data directory of the service that the packages install.
 const SERVICE_DATA_DIR: &str = "/var/lib/steersman";
@@ -111,15 +112,6 @@ pub fn on_cluster(kubeconfig: &Path, command: &str) -> String {
         return command.to_owned();
     }
     format!("export KUBECONFIG={}; {command}", shell_quote(&kubeconfig.display().to_string()))
-}
-
-/// Quotes a word for a shell.
-pub fn shell_quote(word: &str) -> String {
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-+:@%,=".contains(char);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

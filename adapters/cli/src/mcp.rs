@@ -12,7 +12,6 @@ mod tools;
 
 use crate::client::{ClientFlags, ContextId};
 use crate::errors::format_error;
-use crate::hiding::Filter;
 use anyhow::Context as _;
 use arguments::Invocation;
 use child::Runner;
@@ -24,6 +23,7 @@ use rmcp::model::{
 use rmcp::service::{RequestContext, ServerInitializeError};
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt as _};
 use secrets::Source;
+use steersman_projects::hiding::Filter;
 use tools::{TOOLS, Tool};
 
 /// The arguments of `mcp`.

@@ -16,17 +16,14 @@ pub use record::load;
 pub use recorder::Recorder;
 pub use recording::{Recording, directory};
 pub use source::Source;
-
-/// The endpoint that maps times to revisions, which only Steersman has.
-pub(crate) const REVISIONS: &str = "/apis/steersman.io/v1/revisions";
+use steersman_projects::api::REVISIONS;
 
 impl Api {
     /// Returns the API of the mirror of the selected context, if one runs.
     pub async fn mirror(flags: &ClientFlags) -> Option<Api> {
         let context = ContextId::of(flags).ok()?;
         let kubeconfig = Some(Recording::of(flags).ok()?.dir.join("kubeconfig"));
-        let mut api = Api::new(&ClientFlags { kubeconfig, context: None }).ok()?;
-        api.namespace = context.namespace;
+        let api = Api::new(&ClientFlags { kubeconfig, context: None }).ok()?.with_namespace(context.namespace);
         api.send(ApiRequest::get("/healthz")).await.is_ok().then_some(api)
     }
 

@@ -81,7 +81,11 @@ pub fn println(text: impl AsRef<str>) -> anyhow::Result<()> {
 /// # Errors
 /// When standard output is closed.
 pub fn print_escaped(text: &str) -> anyhow::Result<()> {
-    print(&*escape(text, &COLOURS))
+    print(&*escaped_except_colours(text))
+}
+
+pub(crate) fn escaped_except_colours(text: &str) -> Cow<'_, str> {
+    escape(text, &COLOURS)
 }
 
 /// Prints raw bytes immediately, for display frames and machine-readable output.
@@ -89,9 +93,13 @@ pub fn print_escaped(text: &str) -> anyhow::Result<()> {
 /// # Errors
 /// When standard output is closed.
 pub fn print(text: impl AsRef<[u8]>) -> anyhow::Result<()> {
+    Ok(write(text.as_ref())?)
+}
+
+pub(crate) fn write(bytes: &[u8]) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
-    out.write_all(text.as_ref())?;
-    Ok(out.flush()?)
+    out.write_all(bytes)?;
+    out.flush()
 }
 
 /// Prints a line to standard error. Errors are ignored, since the program works without a reader.

@@ -1,10 +1,11 @@
 //! The value of `--at`: a moment in the history that the server retains.
 
 use crate::client::{Api, ApiRequest};
-use crate::mirror::REVISIONS;
 use jiff::{SignedDuration, Timestamp};
 use std::str::FromStr;
 use steersman_domain::Time;
+use steersman_projects::api::REVISIONS;
+use steersman_projects::diagnosis::ApiReader;
 
 /// A point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +51,15 @@ impl PointInTime {
             PointInTime::Ago(ago) => Time::from_secs(now.secs().saturating_sub(ago.as_secs()).max(0)),
         };
         asked.min(now).max(written)
+    }
+
+    /// Returns a reader of the cluster as it was at this point. `recorder` is the server that keeps the history.
+    pub(crate) async fn reader<'a>(&self, api: &'a Api, recorder: &'a Api) -> anyhow::Result<ApiReader<'a>> {
+        let mut reader = ApiReader::new(api, recorder);
+        reader.revision = self.revision(api).await?;
+        let range = api.json(ApiRequest::get(REVISIONS).query("at", &reader.revision)).await?;
+        reader.now = self.moment(serde_json::from_value(range["at"]["time"].clone())?, reader.now);
+        Ok(reader)
     }
 
     /// Returns the newest revision at that time.

@@ -5,7 +5,8 @@ use serde_json::{Map, Value};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
-use steersman_cli::{files, out};
+use steersman_cli::out;
+use steersman_projects::files;
 
 /// What the rows have shown about a column that was read.
 #[derive(Debug, Default)]

@@ -5,9 +5,9 @@ use anyhow::Context as _;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_cli::client::{Api, ApiRequest, ClientFlags, has_status};
-use steersman_cli::files::Document;
 use steersman_core::domain::{Key, Kind, Object, OwnerReference};
 use steersman_core::simulation::SimulatedCluster;
+use steersman_projects::files::Document;
 
 /// The kinds that are imported, in the order of their creation. Limits come last, since they hold only for new pods.
 const KINDS: [Kind; 12] = [

@@ -10,13 +10,13 @@ use super::stats::Stats;
 use anyhow::Context as _;
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Selection, Write, WriteOptions};
-use steersman_cli::files::Document;
 use steersman_core::application::driver::world::Snapshot;
 use steersman_core::domain::ports::Scope;
 use steersman_core::domain::selector::{FieldRequirement, FieldSelector};
 use steersman_core::domain::{Kind, Node, Pod};
 use steersman_core::simulation::{SimulatedCluster, Simulation};
 use steersman_core::{Handle, Scheduling};
+use steersman_projects::files::Document;
 
 /// Handlers of all runtimes, since the simulation ignores the runtime in a manifest.
 const RUNTIMES: [&str; 3] = ["process", "task", "container"];
@@ -154,7 +154,7 @@ async fn run_script(
         cluster.edit::<Node>("", spec.node.name(), |node| node.spec.unschedulable = true).await?;
     }
     let (definitions, others): (Vec<_>, Vec<_>) =
-        script.manifests.iter().partition(|document| steersman_cli::files::is_definition(document));
+        script.manifests.iter().partition(|document| steersman_projects::files::is_definition(document));
     for document in definitions.into_iter().chain(others) {
         let applied = cluster.apply(&document.object.to_string()).await;
         applied.with_context(|| format!("in {}", document.origin))?;

@@ -8,9 +8,9 @@ use super::{compare, jobs, nodes, svg, table};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use steersman_cli::files;
 use steersman_core::Scheduling;
 use steersman_core::domain::{Kind, Pod};
+use steersman_projects::files;
 
 fn example(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples/simulate").join(name)
@@ -20,7 +20,7 @@ fn example(name: &str) -> PathBuf {
 fn script() -> Script {
     Script {
         nodes: nodes::read(&example("nodes.yaml")).expect("nodes"),
-        manifests: files::read(&[example("web.yaml")], false).expect("manifests"),
+        manifests: files::read(steersman_cli::host::local(), &[example("web.yaml")], false).expect("manifests"),
         jobs: jobs::read(&example("jobs.csv")).expect("jobs"),
         faults: vec!["large-1@30m+1h".parse().expect("a failure")],
         drains: Vec::new(),

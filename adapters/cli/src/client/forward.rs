@@ -19,13 +19,13 @@ impl Api {
         if !body.is_empty() {
             call.body = Some(("application/json", body));
         }
-        let sent = self.send_to_first_reachable(&call, &parts.headers).await;
+        let sent = self.http.send_to_first_reachable(&call, &parts.headers).await;
         let has_failed = match &sent {
             Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
             Err(error) => matches!(error, AttemptError::ResponseLost(_)),
         };
         if has_failed {
-            self.switch_server();
+            self.http.switch_server();
         }
         sent.map_err(AttemptError::into_error)
     }

@@ -1,6 +1,6 @@
 //! The headers with which a request asks for the rights of another user.
 
-use super::request::encode;
+use super::encode;
 use anyhow::{Context as _, ensure};
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};

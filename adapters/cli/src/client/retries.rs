@@ -1,6 +1,6 @@
 //! The attempts of one request, by the rules of [`steersman_network::retries`].
 
-use super::{Api, ApiRequest, StatusError};
+use super::{ApiRequest, HttpTransport, StatusError};
 use hyper::body::Incoming;
 use hyper::{Method, Response};
 use steersman_application::client::IdempotencyKey;
@@ -36,7 +36,7 @@ impl AttemptError {
 }
 
 pub(super) struct Attempts<'a> {
-    api: &'a Api,
+    http: &'a HttpTransport,
     call: &'a ApiRequest,
     /// Idempotency key of a write.
     request_id: Option<RequestId>,
@@ -45,22 +45,22 @@ pub(super) struct Attempts<'a> {
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn new(api: &'a Api, call: &'a ApiRequest) -> Self {
+    pub(super) fn new(http: &'a HttpTransport, call: &'a ApiRequest) -> Self {
         let request_id = if call.is_idempotent { getrandom::u64().ok().map(RequestId::new) } else { None };
         let repeatable = match request_id {
             Some(_) => Repeatable::KeyedWrite,
             None if call.method == Method::GET => Repeatable::Read,
             None => Repeatable::Never,
         };
-        let retries = Retries::new(repeatable, OnUnavailable::AskOthers, api.connectors.len() - 1);
-        Attempts { api, call, request_id, retries, started: Instant::now() }
+        let retries = Retries::new(repeatable, OnUnavailable::AskOthers, http.connectors.len() - 1);
+        Attempts { http, call, request_id, retries, started: Instant::now() }
     }
 
     /// Returns the response once its headers have arrived.
     pub(super) async fn response(&mut self) -> anyhow::Result<Response<Incoming>> {
         loop {
             let told = self.retries.age(self.started.elapsed());
-            match self.api.attempt(self.call, self.request_id.map(|id| IdempotencyKey { id, told })).await {
+            match self.http.attempt(self.call, self.request_id.map(|id| IdempotencyKey { id, told })).await {
                 Ok(response) => return Ok(response),
                 Err(error) => self.prepare_retry(error).await?,
             }
@@ -71,7 +71,7 @@ impl<'a> Attempts<'a> {
     pub(super) async fn prepare_retry(&mut self, error: AttemptError) -> anyhow::Result<()> {
         match self.retries.after(error.failure(), self.started.elapsed()) {
             Next::Repeat(delay) => tokio::time::sleep(delay).await,
-            Next::SwitchServer => self.api.switch_server(),
+            Next::SwitchServer => self.http.switch_server(),
             Next::Fail => return Err(error.into_error()),
             Next::OutcomeUnknown => return Err(error.into_error().context("the outcome of this request is unknown")),
         }

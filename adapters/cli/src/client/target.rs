@@ -1,7 +1,7 @@
 //! Command-line arguments that select objects: `TYPE`, `TYPE NAME…`, `TYPE,TYPE`, `TYPE/NAME…`,
 //! `all`.
 
-use super::discovery::{Discovery, Resource};
+use super::{Discovery, Resource};
 use anyhow::bail;
 
 /// A resource type and the selected objects of it.
@@ -77,8 +77,27 @@ pub fn resolve_one(args: &[String], discovery: &Discovery) -> anyhow::Result<(Re
 
 #[cfg(test)]
 mod tests {
-    use super::super::discovery::tests::sample;
     use super::*;
+    use serde_json::json;
+
+    fn sample() -> Discovery {
+        let mut discovery = Discovery::default();
+        let verbs = json!(["get", "list"]);
+        let core = json!({"resources": [
+            {"name": "pods", "singularName": "pod", "namespaced": true, "kind": "Pod", "shortNames": ["po"],
+             "categories": ["all"], "verbs": verbs},
+            {"name": "pods/log", "namespaced": true, "kind": "Pod", "verbs": ["get"]},
+            {"name": "nodes", "singularName": "", "namespaced": false, "kind": "Node", "shortNames": ["no"],
+             "verbs": verbs},
+        ]});
+        discovery.add("", "v1", &core);
+        let apps = json!({"resources": [
+            {"name": "deployments", "singularName": "deployment", "namespaced": true, "kind": "Deployment",
+             "shortNames": ["deploy"], "categories": ["all"], "verbs": verbs},
+        ]});
+        discovery.add("apps", "v1", &apps);
+        discovery
+    }
 
     fn read(args: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let args: Vec<_> = args.split_whitespace().map(str::to_owned).collect();

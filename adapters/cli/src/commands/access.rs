@@ -8,7 +8,7 @@ mod addresses;
 use crate::client::{
     Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,
 };
-use crate::{out, typed};
+use crate::out;
 use addresses::{Addresses, LISTEN_REMEDY};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
@@ -16,8 +16,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_domain::{Map, Str, Time, names, spans};
+use steersman_projects::releases::history::ACCESS_NAMESPACE as NAMESPACE;
+use steersman_projects::typed;
 
-pub(super) const NAMESPACE: &str = "steersman-access";
 const NAMESPACES: &str = "/api/v1/namespaces";
 const CLUSTER_ADMIN: &str = "cluster-admin";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";

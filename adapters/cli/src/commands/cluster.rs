@@ -1,8 +1,10 @@
 //! `steer cluster`: the servers that replicate the store of a cluster.
 
-use super::cluster_settings;
+mod settings;
+
 use crate::client::{Api, ApiRequest, ClientFlags, is_loopback};
 use crate::out;
+use crate::servers::SERVERS;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -59,8 +61,6 @@ pub struct Remove {
     force: bool,
 }
 
-pub(super) const SERVERS: &str = "/apis/steersman.io/v1/servers";
-
 /// Runs `cluster`.
 ///
 /// # Errors
@@ -76,7 +76,7 @@ pub async fn run(command: Cluster) -> anyhow::Result<()> {
             let group = api.json(ApiRequest::get(SERVERS)).await?;
             out::print_escaped(&summary(&group))?;
             let names: Vec<&str> = servers(&group).map(|server| text(&server["name"])).collect();
-            out::print_escaped(&cluster_settings::describe(&api, &names).await)
+            out::print_escaped(&settings::describe(&api, &names).await)
         }
         Cluster::Add(add) => add_server(add).await,
         Cluster::Remove(remove) => remove_server(remove).await,

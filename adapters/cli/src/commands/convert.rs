@@ -1,13 +1,14 @@
 //! `steer convert`: prints the manifests that `steer apply` makes of a Compose project. It needs no cluster.
 
-use crate::out;
-use crate::sources::{ComposeFlags, Sources};
+use crate::compose_flags::ComposeFlags;
+use crate::{host, out};
 use anyhow::bail;
 use clap::Args;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::path::PathBuf;
 use steersman_compose::Object;
+use steersman_projects::sources::{Sources, compose_files};
 
 /// The keys that come first in a mapping, as people write manifests. The others follow in the order of the alphabet.
 const FIRST_KEYS: [&str; 15] = [
@@ -47,11 +48,12 @@ pub struct Convert {
 /// When the sources are no Compose project, or it cannot be translated.
 pub fn run(convert: &Convert) -> anyhow::Result<()> {
     for source in &convert.files {
-        if source.is_dir() && crate::sources::compose_files(source).is_empty() {
+        if source.is_dir() && compose_files(host::local(), source).is_empty() {
             bail!("{} has no compose.yaml or docker-compose.yml: name the Compose file with -f", source.display());
         }
     }
-    let sources = Sources::read(&convert.files, false, &convert.compose, convert.namespace.as_deref())?;
+    let sources =
+        Sources::read(host::local(), &convert.files, false, &convert.compose.options(), convert.namespace.as_deref())?;
     if let Some(manifest) = sources.manifests.first() {
         bail!("{} is a manifest already: name only Compose files", manifest.origin);
     }
@@ -118,7 +120,13 @@ mod tests {
     environment: {A: "yes", B: "010", C: "1e3", D: "", E: "null", F: "\e[31m", G: " x: y "}
 "#;
         std::fs::write(dir.path().join("compose.yaml"), text).expect("written");
-        let sources = Sources::read(&[dir.path().to_owned()], false, &ComposeFlags::default(), Some("shop"));
+        let sources = Sources::read(
+            host::local(),
+            &[dir.path().to_owned()],
+            false,
+            &ComposeFlags::default().options(),
+            Some("shop"),
+        );
         let objects = sources.expect("valid").compose.expect("a project").translation.objects;
 
         let printed = manifests(&objects).expect("printed");

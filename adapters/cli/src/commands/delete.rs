@@ -1,13 +1,10 @@
 //! `steer delete`: deletes objects by name, by selector or from manifests, and waits until they are
 //! gone.
 
-use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, has_status};
-use crate::commands::get::Select;
-use crate::commands::lookup;
+use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, Select, has_status};
+use crate::compose_flags::ComposeFlags;
 use crate::local::shell_quote;
-use crate::project::Project;
-use crate::sources::{Compose, ComposeFlags, Sources};
-use crate::{files, out};
+use crate::{lookup, out};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
@@ -15,6 +12,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::releases::PREVIEW;
+use steersman_projects::api::{ObjectAddress, wait_gone};
+use steersman_projects::files;
+use steersman_projects::project::Project;
+use steersman_projects::sources::{Compose, Sources};
 
 /// The arguments of `delete`.
 #[derive(Debug, Args)]
@@ -109,19 +110,6 @@ impl DeleteFlags {
 const KINDS_WITH_DATA: [&str; 4] =
     ["CustomResourceDefinition", "Namespace", "PersistentVolume", "PersistentVolumeClaim"];
 
-/// An object to delete.
-pub(crate) struct ToDelete {
-    pub(crate) resource: Resource,
-    pub(crate) namespace: Option<String>,
-    pub(crate) name: String,
-}
-
-impl ToDelete {
-    pub(crate) fn path(&self) -> String {
-        self.resource.path(self.namespace.as_deref(), Some(&self.name))
-    }
-}
-
 /// Runs `delete` for all objects, even when one fails.
 ///
 /// # Errors
@@ -181,8 +169,8 @@ fn uid(response: &Value) -> Option<String> {
         .find_map(|uid| uid.as_str().map(str::to_owned))
 }
 
-async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
-    delete.compose.refuse()?;
+async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ObjectAddress>> {
+    delete.compose.options().refuse()?;
     let targets = client::resolve(&delete.what, discovery)?;
     let scope = delete.scope.scope(&api.namespace);
     let selects = delete.selects();
@@ -206,7 +194,7 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
                         let preview = lookup::by_type(api, &delete.scope.target, resource.clone(), name.clone(), "");
                         namespace = Some(preview.await?.namespace);
                     }
-                    to_delete.push(ToDelete { resource: resource.clone(), namespace, name });
+                    to_delete.push(ObjectAddress { resource: resource.clone(), namespace, name });
                 }
             }
             (true, true) => {
@@ -214,7 +202,7 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
                 for object in api.list(&delete.select.apply(list)).await? {
                     let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
                     let Some(name) = text("name") else { continue };
-                    to_delete.push(ToDelete { resource: resource.clone(), namespace: text("namespace"), name });
+                    to_delete.push(ObjectAddress { resource: resource.clone(), namespace: text("namespace"), name });
                 }
             }
         }
@@ -225,7 +213,7 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
 /// Reads the files. As with `docker compose down`, the volumes of a project stay.
 async fn sources(delete: &Delete, api: &Api) -> anyhow::Result<Sources> {
     let namespace = delete.scope.target.namespace.as_deref();
-    let mut sources = Sources::read(&delete.files, delete.recursive, &delete.compose, namespace)?;
+    let mut sources = Sources::read(&api.host, &delete.files, delete.recursive, &delete.compose.options(), namespace)?;
     if let Some(compose) = &mut sources.compose {
         // A user who may not read Secrets can still delete a project without any.
         if compose.keep_registry_auth(api).await.is_ok() {
@@ -261,14 +249,14 @@ async fn prepare_project(how: &DeleteFlags, api: &Arc<Api>, compose: &mut Compos
     Ok(())
 }
 
-async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ObjectAddress>> {
     let mut sources = sources(delete, api).await?;
     if let Some(compose) = &mut sources.compose {
         Box::pin(prepare_project(&delete.how, api, compose)).await?;
     }
     let mut documents = sources.documents();
     let namespace = delete.scope.target.namespace(&api.namespace);
-    for document in std::mem::take(&mut sources.neighbours).into_served(discovery, &documents, &namespace) {
+    for document in std::mem::take(&mut sources.adjacent).into_served(&api.host, discovery, &documents, &namespace) {
         let (api_version, kind) = files::object_kind(&document.object);
         // The project may have been applied without its neighbours.
         if discovery.of_kind(api_version, kind).is_err()
@@ -288,7 +276,12 @@ async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery)
     documents.iter().map(|document| address(document, delete, api, discovery)).collect()
 }
 
-fn address(document: &files::Document, delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<ToDelete> {
+fn address(
+    document: &files::Document,
+    delete: &Delete,
+    api: &Api,
+    discovery: &Discovery,
+) -> anyhow::Result<ObjectAddress> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let object = &document.object;
     let (api_version, kind) = files::object_kind(object);
@@ -300,29 +293,7 @@ fn address(document: &files::Document, delete: &Delete, api: &Api, discovery: &D
     let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
     let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
     let namespace = resource.namespaced.then_some(namespace);
-    Ok(ToDelete { resource, namespace, name })
-}
-
-/// Waits until the object is gone, or another object has its name.
-pub(crate) async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
-    loop {
-        let Some(object) = api.find(ApiRequest::get(to_delete.path())).await? else { return Ok(()) };
-        if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {
-            return Ok(());
-        }
-        let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        let list = ApiRequest::get(to_delete.resource.path(to_delete.namespace.as_deref(), None));
-        let mut watch = api.watch(list.query("fieldSelector", format!("metadata.name={}", to_delete.name)), revision);
-        loop {
-            match watch.next().await {
-                Ok((event, _)) if event == "DELETED" => return Ok(()),
-                Ok(_) => {}
-                // The revision was compacted: list again and watch from there.
-                Err(error) if has_status(&error, 410) => break,
-                Err(error) => return Err(error),
-            }
-        }
-    }
+    Ok(ObjectAddress { resource, namespace, name })
 }
 
 #[cfg(test)]

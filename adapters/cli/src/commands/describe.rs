@@ -2,27 +2,23 @@
 
 mod generic;
 mod kinds;
-mod page;
 mod pod;
 mod storage;
 mod trees;
 
-use crate::client::{self, Api, ApiRequest, Discovery, Resource, ScopeFlags};
-use crate::commands::events;
-use crate::commands::get::Select;
-use crate::{out, typed};
+use crate::client::{self, Api, ApiRequest, Discovery, Resource, ScopeFlags, Select};
+use crate::page::{Page, condition_table, joined, optional};
+use crate::{event_table, out};
 use anyhow::bail;
 use clap::Args;
-pub(crate) use page::tree;
-use page::{Page, joined, optional};
-use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
-use steersman_domain::views::{Condition, decode};
+use steersman_domain::views::decode;
 use steersman_domain::{
     Deployment, EndpointSlice, Node, ObjectMeta, PersistentVolume, PersistentVolumeClaim, Pod, ResourceQuota, Service,
     StorageClass,
 };
+use steersman_projects::typed;
 
 /// The arguments of `describe`.
 #[derive(Debug, Args)]
@@ -84,7 +80,7 @@ pub async fn run(describe: Describe) -> anyhow::Result<()> {
 
 async fn load_related(api: &Api, resource: &Resource, object: &Value) -> anyhow::Result<RelatedObjects> {
     let mut related = RelatedObjects {
-        events: events::for_object(api, object, |path| ApiRequest::get(path)).await?,
+        events: event_table::for_object(api, object, |path| ApiRequest::get(path)).await?,
         ..RelatedObjects::default()
     };
     let ObjectMeta { name, namespace, .. } = typed::metadata(object);
@@ -123,7 +119,7 @@ fn render(resource: &Resource, object: &Value, related: &RelatedObjects, now: i6
     if related.events.is_empty() {
         page.field("Events", "<none>");
     } else {
-        page.table("Events", &events::short_table(&related.events, now));
+        page.table("Events", &event_table::short_table(&related.events, now));
     }
     page.text
 }
@@ -170,34 +166,6 @@ fn details(page: &mut Page, resource: &Resource, object: &Value, related: &Relat
         }
         _ => generic::describe(page, resource, object),
     }
-}
-
-/// An object of any kind, as far as it has conditions.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct WithConditions {
-    status: Conditions,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Conditions {
-    conditions: Vec<Condition>,
-}
-
-/// Returns a table of an object's conditions, header first, or `None` if it has no conditions.
-pub(crate) fn condition_table(object: &Value, now: i64) -> Option<Vec<Vec<String>>> {
-    let conditions = decode::<WithConditions>(object).status.conditions;
-    if conditions.is_empty() {
-        return None;
-    }
-    let mut lines = vec![["TYPE", "STATUS", "SINCE", "REASON", "MESSAGE"].map(str::to_owned).to_vec()];
-    for condition in &conditions {
-        let since = out::age_of(condition.since(), now);
-        let cells = [condition.kind.as_str(), &condition.status, &since, condition.reason(), &condition.message];
-        lines.push(cells.map(|cell| cell.replace('\n', " ")).to_vec());
-    }
-    Some(lines)
 }
 
 #[cfg(test)]

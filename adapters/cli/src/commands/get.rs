@@ -1,13 +1,13 @@
 //! `steer get`: prints objects as tables, YAML, JSON or names, once or as they change.
 
-use crate::client::{self, ACCEPT_TABLE, Api, ApiRequest, Discovery, Scope, ScopeFlags, Target, has_status};
-use crate::lists;
+use crate::client::{self, ACCEPT_TABLE, Api, ApiRequest, Discovery, Scope, ScopeFlags, Select, Target, has_status};
 use crate::out;
 use crate::point_in_time::PointInTime;
 use crate::table::{Style, Table};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
+use steersman_projects::lists;
 
 /// The arguments of `get`.
 #[derive(Debug, Args)]
@@ -43,29 +43,6 @@ pub struct Get {
     /// Ask a Steersman server to hide the values of Secrets in messages
     #[arg(long, hide = true, conflicts_with = "watch")]
     hide_secrets: bool,
-}
-
-/// Selectors for objects of a type.
-#[derive(Debug, Clone, Default, Args)]
-pub struct Select {
-    /// Label selector, such as `app=web,tier!=api` or `env in (a,b)`
-    #[arg(short = 'l', long, value_name = "SELECTOR", default_value = "", hide_default_value = true)]
-    pub selector: String,
-    /// Field selector, such as `status.phase=Running`
-    #[arg(long, value_name = "SELECTOR", default_value = "", hide_default_value = true)]
-    pub(crate) field_selector: String,
-}
-
-impl Select {
-    /// Adds the selectors to a list request.
-    pub fn apply(&self, call: ApiRequest) -> ApiRequest {
-        call.query("labelSelector", self.selector.as_str()).query("fieldSelector", self.field_selector.as_str())
-    }
-
-    /// Returns whether no selector is set.
-    pub fn is_empty(&self) -> bool {
-        self.selector.is_empty() && self.field_selector.is_empty()
-    }
 }
 
 /// Output formats.

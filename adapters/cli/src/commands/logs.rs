@@ -3,14 +3,13 @@
 
 mod history;
 mod merge;
-mod runs;
 
-use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
+use crate::client::{Api, ApiRequest, TargetFlags, has_status};
 use crate::out;
+use crate::pods::{container_names, default_container, pods_of};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use history::Remaining;
-pub(crate) use runs::last_lines;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,7 +96,7 @@ pub async fn run(mut logs: Logs) -> anyhow::Result<()> {
     let printed = Box::pin(print(&logs, Arc::clone(&api))).await;
     if printed.as_ref().is_err_and(|error| has_status(error, 404))
         && let Some(word) = logs.what.first()
-        && let Some(meant) = super::lookup::for_logs(&api, &logs.target, word).await
+        && let Some(meant) = crate::lookup::for_logs(&api, &logs.target, word).await
     {
         logs.what[0] = meant.resource.object_ref(&meant.name);
         logs.target.namespace = Some(meant.namespace);
@@ -197,61 +196,6 @@ async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyho
     Ok(found)
 }
 
-/// Returns the pods of `POD` or `TYPE/NAME`, running ones first, and the named object.
-async fn pods_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Vec<Value>, Value)> {
-    let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
-    if !target.contains('/') {
-        let pod = api.json(ApiRequest::get(format!("{pods_path}/{target}"))).await?;
-        return Ok((vec![pod.clone()], pod));
-    }
-    let (resource, name) = client::resolve_one(&[target.to_owned()], &Discovery::load(api).await?)?;
-    let object = api.json(ApiRequest::get(resource.path(Some(namespace), Some(&name)))).await?;
-    if resource.is("", "Pod") {
-        return Ok((vec![object.clone()], object));
-    }
-    let selector = selector_of(&resource, &object)?;
-    let mut found = api.list(&ApiRequest::get(pods_path).query("labelSelector", selector)).await?;
-    found.sort_by_key(|pod| (pod["status"]["phase"] != "Running", !pod["metadata"]["deletionTimestamp"].is_null()));
-    Ok((found, object))
-}
-
-/// Returns one pod of `POD` or `TYPE/NAME`, a running one if possible, and the named object.
-///
-/// # Errors
-/// When there is none.
-pub(crate) async fn pod_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Value, Value)> {
-    let (pods, named) = pods_of(api, namespace, target).await?;
-    Ok((pods.into_iter().next().with_context(|| format!("{target} has no pods"))?, named))
-}
-
-/// Returns the pod selector of an object as text.
-///
-/// # Errors
-/// When the kind has no pod selector.
-pub(crate) fn selector_of(resource: &Resource, object: &Value) -> anyhow::Result<String> {
-    let selector = &object["spec"]["selector"];
-    let labels = if resource.is("", "Service") { selector } else { &selector["matchLabels"] };
-    let labels = labels.as_object().into_iter().flatten();
-    let mut parts: Vec<_> =
-        labels.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
-    for requirement in selector["matchExpressions"].as_array().into_iter().flatten() {
-        let key = requirement["key"].as_str().unwrap_or_default();
-        let values = requirement["values"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let values = values.collect::<Vec<_>>().join(",");
-        parts.push(match requirement["operator"].as_str().unwrap_or_default() {
-            "In" => format!("{key} in ({values})"),
-            "NotIn" => format!("{key} notin ({values})"),
-            "Exists" => key.to_owned(),
-            "DoesNotExist" => format!("!{key}"),
-            other => bail!("the selector has an unknown operator {other:?}"),
-        });
-    }
-    if parts.is_empty() {
-        bail!("{} have no pod selector", resource.qualified());
-    }
-    Ok(parts.join(","))
-}
-
 /// Returns the selected containers of a pod.
 fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
     let names = |field| container_names(pod, field);
@@ -273,26 +217,6 @@ fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
         return Ok([init, regular].concat());
     }
     Ok(vec![default_container(pod)?])
-}
-
-/// Returns the container in the pod's annotation, else the first.
-///
-/// # Errors
-/// When the pod has none.
-pub(crate) fn default_container(pod: &Value) -> anyhow::Result<String> {
-    let regular = container_names(pod, "containers");
-    let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-    let default = annotated.filter(|name| regular.iter().any(|have| have == name)).map(str::to_owned);
-    let chosen = default.or_else(|| regular.first().cloned()).context("the pod has no containers")?;
-    if regular.len() > 1 && annotated.is_none() {
-        crate::out::eprintln(format!("Defaulted container {chosen:?} out of: {}", regular.join(", ")));
-    }
-    Ok(chosen)
-}
-
-fn container_names(pod: &Value, field: &str) -> Vec<String> {
-    let list = pod["spec"][field].as_array().into_iter().flatten();
-    list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect()
 }
 
 #[cfg(test)]
@@ -321,17 +245,6 @@ mod tests {
         assert_eq!(containers(&logs("p --all-containers"), &pod).expect("all"), ["i", "a", "b"]);
         let error = containers(&logs("p -c x"), &pod).expect_err("unknown").to_string();
         assert_eq!(error, "container x is not valid for pod p: it has i, a, b");
-    }
-
-    #[test]
-    fn selectors_are_written_as_text() {
-        let deployment = Resource { group: "apps".to_owned(), kind: "Deployment".to_owned(), ..Resource::default() };
-        let object = json!({"spec": {"selector": {"matchLabels": {"a": "b"}, "matchExpressions": [
-            {"key": "t", "operator": "In", "values": ["x", "y"]}, {"key": "old", "operator": "DoesNotExist"}]}}});
-        assert_eq!(selector_of(&deployment, &object).expect("good"), "a=b,t in (x,y),!old");
-        let service = Resource { kind: "Service".to_owned(), ..Resource::default() };
-        assert_eq!(selector_of(&service, &json!({"spec": {"selector": {"a": "b"}}})).expect("good"), "a=b");
-        assert!(selector_of(&service, &json!({})).is_err());
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! `steer port-forward`: forwards local ports to a pod, with one WebSocket for each connection.
 
 use crate::client::{Api, ApiRequest, TargetFlags, has_status};
-use crate::commands::logs::pod_of;
 use crate::out;
+use crate::pods::pod_of;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::future::select_all;

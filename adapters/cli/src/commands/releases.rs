@@ -1,22 +1,25 @@
-//! `steer releases` and `steer rollback`. `steer deploy` shares their `history` and their `progress`.
+//! `steer releases` and `steer rollback`.
 
-pub(super) mod diff;
-pub(super) mod history;
-pub(super) mod place;
-pub(super) mod progress;
-
-use crate::client::{Api, ApiRequest, Discovery};
-use crate::out;
-use anyhow::{Context as _, bail};
+use crate::client::{Api, TargetFlags};
+use crate::{host, out};
 use clap::{Args, ValueEnum};
-use history::{History, author, decode, list_json, next_number};
-use place::ProjectFlags;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::releases::{Phase, Record, Release, Spec, current};
+use steersman_application::releases::{Phase, Release, current};
+use steersman_projects::releases::history::{History, author, decode, list_json};
+use steersman_projects::releases::{self, DATA_NOTE, scope};
+use steersman_projects::rollback;
 
-const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, and no migration is reversed";
+/// The flags that select a project.
+#[derive(Debug, Args)]
+struct ProjectFlags {
+    /// The project. Default: that of the current folder, or the only one in the namespace
+    #[arg(short, long, value_name = "NAME")]
+    project: Option<String>,
+    #[command(flatten)]
+    target: TargetFlags,
+}
 
 /// The arguments of `releases`.
 #[derive(Debug, Args)]
@@ -57,9 +60,9 @@ pub struct Rollback {
 /// When the server cannot be asked, or a named release does not exist.
 pub async fn run(args: Releases) -> anyhow::Result<()> {
     let api = &Api::new(&args.place.target.client)?;
-    let namespace = &args.place.namespace(api);
+    let namespace = &scope::namespace(api, args.place.target.namespace.as_deref());
     if !args.diff.is_empty() {
-        let project = &args.place.project(api, namespace).await?;
+        let project = &scope::project(api, namespace, args.place.project.as_deref()).await?;
         return compare(History { api, namespace, project }, &args.diff).await;
     }
     let mut items = Vec::new();
@@ -122,24 +125,8 @@ fn table(by_project: BTreeMap<String, Vec<Release>>, is_wide: bool) -> Vec<Vec<S
     rows
 }
 
-fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
-    let found = releases.iter().find(|release| release.spec.number == number);
-    found.with_context(|| format!("the project has no release {number}: `steer releases` lists those that are kept"))
-}
-
 async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<()> {
-    let all = history.list().await?;
-    let mut compared: Vec<&Release> = numbers.iter().map(|number| numbered(&all, *number)).collect::<Result<_, _>>()?;
-    if compared.len() == 1 {
-        compared.push(current(&all).context("no release runs: name a second one")?);
-    }
-    let mut records = Vec::new();
-    for release in compared {
-        let record = history.record(release).await?;
-        records.push(record.with_context(|| format!("release {} has no stored objects", release.spec.number))?);
-    }
-    let [from, to] = records.as_slice() else { bail!("--diff takes one release or two") };
-    let lines = diff::lines(from, to);
+    let lines = releases::compare(history, numbers).await?;
     if lines.is_empty() {
         out::eprintln("The releases have the same objects.");
     }
@@ -152,68 +139,8 @@ async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<()> {
 /// When there is no such release, or its pods do not become ready.
 pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
     let api = &Api::new(&args.place.target.client)?;
-    let namespace = &args.place.namespace(api);
-    let project = &args.place.project(api, namespace).await?;
+    let namespace = &scope::namespace(api, args.place.target.namespace.as_deref());
+    let project = &scope::project(api, namespace, args.place.project.as_deref()).await?;
     let history = History { api, namespace, project };
-    loop {
-        let all = progress::await_turn(history).await?;
-        let target = match args.number {
-            Some(number) => numbered(&all, number)?,
-            None => match last_good(history, &all).await {
-                // Another release may have changed the workloads, or have removed the oldest record.
-                Err(_) if history.has_grown_since(&all).await => continue,
-                found => found?,
-            },
-        };
-        let spec = Spec {
-            project: project.clone(),
-            number: next_number(&all),
-            rollback_to: Some(target.spec.number),
-            timeout_seconds: Some(args.timeout.as_secs()),
-            ..Spec::default()
-        };
-        let Some(release) = history.create(&spec).await? else { continue };
-        progress::show(&format!("release {} returns to release {}", release.metadata.name, target.spec.number));
-        out::eprintln(format!("note: {DATA_NOTE}"));
-        return progress::follow(history, &release).await;
-    }
-}
-
-/// Returns the last release with other objects than the current one, or the current one if the workloads have been
-/// changed since.
-async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Result<&'a Release> {
-    let running = current(all).context("no release of the project has succeeded")?;
-    if has_drifted(history, running).await? {
-        return Ok(running);
-    }
-    let number = running.spec.number;
-    let state = state_of(history, running).await?;
-    for earlier in all.iter().rev().filter(|it| it.phase() == Phase::Succeeded && it.spec.number < number) {
-        if !diff::lines(&state, &state_of(history, earlier).await?).is_empty() {
-            return Ok(earlier);
-        }
-    }
-    bail!("release {number} runs, and no good release with other objects is kept")
-}
-
-/// Returns the objects of a release to which a rollback would return.
-async fn state_of(history: History<'_>, release: &Release) -> anyhow::Result<Record> {
-    let record = history.record(release).await?.unwrap_or_default();
-    Ok(Record { objects: record.state().cloned().collect(), ..Record::default() })
-}
-
-/// Returns whether a workload has another pod template than a release gave it, as after `steer apply`.
-async fn has_drifted(history: History<'_>, release: &Release) -> anyhow::Result<bool> {
-    const TEMPLATE: &str = "/spec/template";
-    let discovery = Discovery::load(history.api).await?;
-    for entry in history.record(release).await?.unwrap_or_default().objects {
-        let Some(kind) = entry.reference.released_kind().filter(|kind| kind.group == "apps") else { continue };
-        let resource = discovery.of_kind(kind.api_version, kind.kind)?;
-        let path = resource.path(Some(history.namespace), Some(&entry.reference.name));
-        let live = history.api.find(ApiRequest::get(path)).await?.unwrap_or_default();
-        if live.pointer(TEMPLATE) != entry.manifest.pointer(TEMPLATE) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    rollback(history, args.number, args.timeout, host::ctrl_c()).await
 }

@@ -1,16 +1,15 @@
 //! `steer rollout`: manages rollouts of Deployments, StatefulSets and DaemonSets, with kubectl's messages.
 
 mod history;
-mod offer;
 mod status;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, STRATEGIC_PATCH, TargetFlags};
-use crate::{out, typed};
+use crate::out;
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
-pub use offer::offer_after_load;
 use serde_json::{Value, json};
 use steersman_domain::{Kind, Object};
+use steersman_projects::typed;
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]

@@ -2,14 +2,14 @@
 
 use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::out;
+use crate::servers::advertised_servers;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::IsTerminal as _;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman_domain::container_network::NODE_LOOPBACK;
 
 /// Subcommands of `token`.
 #[derive(Debug, Subcommand)]
@@ -78,25 +78,6 @@ pub async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the addresses that the servers advertise, or none if they cannot be read.
-pub(super) async fn advertised_servers(api: &Api) -> Vec<SocketAddr> {
-    let endpoints = api.json(ApiRequest::get("/api/v1/namespaces/default/endpoints/kubernetes")).await;
-    servers(&endpoints.unwrap_or_default())
-}
-
-/// Returns the addresses in the Endpoints of the API.
-fn servers(endpoints: &Value) -> Vec<SocketAddr> {
-    let mut servers = Vec::new();
-    for subset in endpoints["subsets"].as_array().into_iter().flatten() {
-        let addresses = subset["addresses"].as_array().into_iter().flatten();
-        let port = &subset["ports"][0]["port"];
-        servers.extend(addresses.filter_map(|at| format!("{}:{port}", at["ip"].as_str()?).parse::<SocketAddr>().ok()));
-    }
-    // The address for pods is a second one of the server.
-    servers.iter_mut().filter(|at| at.ip() == NODE_LOOPBACK).for_each(|at| at.set_ip(Ipv4Addr::LOCALHOST.into()));
-    servers
-}
-
 /// Returns how to join with a token, or what other hosts lack for it.
 fn instructions(servers: &[SocketAddr], token: &str) -> String {
     let external = servers.iter().filter(|server| !server.ip().is_loopback());
@@ -119,6 +100,7 @@ fn instructions(servers: &[SocketAddr], token: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::servers;
     use clap::Parser;
 
     #[derive(Debug, Parser)]

@@ -10,25 +10,24 @@ mod verdict;
 mod watch;
 
 use crate::client::{Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
-use crate::commands::logs;
-use crate::commands::lookup::{self, Located};
-use crate::diagnosis::ApiReader;
 use crate::dump::Dump;
 use crate::errors::AlreadyPrinted;
+use crate::lookup::{self, Located};
 use crate::out;
+use crate::pods::selector_of;
 use crate::point_in_time::PointInTime;
-use crate::project::path_of;
-use crate::typed;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use connection::ConnectionFlags;
 use details::ReadPoint;
-pub use route::print_addresses;
 use serde_json::Value;
 use std::path::PathBuf;
 use steersman_compose::PROJECT_LABEL;
 use steersman_diagnosis::{Diagnosis, Subject, examine};
 use steersman_domain::{Key, Kind};
+use steersman_projects::diagnosis::ApiReader;
+use steersman_projects::project::path_of;
+use steersman_projects::typed;
 
 /// The arguments of `why`.
 #[derive(Debug, Args)]
@@ -103,7 +102,11 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
     {
         return args.of_cluster(mirror, &outage::last_state(mirror).await?).await;
     }
-    let reader = ApiReader::at(&api, mirror.as_ref().unwrap_or(&api), args.at.as_ref()).await?;
+    let recorder = mirror.as_ref().unwrap_or(&api);
+    let reader = match &args.at {
+        Some(at) => at.reader(&api, recorder).await?,
+        None => ApiReader::new(&api, recorder),
+    };
     args.of_cluster(&api, &reader).await
 }
 
@@ -291,7 +294,7 @@ impl Why {
     async fn pods(&self, api: &Api, resource: &Resource, object: &Value, point: ReadPoint<'_>) -> String {
         // A service that also selects by names has already reported its number of endpoints.
         let is_counted = !object["metadata"]["annotations"][steersman_kubernetes::k4s::POD_NAMES].is_null();
-        let Some(selector) = logs::selector_of(resource, object).ok().filter(|_| !is_counted) else {
+        let Some(selector) = selector_of(resource, object).ok().filter(|_| !is_counted) else {
             return String::new();
         };
         let path = format!("/api/v1/namespaces/{}/pods", object["metadata"]["namespace"].as_str().unwrap_or_default());

@@ -1,12 +1,12 @@
 //! Reads the files of a dump. The directories of support bundles also have files without objects.
 
 use crate::errors::format_causes;
-use crate::files::{self, Document};
-use crate::out;
+use crate::{host, out};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use steersman_diagnosis::Log;
+use steersman_projects::files::{self, Document};
 
 const ENDINGS: &[&str] = &["yaml", "yml", "json", "logs.txt"];
 /// The skipped files that are named. A support bundle may have hundreds.
@@ -30,7 +30,7 @@ impl Contents {
                 contents.add_file(source)?;
                 continue;
             }
-            for path in files::expand(source, recursive, ENDINGS)? {
+            for path in files::expand(host::local(), source, recursive, ENDINGS)? {
                 if let Err(error) = contents.add_file(&path) {
                     contents.skipped.push(error);
                 }
@@ -43,7 +43,7 @@ impl Contents {
     }
 
     fn add_file(&mut self, path: &Path) -> anyhow::Result<()> {
-        for (origin, text) in files::texts(&[path.to_owned()], false, ENDINGS)? {
+        for (origin, text) in files::texts(host::local(), &[path.to_owned()], false, ENDINGS)? {
             self.add_text(&origin, &text)?;
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Contents {
         // `cluster-info dump` writes one JSON document after the other.
         let values = match serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>() {
             Ok(values) if values.len() != 1 => values,
-            _ => files::values(origin, &text)?,
+            _ => files::values(host::local(), origin, &text)?,
         };
         self.documents.extend(files::documents(origin, values.into_iter().map(as_list))?);
         Ok(())

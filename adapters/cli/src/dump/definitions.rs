@@ -1,11 +1,11 @@
 //! The definitions of the custom objects in a dump. `kubectl get KIND -o yaml` gives none, and without one neither a
 //! diagnosis nor a mirror would list the kind.
 
-use crate::files::{self, Document};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::Kind;
 use steersman_domain::dynamic::builtin;
+use steersman_projects::files::{self, Document};
 
 /// On a CustomResourceDefinition, with the value `true`: a dump lacked the definition, so it was inferred from the
 /// objects of its kind.

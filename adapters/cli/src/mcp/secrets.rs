@@ -2,7 +2,6 @@
 
 use super::arguments::Invocation;
 use crate::client::{Api, ClientFlags};
-use crate::hiding::{Filter, Known, Place};
 use crate::out;
 use crate::point_in_time::PointInTime;
 use anyhow::Context as _;
@@ -10,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
+use steersman_projects::hiding::{Filter, KnownSecrets, Place};
 
 /// The namespaces that are read one by one, with a request for each kind. Beyond it, all are read at once.
 const MAX_NAMESPACES: usize = 20;
@@ -109,8 +109,8 @@ impl Source<'_> {
     }
 
     /// Reads the confidential values of some namespaces, now and at the time of the call. `None` stands for all.
-    async fn known(&self, namespaces: &[Option<&str>]) -> anyhow::Result<Known> {
-        let mut known = Known::default();
+    async fn known(&self, namespaces: &[Option<&str>]) -> anyhow::Result<KnownSecrets> {
+        let mut known = KnownSecrets::default();
         if let Err(error) = self.read_present(&mut known, namespaces).await {
             // A mirror answers while its cluster is away.
             let mirror = Api::mirror(self.client).await.ok_or(error);
@@ -128,7 +128,7 @@ impl Source<'_> {
         Ok(known)
     }
 
-    async fn read_present(&self, known: &mut Known, namespaces: &[Option<&str>]) -> anyhow::Result<()> {
+    async fn read_present(&self, known: &mut KnownSecrets, namespaces: &[Option<&str>]) -> anyhow::Result<()> {
         // A credential plugin may take long, and this thread also serves the other calls.
         let client = self.client.clone();
         let api = tokio::task::spawn_blocking(move || Api::new(&client)).await??;
@@ -136,7 +136,7 @@ impl Source<'_> {
     }
 }
 
-async fn read(known: &mut Known, api: &Api, namespaces: &[Option<&str>], revision: &str) -> anyhow::Result<()> {
+async fn read(known: &mut KnownSecrets, api: &Api, namespaces: &[Option<&str>], revision: &str) -> anyhow::Result<()> {
     for namespace in namespaces {
         known.read(api, *namespace, revision).await?;
     }
@@ -164,7 +164,7 @@ impl Changes {
         if names.len() > MAX_NAMESPACES { vec![None] } else { names.into_iter().map(Some).collect() }
     }
 
-    fn hide(&mut self, mut known: Known, subject: Option<&str>) {
+    fn hide(&mut self, mut known: KnownSecrets, subject: Option<&str>) {
         // An earlier password of a variable may also stand in the earlier command.
         self.for_each(subject, |values, place| {
             if let Values::Shown { from, to } = values {

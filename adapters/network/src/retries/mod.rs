@@ -1,14 +1,12 @@
-//! The rules by which the clients of a cluster's API repeat a request, move to another server, and resume a watch.
+//! The rules by which the clients of a cluster's API repeat a request and move to another server.
 //!
 //! `steer` and the client of agents and host programs have different transports. Each reports what has happened, and
 //! does what these rules return. Nothing here does I/O or reads a clock.
 
 mod requests;
-mod watches;
 
 pub use requests::{Failure, Next, OnUnavailable, Repeatable, Retries, WRITE_TIMEOUT};
 use std::time::Duration;
-pub use watches::Disconnects;
 
 /// The time for a connection to one server, with its TLS handshake. After that, the next server is tried.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

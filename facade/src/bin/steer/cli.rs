@@ -355,7 +355,8 @@ mod tests {
     #[test]
     fn the_examples_name_known_fields_and_run_known_workloads() {
         let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples");
-        let documents = steersman_cli::files::read(&[dir], false).expect("the examples can be read");
+        let documents = steersman_projects::files::read(steersman_cli::host::local(), &[dir], false)
+            .expect("the examples can be read");
         let mut workloads = 0;
         for document in &documents {
             let gvk = steersman_kubernetes::Gvk::of(&document.object);

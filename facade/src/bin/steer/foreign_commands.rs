@@ -9,7 +9,7 @@ use std::path::Path;
 use steersman_cli::commands::compose::{way_for_flag, way_for_verb};
 use steersman_cli::local::shell_quote;
 use steersman_cli::out;
-use steersman_cli::sources::compose_files;
+use steersman_projects::sources::compose_files;
 
 /// The commands of kubectl that `steer` lacks.
 const KUBECTL_COMMANDS: [&str; 37] = [
@@ -81,7 +81,7 @@ fn as_compose(args: &[&str]) -> Option<String> {
 /// Names `steer compose` to a user who has named a service where a pod was expected.
 pub(crate) fn note_compose(args: &[OsString]) {
     let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
-    if !compose_files(Path::new(".")).is_empty()
+    if !compose_files(steersman_cli::host::local(), Path::new(".")).is_empty()
         && let Some(line) = as_compose(&args)
     {
         out::eprintln(format!("note: for a service of this folder's project, write `{line}`"));
@@ -113,7 +113,7 @@ pub(crate) fn explain(args: &[OsString]) -> Option<String> {
     if let ["compose", ..] = args[..] {
         return explain_compose(&args);
     }
-    if !compose_files(Path::new(".")).is_empty()
+    if !compose_files(steersman_cli::host::local(), Path::new(".")).is_empty()
         && parse_error(&args).is_some_and(|error| error.use_stderr())
         && let Some(line) = as_compose(&args)
     {

@@ -1,8 +1,7 @@
 //! The addresses of the API in the kubeconfig of a grant, whose user is usually on another machine.
 
 use crate::client::{Api, ApiRequest, is_loopback};
-use crate::commands::cluster::SERVERS;
-use crate::commands::token::advertised_servers;
+use crate::servers::{SERVERS, advertised_servers};
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,14 +1,14 @@
 //! `compose cp`: copies files with the `tar` of a running container, as `kubectl cp` does.
 
 use super::target::ProjectFlags;
-use crate::commands::exec::{Captured, run_captured};
-use crate::project::Project;
+use crate::container_streams::{Captured, run_captured};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 use steersman_domain::Pod;
+use steersman_projects::project::Project;
 
 #[derive(Debug, Args)]
 pub(super) struct Copy {

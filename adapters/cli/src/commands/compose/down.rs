@@ -3,18 +3,19 @@
 use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
 use crate::client::Discovery;
-use crate::commands::apply::ApplyOptions;
-use crate::commands::apply::project::{CLAIM, Existing, images};
-use crate::commands::delete::wait_gone;
-use crate::commands::develop::{NodeImages, reference};
 use crate::out;
-use crate::project::Project;
-use crate::project::control::NotStopped;
-use crate::project::services::Service;
-use crate::project::stage::Stage;
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
+use steersman_projects::api::wait_gone;
+use steersman_projects::apply::ApplyOptions;
+use steersman_projects::apply::project::{CLAIM, LiveObject, images};
+use steersman_projects::images::reference;
+use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
+use steersman_projects::project::control::NotStopped;
+use steersman_projects::project::services::Service;
+use steersman_projects::project::stage::Stage;
 
 #[derive(Debug, Args)]
 pub(super) struct Down {
@@ -102,7 +103,7 @@ async fn remove(
         Ok(()) | Err(_) => {}
     }
     let names: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();
-    let (mut objects, _) = Existing::list(project, &Discovery::load(&project.api).await?).await?;
+    let (mut objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
     objects.retain(|object| {
         match (object.service().is_some_and(|name| names.contains(name)), object.kind() == CLAIM) {
             (true, true) => scope.own_volumes,
@@ -128,7 +129,7 @@ async fn remove(
 
 /// Removes the container of a `run`.
 pub(super) async fn remove_one_off(project: &Project, service: &Service) -> anyhow::Result<()> {
-    let (objects, _) = Existing::list(project, &Discovery::load(&project.api).await?).await?;
+    let (objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
     for object in objects.iter().filter(|object| object.service() == Some(service.name())) {
         object.remove(&project.api, "Foreground", ApplyOptions::QUIET).await?;
         wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
@@ -143,8 +144,8 @@ async fn remove_images(
     store: &dyn NodeImages,
 ) -> anyhow::Result<()> {
     let written = found.written.as_ref().context("--rmi needs the Compose file: name it with -f")?;
-    let stand_in = store.stand_in(&found.project.namespace);
-    let store = stand_in.as_deref().unwrap_or(store);
+    let remote_store = store.remote_store(&found.project.namespace);
+    let store = remote_store.as_deref().unwrap_or(store);
     for (key, service) in &written.services {
         if (named.is_empty() || named.contains(key)) && (which == RemovedImages::All || service.image.is_none()) {
             let name = reference(written, key)?;

@@ -1,7 +1,7 @@
 //! `compose exec`. The API runs a command only as the container is, so a small script provides the other flags.
 
 use super::target::ProjectFlags;
-use crate::commands::exec::{Streams, connect};
+use crate::container_streams::{Streams, connect};
 use crate::local::shell_quote;
 use clap::Args;
 use std::io::IsTerminal as _;
@@ -97,7 +97,7 @@ impl Exec {
         let pod = found.running_pods(service, self.index)?[0];
         let streams = if self.detach { Streams::default() } else { self.streams.streams() };
         let call = crate::client::ApiRequest::get(format!("{}/exec", found.project.pod_path(pod)));
-        let call = call.query("container", crate::commands::exec::first_container(pod));
+        let call = call.query("container", crate::container_streams::first_container(pod));
         connect(&found.project.api, call.queries("command", self.command(command)), streams).await
     }
 

@@ -3,13 +3,14 @@
 
 use super::exec::assignment;
 use super::target::{IfStopped, ProjectFlags};
-use crate::commands::develop::{NodeImages, build_services, reference};
 use crate::{errors, out};
 use anyhow::Context as _;
 use clap::Args;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_compose::model::Project;
+use steersman_projects::images::{build_services, reference};
+use steersman_projects::ports::NodeImages;
 
 /// Returns the named services, or all.
 fn select(project: &Project, named: &[String], with_dependencies: bool) -> BTreeSet<String> {
@@ -106,8 +107,9 @@ impl Build {
             service.pull_policy = Some("build".to_owned());
         }
         flags.connect(IfStopped::Create, &[]).await?;
-        let stand_in = store.stand_in(&flags.namespace_of(&project.name));
-        let store = stand_in.as_deref().unwrap_or(store);
-        build_services(&project, &select(&project, &self.services, self.with_dependencies), store).await
+        let remote_store = store.remote_store(&flags.namespace_of(&project.name));
+        let store = remote_store.as_deref().unwrap_or(store);
+        build_services(crate::host::local(), &project, &select(&project, &self.services, self.with_dependencies), store)
+            .await
     }
 }

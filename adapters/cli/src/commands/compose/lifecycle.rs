@@ -2,16 +2,16 @@
 
 use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
-use crate::commands::exec::run_captured;
-use crate::project::Project;
-use crate::project::services::{Service, is_running};
-use crate::project::stage::Stage;
-use crate::project::waiting::{Until, Wait};
+use crate::container_streams::run_captured;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
 use steersman_domain::compose::{DEPENDS_ON, Dependency, items, keeps_containers};
 use steersman_domain::{Kind, Pod};
+use steersman_projects::project::Project;
+use steersman_projects::project::services::{Service, is_running};
+use steersman_projects::project::stage::Stage;
+use steersman_projects::project::waiting::{Until, Wait};
 
 #[derive(Debug, Args)]
 pub(super) struct Stop {

@@ -2,11 +2,7 @@
 
 use super::target::{IfStopped, ProjectFlags};
 use crate::client::has_status;
-use crate::commands::apply::project::FILES;
 use crate::out;
-use crate::project::services::{Service, Workloads, status_of};
-use crate::project::stage::Stage;
-use crate::project::{Project, list};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -14,6 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use steersman_compose::{HEALTHY_WITHIN, PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::{IntOrString, Pod, Protocol, Str, Time};
+use steersman_projects::apply::project::FILES;
+use steersman_projects::project::services::{Service, Workloads, status_of};
+use steersman_projects::project::stage::Stage;
+use steersman_projects::project::{Project, list};
 
 /// The characters of a command that the table shows.
 const COMMAND_CHARS: usize = 20;

@@ -1,10 +1,10 @@
 //! `compose logs`.
 
 use super::target::{IfStopped, ProjectFlags};
-use crate::project::logs::{self, Prefix, Selection};
-use crate::project::services::Service;
-use crate::project::stage::Stage;
+use crate::project_logs::{self, Prefix, Selection};
 use clap::Args;
+use steersman_projects::project::services::Service;
+use steersman_projects::project::stage::Stage;
 
 #[derive(Debug, Args)]
 pub(super) struct Logs {
@@ -58,19 +58,21 @@ impl Logs {
         let project = found.project.clone();
         let prefix = if self.no_log_prefix { Prefix::None } else { Prefix::Container };
         let since = self.since.map(|time| time.to_string());
-        let mut logs =
-            logs::Logs::new(&project, Selection { since, tail: self.tail.0, timestamps: self.timestamps, prefix });
+        let mut logs = project_logs::Logs::new(
+            &project,
+            Selection { since, tail: self.tail.0, timestamps: self.timestamps, prefix },
+        );
         if !self.follow {
             return logs.print(&found.select(&self.services)).await;
         }
-        let changes = project.changes();
+        let mut changes = project.changes();
         loop {
             let services = found.select(&self.services);
             logs.follow(&services)?;
             if services.iter().all(|service| has_ended(service)) {
                 return logs.finish().await;
             }
-            changes.wait(logs::POLL_INTERVAL).await;
+            changes.wait(project_logs::POLL_INTERVAL).await;
             found.services = project.services().await?;
         }
     }

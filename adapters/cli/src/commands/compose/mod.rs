@@ -17,13 +17,13 @@ mod target;
 mod up;
 
 use crate::client::ClientFlags;
-use crate::commands::develop::NodeImages;
 use crate::out;
-use crate::project::Project;
-use crate::project::services::Service;
 use clap::{Args, Subcommand};
 pub use other_ways::{way_for_flag, way_for_verb};
 use std::process::ExitCode;
+use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
+use steersman_projects::project::services::Service;
 use target::ProjectFlags;
 
 /// The arguments of `compose`.

@@ -6,16 +6,8 @@ use super::target::ProjectFlags;
 use super::up::StartFlags;
 use super::{INTERRUPTED, exit_code, interrupted};
 use crate::client::ApiRequest;
-use crate::commands::apply::ApplyOptions;
-use crate::commands::apply::project::{self, Applied};
-use crate::commands::develop::NodeImages;
-use crate::commands::exec::{Streams, connect, first_container};
+use crate::container_streams::{Streams, connect, first_container};
 use crate::out;
-use crate::project::Project;
-use crate::project::services::{Service, is_running};
-use crate::project::stage::Stage;
-use crate::project::waiting::Until;
-use crate::sources::Compose;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures_util::future::try_join;
@@ -24,6 +16,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 use steersman_compose::{object_name, one_off};
 use steersman_domain::compose::AWAIT_ATTACH;
+use steersman_projects::apply::ApplyOptions;
+use steersman_projects::apply::project::{self, Applied};
+use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
+use steersman_projects::project::services::{Service, is_running};
+use steersman_projects::project::stage::Stage;
+use steersman_projects::project::waiting::Until;
+use steersman_projects::sources::Compose;
 
 /// The longest wait between two looks at the container, should the watch of its pod fail.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -185,7 +185,7 @@ impl Run {
         let pod = service.pods.first().context("the container has no pod")?;
         let call =
             ApiRequest::get(format!("{}/attach", project.pod_path(pod))).query("container", first_container(pod));
-        let changes = project.changes();
+        let mut changes = project.changes();
         connect(&project.api, call, streams).await.context("cannot pass on the output of the container")?;
         loop {
             match find(project, name).await?.pods.first().map(Stage::of) {

@@ -1,19 +1,18 @@
 //! The project that a verb is about, and the cluster in which it runs.
 
-use crate::client::{Api, ClientFlags};
-use crate::project::Project;
-use crate::project::services::{Service, is_running};
-use crate::project::stage::Stage;
-use crate::sources::{Compose, Disk, compose_files, input_in};
-use crate::{files, local, out};
+use crate::client::{Api, ApiClient, ClientFlags};
+use crate::{host, local, out};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
 use steersman_compose::{Input, model, namespace_of};
 use steersman_domain::Pod;
+use steersman_projects::project::Project;
+use steersman_projects::project::services::{Service, is_running};
+use steersman_projects::project::stage::Stage;
+use steersman_projects::sources::{Compose, ProjectFiles, compose_files, input_in};
 
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
@@ -64,20 +63,18 @@ pub(super) struct Found {
 
 impl ProjectFlags {
     /// Returns the input of the loader, and the files that it reads. The profiles of `services` are active too.
-    pub(super) fn input(&self, services: &[String]) -> anyhow::Result<(Input, Disk)> {
+    pub(super) fn input(&self, services: &[String]) -> anyhow::Result<(Input, ProjectFiles)> {
         let current = std::env::current_dir().context("cannot find the current directory")?;
-        let mut disk = Disk::default();
-        let mut input = input_in(&current, &self.profiles, &self.env_files);
+        let host = host::local();
+        let mut disk = ProjectFiles::new(host);
+        let mut input = input_in(host, &current, &self.profiles, &self.env_files);
         input.services = services.to_vec();
         input.project_directory = self.project_directory.as_ref().map(|directory| current.join(directory));
         input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
         for file in &self.files {
             if file == Path::new("-") {
                 let path = current.join("standard input");
-                disk.provide(
-                    &path,
-                    files::read_limited(std::io::stdin().lock()).context("cannot read standard input")?,
-                );
+                disk.provide(&path, host.workspace.read_stdin().context("cannot read standard input")?);
                 input.files.push(path);
             } else {
                 input.files.push(current.join(file));
@@ -87,8 +84,8 @@ impl ProjectFlags {
         let is_chosen = !self.files.is_empty()
             || self.project_directory.is_some()
             || input.environment.contains_key("COMPOSE_FILE");
-        if !is_chosen && compose_files(&current).is_empty() && !current.join(".env").is_file() {
-            let parent = current.ancestors().find(|directory| !compose_files(directory).is_empty());
+        if !is_chosen && compose_files(host, &current).is_empty() && !current.join(".env").is_file() {
+            let parent = current.ancestors().find(|directory| !compose_files(host, directory).is_empty());
             input.directory = parent.map_or(current.clone(), Path::to_owned);
         }
         Ok((input, disk))
@@ -108,7 +105,7 @@ impl ProjectFlags {
         self.compose_of(&input, disk)
     }
 
-    pub(super) fn compose_of(&self, input: &Input, disk: Disk) -> anyhow::Result<Compose> {
+    pub(super) fn compose_of(&self, input: &Input, disk: ProjectFiles) -> anyhow::Result<Compose> {
         let compose = Compose::load(input, disk, self.namespace.as_deref())?;
         check_names(&compose.project, &input.services)?;
         Ok(compose)
@@ -151,7 +148,7 @@ impl ProjectFlags {
     }
 
     /// Returns the client of the cluster. A new cluster offers `devices`.
-    pub(super) async fn connect(&self, if_stopped: IfStopped, devices: &[String]) -> anyhow::Result<Option<Arc<Api>>> {
+    pub(super) async fn connect(&self, if_stopped: IfStopped, devices: &[String]) -> anyhow::Result<Option<ApiClient>> {
         let mut has_devices = devices.is_empty();
         if let Some(data_dir) = self.stopped_cluster()? {
             match (if_stopped, data_dir.join("kubeconfig").exists()) {
@@ -163,9 +160,9 @@ impl ProjectFlags {
             }
         }
         if !has_devices {
-            Compose::note_devices_of(devices);
+            Compose::note_devices_of(host::local(), devices);
         }
-        Ok(Some(Arc::new(Api::new(&self.client)?)))
+        Ok(Some(ApiClient::clone(&*Api::new(&self.client)?)))
     }
 
     /// Returns the data directory of this user's cluster, if the flags select that cluster and it does not run.

@@ -2,17 +2,9 @@
 
 use super::target::ProjectFlags;
 use super::{INTERRUPTED, exit_code, interrupted, report};
-use crate::commands::apply::project::images::Pull;
-use crate::commands::apply::project::{self, Applied, Intent, Orphans, Recreate};
-use crate::commands::apply::{ApplyOptions, watch};
-use crate::commands::develop::{Builds, NodeImages, Watcher, build_images};
+use crate::develop::{Watcher, watch};
 use crate::out;
-use crate::project::Project;
-use crate::project::logs::{self, Logs, Prefix, Selection};
-use crate::project::services::{Service, status_of};
-use crate::project::stage::Stage;
-use crate::project::waiting::Until;
-use crate::sources::Compose;
+use crate::project_logs::{self, Logs, Prefix, Selection};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -20,6 +12,42 @@ use std::process::ExitCode;
 use std::time::Duration;
 use steersman_compose::object_name;
 use steersman_domain::{Kind, Pod, Str};
+use steersman_projects::addresses::show_addresses;
+use steersman_projects::apply::ApplyOptions;
+use steersman_projects::apply::project::images::Pull;
+use steersman_projects::apply::project::{self, Applied, Orphans, ReconcileOptions, Recreate};
+use steersman_projects::images::{Builds, build_images};
+use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
+use steersman_projects::project::services::{Service, status_of};
+use steersman_projects::project::stage::Stage;
+use steersman_projects::project::waiting::Until;
+use steersman_projects::sources::Compose;
+
+/// The images that an apply pulls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+enum PullFlag {
+    /// As `pull_policy` says
+    #[default]
+    Policy,
+    /// All
+    Always,
+    /// Those that the node lacks
+    Missing,
+    /// None
+    Never,
+}
+
+impl From<PullFlag> for Pull {
+    fn from(flag: PullFlag) -> Self {
+        match flag {
+            PullFlag::Policy => Pull::Policy,
+            PullFlag::Always => Pull::Always,
+            PullFlag::Missing => Pull::Missing,
+            PullFlag::Never => Pull::Never,
+        }
+    }
+}
 
 /// The flags that `up` and `run` share.
 #[derive(Debug, Default, Args)]
@@ -32,7 +60,7 @@ pub(super) struct StartFlags {
     no_build: bool,
     /// Images to pull first
     #[arg(long, value_enum, default_value_t)]
-    pull: Pull,
+    pull: PullFlag,
     /// Do not name the images that are being pulled
     #[arg(long)]
     quiet_pull: bool,
@@ -57,14 +85,14 @@ impl StartFlags {
         }
     }
 
-    pub(super) fn intent(&self, compose: &Compose, services: &BTreeSet<String>) -> Intent {
+    pub(super) fn intent(&self, compose: &Compose, services: &BTreeSet<String>) -> ReconcileOptions {
         let is_all = services.len() == compose.project.services.len();
-        Intent {
+        ReconcileOptions {
             only: (!is_all).then(|| services.iter().map(|key| object_name(key)).collect()),
             is_up: true,
             orphans: if self.remove_orphans { Orphans::Remove } else { Orphans::Keep },
-            pull: self.pull,
-            ..Intent::default()
+            pull: self.pull.into(),
+            ..ReconcileOptions::default()
         }
     }
 
@@ -200,7 +228,7 @@ impl Up {
                 }
                 None => starting.await?,
             }
-            crate::commands::apply::show_addresses(&project.api, &compose.documents(), &project.namespace).await;
+            show_addresses(&project.api, &compose.documents(), &project.namespace).await;
             if let Some(watcher) = watcher {
                 watch(&project.api, &mut compose, watcher, images, ApplyOptions::QUIET, intent.orphans).await?;
             }
@@ -250,7 +278,7 @@ impl Up {
         let mut logs = Logs::new(project, selection);
         let mut reported: BTreeSet<Str> =
             applied.before.iter().flat_map(Service::all_pods).filter_map(ended_id).cloned().collect();
-        let changes = project.changes();
+        let mut changes = project.changes();
         let starting = self.start_services(project, applied);
         tokio::pin!(starting);
         let mut has_started = false;
@@ -269,7 +297,7 @@ impl Up {
                     };
                     if ended_id(pod).is_some_and(|id| reported.insert(id.clone())) {
                         logs.finish_one(pod).await?;
-                        out::println(format!("{} exited with code {code}", logs::label(service, number)))?;
+                        out::println(format!("{} exited with code {code}", project_logs::label(service, number)))?;
                         if self.attached.aborts_after(service, code) {
                             return Ok(Some(code));
                         }
@@ -282,7 +310,7 @@ impl Up {
             tokio::select! {
                 biased;
                 started = &mut starting, if !has_started => has_started = started.map(|()| true)?,
-                () = changes.wait(logs::POLL_INTERVAL) => {}
+                () = changes.wait(project_logs::POLL_INTERVAL) => {}
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The description of a kind without a format of its own. Its fields are not known, so they stay JSON.
 
-use super::page::{Page, plain};
 use crate::client::Resource;
+use crate::page::{Page, plain};
 use serde_json::{Map, Value};
 
 /// Writes all fields of a kind without its own format as trees. For Secrets it shows only the

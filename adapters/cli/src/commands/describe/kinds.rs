@@ -1,7 +1,7 @@
 //! Descriptions of deployments, nodes, services and quotas.
 
-use super::page::{Page, joined, optional, or_none};
 use super::trees::Trees;
+use crate::page::{Page, joined, optional, or_none};
 use std::sync::Arc;
 use steersman_domain::{Deployment, EndpointSlice, IntOrString, Map, Node, Pod, ResourceQuota, Service, Str, Taint};
 

@@ -1,8 +1,8 @@
 //! The description of a pod and its containers.
 
-use super::page::{Page, joined, or_none, tree};
 use super::trees::{ContainerTrees, Trees};
 use crate::out;
+use crate::page::{Page, joined, or_none, tree};
 use steersman_domain::{Container, ContainerState, ContainerStatus, Pod, Shared};
 
 pub(super) fn pod(page: &mut Page, pod: &Pod, trees: &Trees, now: i64) {

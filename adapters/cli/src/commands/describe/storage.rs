@@ -1,8 +1,7 @@
 //! Descriptions of volumes, claims and storage classes.
 
-use super::page::{NONE, Page, joined, optional, or_none};
 use super::trees::Trees;
-use crate::typed;
+use crate::page::{NONE, Page, joined, optional, or_none};
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_domain::views::decode_text;
@@ -10,6 +9,7 @@ use steersman_domain::{
     LabelSelectorRequirement, NodeSelectorTerm, ObjectMeta, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass,
     Str,
 };
+use steersman_projects::typed;
 
 /// The annotation that marks the default storage class.
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";

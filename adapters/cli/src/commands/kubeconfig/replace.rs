@@ -1,13 +1,14 @@
 //! Replaces a kubeconfig atomically: readers see the old text or the new one.
 
 use super::merge::Merged;
-use crate::{files, out};
+use crate::out;
 use anyhow::{Context as _, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use steersman_files::{Durability, Replacement, follow_links};
+use steersman_projects::files;
 
 /// The lock that `kubectl` takes too while it changes the file.
 struct Lock(PathBuf);

@@ -1,15 +1,17 @@
 //! The two forms of `logs` that reach ended pods: a workload since some time, and a pod or workload that is deleted.
 
 use super::merge::{self, RunLines};
-use super::{Logs, containers, log_request, pods_of, runs};
+use super::{Logs, containers, log_request};
 use crate::client::{self, Api, ApiRequest, Discovery, has_status};
 use crate::out;
+use crate::pods::pods_of;
 use anyhow::bail;
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::pod_logs::{LogRun, RunList, owner};
 use steersman_domain::{Pod, Str, Time};
+use steersman_projects::pod_logs;
 
 /// The groups and kinds that nodes record as the owners of pods, and that have a selector.
 const WORKLOADS: [[&str; 2]; 5] =
@@ -38,8 +40,8 @@ impl Subject {
 
     fn request(&self, namespace: &str) -> ApiRequest {
         match self {
-            Subject::Pod(name) => runs::list_request(namespace).query("pod", name.as_str()),
-            Subject::Workload(owner) => runs::list_request(namespace).query("owner", owner.as_str()),
+            Subject::Pod(name) => pod_logs::list_request(namespace).query("pod", name.as_str()),
+            Subject::Workload(owner) => pod_logs::list_request(namespace).query("owner", owner.as_str()),
         }
     }
 }
@@ -60,7 +62,7 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     }
     let Some(subject @ Subject::Workload(_)) = Subject::of(logs, api).await? else { return Ok(Remaining::LivePod) };
     let target = &logs.what[0];
-    let Some(list) = runs::list(api, logs.with_since(subject.request(namespace))).await? else {
+    let Some(list) = pod_logs::list(api, logs.with_since(subject.request(namespace))).await? else {
         out::eprintln("Warning: ended pods are left out: the server keeps no logs of them, or you may not read them");
         return Ok(Remaining::LivePod);
     };
@@ -104,7 +106,7 @@ async fn has_runs(api: &Api, subject: &Subject, namespace: &str, recent: &RunLis
     if !recent.runs.is_empty() {
         return Ok(true);
     }
-    Ok(runs::list(api, subject.request(namespace)).await?.is_some_and(|all| !all.runs.is_empty()))
+    Ok(pod_logs::list(api, subject.request(namespace)).await?.is_some_and(|all| !all.runs.is_empty()))
 }
 
 /// Returns whether a run is the one that the route of Kubernetes reads.
@@ -121,7 +123,7 @@ async fn unlisted_lines(logs: &Logs, api: &Api, pod: &Pod, object: &Value) -> an
     for container in containers(logs, object)? {
         let request = log_request(logs, &path, &container);
         let request = if logs.timestamps { request } else { request.query("timestamps", "true") };
-        match runs::read_live(api, request).await {
+        match pod_logs::read_live(api, request).await {
             Ok(text) => lines.push(RunLines::of_text(name, &container, text)),
             Err(error) if has_status(&error, 400) || has_status(&error, 404) => {
                 out::eprintln(format!("Warning: pod/{name} is left out: {error}"));
@@ -140,7 +142,7 @@ pub(super) async fn print_deleted(
     not_found: anyhow::Error,
 ) -> anyhow::Result<()> {
     let Some(subject) = Subject::of(logs, api).await? else { return Err(not_found) };
-    let Some(list) = runs::list(api, subject.request(namespace)).await? else { return Err(not_found) };
+    let Some(list) = pod_logs::list(api, subject.request(namespace)).await? else { return Err(not_found) };
     warn_of_gaps(&list);
     let Some(newest) = list.runs.last() else { return Err(not_found) };
     let mut by_container: BTreeMap<&Str, Vec<&LogRun>> = BTreeMap::new();
@@ -198,7 +200,7 @@ fn start_of(logs: &Logs, list: &RunList) -> anyhow::Result<Option<Time>> {
 }
 
 fn warn_of_gaps(list: &RunList) {
-    for gap in runs::gaps(list) {
+    for gap in pod_logs::gaps(list) {
         out::eprintln(format!("Warning: {gap}"));
     }
 }

@@ -1,6 +1,6 @@
 //! Prints the lines of several runs in the order of their times.
 
-use super::{Logs, runs};
+use super::Logs;
 use crate::client::Api;
 use crate::errors::combine_errors;
 use crate::out;
@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use std::collections::{BTreeMap, VecDeque};
 use steersman_domain::pod_logs::{LogRun, PageQuery};
 use steersman_domain::{MicroTime, Time};
+use steersman_projects::pod_logs;
 
 /// The size from which output is written. A write for each line would take longer than all the rest.
 const OUTPUT_BYTES: usize = 16 * 1024;
@@ -27,7 +28,7 @@ pub(super) struct RunLines {
 impl RunLines {
     /// Creates the lines of a run, which are fetched when their time comes.
     pub(super) fn of_run(run: &LogRun, since: Option<Time>, tail: Option<u64>) -> Self {
-        let query = PageQuery { since: since.map(MicroTime), tail, timestamps: true, ..runs::first_page(run) };
+        let query = PageQuery { since: since.map(MicroTime), tail, timestamps: true, ..pod_logs::first_page(run) };
         let lines = Self::of_text(&run.origin.pod, &run.id.container, Vec::new());
         RunLines { time: run.first.0, next_page: Some(query), ..lines }
     }
@@ -45,7 +46,8 @@ impl RunLines {
                 None if self.next_page.is_some() => {
                     self.text.drain(..std::mem::take(&mut self.consumed));
                     let read =
-                        runs::read_page(api, namespace, logs.hide_secrets, &mut self.next_page, &mut self.text).await;
+                        pod_logs::read_page(api, namespace, logs.hide_secrets, &mut self.next_page, &mut self.text)
+                            .await;
                     read.with_context(|| format!("reading the log of {}", self.name))?;
                     continue;
                 }

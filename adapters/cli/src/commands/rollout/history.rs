@@ -3,13 +3,14 @@
 
 use super::{Workload, WorkloadArgs, workloads};
 use crate::client::{Api, ApiRequest, JSON_PATCH};
-use crate::follow::rollout::{CHANGE_CAUSE, REVISION};
-use crate::{out, typed};
+use crate::out;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde_json::{Value, json};
 use steersman_domain::views::{VerbatimTemplate, decode};
 use steersman_domain::{Kind, Map, Object, ObjectMeta, PodTemplateSpec, Str};
+use steersman_projects::follow::rollout::{CHANGE_CAUSE, REVISION};
+use steersman_projects::typed;
 
 const TEMPLATE_HASH: &str = "pod-template-hash";
 /// Annotations that belong to the deployment itself, not to a revision.
@@ -102,7 +103,7 @@ pub(super) async fn show(history: History) -> anyhow::Result<()> {
             out::print_escaped(&format!("{named} \n{}\n", table(&revisions)))?;
             continue;
         }
-        let text = crate::commands::describe::tree(&find(&revisions, history.revision)?.template, 2);
+        let text = crate::page::tree(&find(&revisions, history.revision)?.template, 2);
         out::print_escaped(&format!("{named} with revision #{}\nPod Template:\n{text}\n", history.revision))?;
     }
     Ok(())

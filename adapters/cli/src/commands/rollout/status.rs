@@ -3,17 +3,17 @@
 
 use super::{Workload, WorkloadArgs, workloads};
 use crate::client::{Api, ApiRequest, has_status};
-use crate::commands::logs::selector_of;
-use crate::diagnosis::Reporter;
-use crate::follow::rollout::{Progress, progress};
-use crate::{out, typed};
+use crate::out;
+use crate::pods::selector_of;
 use anyhow::bail;
 use clap::Args;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_domain::meta::condition;
 use steersman_domain::{Key, Object, Pod};
-use tokio::time::Instant;
+use steersman_projects::diagnosis::Reporter;
+use steersman_projects::follow::rollout::{Progress, progress};
+use steersman_projects::typed;
 
 /// The arguments of `rollout status`.
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
         let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", workload.name));
         let mut printed = String::new();
         let mut printed_ports = BTreeSet::new();
-        let mut reporter = Reporter::default();
+        let mut reporter = Reporter::new(&api.host);
         let own = [Key::new(kind, &workload.namespace, &workload.name)];
         'relist: loop {
             if report(&api, &own, &typed::object(kind, &json), status, &mut printed, &mut reporter).await? {
@@ -68,7 +68,7 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                             changed = &mut next => break changed,
                             () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &workload, &mut printed_ports).await?,
                         }
-                        if reporter.due <= Instant::now() {
+                        if reporter.is_due() {
                             reporter.print(&api, &own).await;
                         }
                     }

@@ -3,14 +3,13 @@
 use super::hour::bar;
 use super::{Resource, Top};
 use crate::client::{Api, Discovery, has_status};
-use crate::commands::lookup;
-use crate::diagnosis::trends::fetch;
-use crate::out;
+use crate::{lookup, out};
 use anyhow::ensure;
 use std::cmp::Reverse;
 use std::time::Duration;
 use steersman_diagnosis::trends::{Mark, Point, Query, Trend, Trends, WEEK};
 use steersman_domain::Time;
+use steersman_projects::diagnosis::trends::fetch;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);

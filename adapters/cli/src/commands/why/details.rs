@@ -1,11 +1,10 @@
 //! The details of an object below its diagnosis: conditions, decisions, events and the scheduler's scores.
 
 use super::route;
-use crate::client::{Api, ApiRequest, Resource};
-use crate::commands::{describe, events};
-use crate::hiding::Known;
-use crate::out;
+use crate::client::{Api, ApiClient, ApiRequest, Resource};
+use crate::{event_table, out, page};
 use serde_json::{Map, Value};
+use steersman_projects::hiding::KnownSecrets;
 
 /// Maximum events to show, the latest ones.
 const MAX_EVENTS: usize = 10;
@@ -16,7 +15,7 @@ pub(super) struct ReadPoint<'a> {
     pub(super) now: i64,
     pub(super) revision: &'a str,
     /// The cluster, or its mirror.
-    pub(super) recorder: &'a Api,
+    pub(super) recorder: &'a ApiClient,
 }
 
 impl ReadPoint<'_> {
@@ -47,7 +46,7 @@ pub(super) async fn explain_pod(api: &Api, pod: &Value, has_scores: bool, now: R
 
 /// Returns the details of an object without passwords, which Events and conditions may quote from a probe or a log.
 async fn hidden(api: &Api, object: &Value, text: &str, now: ReadPoint<'_>) -> String {
-    let mut known = Known::default();
+    let mut known = KnownSecrets::default();
     known.add_object(object.clone());
     match object["metadata"]["namespace"].as_str() {
         Some(namespace) => known.into_filter(api, namespace, now.revision).await.text(text),
@@ -90,9 +89,9 @@ fn expected_instead(spec: &Value, ordinal: i64) -> Option<String> {
 /// Returns the latest events of an object below a title; empty if there are none.
 async fn recent_events(api: &Api, object: &Value, now: ReadPoint<'_>) -> String {
     // The diagnosis has said so if they cannot be read.
-    let events = events::for_object(api, object, |path| now.get(path)).await.unwrap_or_default();
+    let events = event_table::for_object(api, object, |path| now.get(path)).await.unwrap_or_default();
     let latest = &events[events.len().saturating_sub(MAX_EVENTS)..];
-    if latest.is_empty() { String::new() } else { section("Events", &events::short_table(latest, now.now)) }
+    if latest.is_empty() { String::new() } else { section("Events", &event_table::short_table(latest, now.now)) }
 }
 
 pub(super) async fn explain_object(
@@ -103,7 +102,7 @@ pub(super) async fn explain_object(
 ) -> anyhow::Result<String> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let mut text = format!("{}\n", resource.object_ref(name));
-    if let Some(conditions) = describe::condition_table(object, now.now) {
+    if let Some(conditions) = page::condition_table(object, now.now) {
         text.push_str(&section("Conditions", &conditions));
     }
     let kind = object["kind"].as_str().unwrap_or_default();

@@ -1,12 +1,12 @@
 //! The last state of a cluster that is away, from its mirror.
 
 use crate::client::{Api, ApiRequest, StatusError};
-use crate::diagnosis::ApiReader;
-use crate::mirror::REVISIONS;
 use crate::out;
 use serde::Deserialize;
 use std::time::Duration;
 use steersman_domain::Time;
+use steersman_projects::api::REVISIONS;
+use steersman_projects::diagnosis::ApiReader;
 
 /// The wait for a cluster whose mirror could respond in its place.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(super) async fn is_away(cluster: &Api) -> bool {
 pub(super) async fn last_state(mirror: &Api) -> anyhow::Result<ApiReader<'_>> {
     out::eprintln("note: the cluster does not respond, so this is the last state in its mirror, without logs");
     let revisions: Revisions = serde_json::from_value(mirror.json(ApiRequest::get(REVISIONS)).await?)?;
-    let mut reader = ApiReader::at(mirror, mirror, None).await?;
+    let mut reader = ApiReader::new(mirror, mirror);
     reader.revision = revisions.newest.resource_version;
     reader.now = revisions.source_lost_since.unwrap_or(reader.now);
     Ok(reader)

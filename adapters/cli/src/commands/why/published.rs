@@ -1,12 +1,12 @@
 //! URLs that lead to a port which a pod or a Service publishes on the hosts, and not to the gateway.
 
 use crate::client::Api;
-use crate::diagnosis::ApiReader;
 use hyper::Uri;
 use std::net::IpAddr;
 use steersman_application::gateway::Step;
 use steersman_diagnosis::{Collection, Diagnosis, Finding, ObjectRef, Reader as _, Severity, Subject, examine};
 use steersman_domain::{Key, Kind, Object, Protocol};
+use steersman_projects::diagnosis::ApiReader;
 
 /// The way of a request through a published port.
 pub(super) struct Published {
@@ -19,7 +19,7 @@ pub(super) async fn follow(api: &Api, url: &str) -> Option<Published> {
     let url: Uri = url.parse().ok()?;
     let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
     let address = url.host()?.trim_matches(['[', ']']).parse().ok();
-    let reader = ApiReader::at(api, api, None).await.ok()?;
+    let reader = ApiReader::new(api, api);
     for kind in [Kind::Pod, Kind::Service] {
         let everywhere = Collection::of(&Key::new(kind, "", ""));
         let objects = match reader.list(&everywhere).await {

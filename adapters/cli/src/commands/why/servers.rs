@@ -1,7 +1,7 @@
 //! The troubles of the servers themselves, which no object shows.
 
 use crate::client::{Api, ApiRequest};
-use crate::commands::cluster::SERVERS;
+use crate::servers::SERVERS;
 use serde::Deserialize;
 use std::time::Duration;
 use steersman_diagnosis::{Finding, server_not_live, server_trouble};

@@ -2,15 +2,14 @@
 
 use super::{Why, servers, verdict};
 use crate::client::{Api, ApiRequest, Discovery, Resource};
-use crate::commands::lookup;
-use crate::diagnosis::ApiReader;
 use crate::mirror::Source;
-use crate::out;
+use crate::{lookup, out};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use steersman_diagnosis::{Changes, Finding, Subject, Survey, Tracker};
 use steersman_domain::Time;
+use steersman_projects::diagnosis::ApiReader;
 
 /// The limits of the pause between two diagnoses.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
@@ -43,7 +42,7 @@ impl Watched {
     async fn find(args: &Why, api: &Api) -> anyhow::Result<Self> {
         if let Some(selector) = &args.selector {
             // A malformed selector would look like an outage.
-            args.selection(api, &ApiReader::at(api, api, None).await?, selector).await?;
+            args.selection(api, &ApiReader::new(api, api), selector).await?;
             return Ok(Watched::Selector(selector.clone()));
         }
         if args.what.is_empty() {
@@ -57,7 +56,7 @@ impl Watched {
     }
 
     async fn survey(&self, args: &Why, api: &Api, mirror: Option<&Api>) -> anyhow::Result<Survey> {
-        let reader = ApiReader::at(api, mirror.unwrap_or(api), None).await?;
+        let reader = ApiReader::new(api, mirror.unwrap_or(api));
         match self {
             Watched::Scope(subject) => {
                 // In an outage, each list of the diagnosis would wait and fail in turn.

@@ -278,7 +278,8 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
     }
     if matches.get_flag("wait")
         && matches.get_many::<std::path::PathBuf>("files").is_none()
-        && steersman_cli::sources::compose_files(std::path::Path::new(".")).is_empty()
+        && steersman_projects::sources::compose_files(steersman_cli::host::local(), std::path::Path::new("."))
+            .is_empty()
     {
         found.push(format!("{} needs manifests to wait for: add --filename", from("wait")));
     }

@@ -13,11 +13,10 @@ use steersman::LocalImages;
 use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageStore as _, PullProgress, PullRequest};
 use steersman_cli::client::TargetFlags;
-use steersman_cli::commands::develop::NodeImages as _;
-use steersman_cli::commands::rollout::offer_after_load;
-use steersman_cli::local;
-use steersman_cli::out;
+use steersman_cli::rollout_offer::offer_after_load;
+use steersman_cli::{local, out};
 use steersman_files::{Durability, Replacement};
+use steersman_projects::ports::NodeImages as _;
 
 /// The arguments of `image`.
 #[derive(Debug, Subcommand)]

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use steersman_cli::client::TargetFlags;
-use steersman_cli::commands::develop::{RemoteImages, node_dir_of};
+use steersman_cli::develop::{RemoteImages, node_dir_of};
 use steersman_cli::{local, out};
 use steersman_runtime::spool_archive;
 

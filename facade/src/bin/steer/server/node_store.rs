@@ -9,7 +9,8 @@ use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest};
 use steersman::{ImageSettings, LocalImages};
 use steersman_cli::client::ClientFlags;
-use steersman_cli::commands::develop::{NodeImages, RemoteImages, node_dir_of};
+use steersman_cli::develop::{RemoteImages, node_dir_of};
+use steersman_projects::ports::NodeImages;
 use steersman_runtime::spool_archive;
 use tokio::task::spawn_blocking;
 
@@ -57,7 +58,7 @@ impl NodeImages for NodeStore {
         }
     }
 
-    fn stand_in(&self, namespace: &str) -> Option<Box<dyn NodeImages>> {
+    fn remote_store(&self, namespace: &str) -> Option<Box<dyn NodeImages>> {
         match self {
             NodeStore::OfCluster(flags) if self.open().is_err() => {
                 Some(Box::new(RemoteImages::new(flags.clone(), namespace, spool_archive)))

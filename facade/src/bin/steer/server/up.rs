@@ -18,21 +18,18 @@ use anyhow::Context as _;
 use clap::Args;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::Arc;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
-use steersman_cli::check;
-use steersman_cli::client::{Api, ClientFlags};
-use steersman_cli::commands::apply::ApplyOptions;
-use steersman_cli::commands::develop::Watcher;
-use steersman_cli::commands::{apply, why};
-use steersman_cli::follow::{self, FollowOptions, Source, progress};
-use steersman_cli::local;
-use steersman_cli::out;
-use steersman_cli::sources::{ComposeFlags, Sources};
-use steersman_serving::dashboard;
-use steersman_serving::stop::PodShutdown;
-use steersman_serving::{notify, stop};
+use steersman_cli::client::{Api, ApiClient, ClientFlags};
+use steersman_cli::compose_flags::ComposeFlags;
+use steersman_cli::develop::{Watcher, watch_project};
+use steersman_cli::{check, local, out};
+use steersman_projects::addresses::print_addresses;
+use steersman_projects::apply::ApplyOptions;
+use steersman_projects::follow::{self, FollowOptions, Source, progress};
+use steersman_projects::sources::Sources;
+use steersman_serving::stop::{self, PodShutdown};
+use steersman_serving::{dashboard, notify};
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]
@@ -339,7 +336,7 @@ async fn apply_and_follow(
     started: Time,
 ) -> anyhow::Result<()> {
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), context: None };
-    let api = Arc::new(Api::new(&flags)?);
+    let api = Api::new(&flags)?;
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
         host_check::warn_of_gaps(cluster, started).await;
     }
@@ -357,7 +354,7 @@ async fn apply_and_follow(
             compose.is_awaited = options.wait;
         }
         let applied =
-            ignore_closed_output(apply::apply_sources(&api, sources, None, &images, ApplyOptions::PLAIN).await);
+            ignore_closed_output(steersman_projects::apply(&api, sources, None, &images, ApplyOptions::PLAIN).await);
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);
@@ -368,15 +365,15 @@ async fn apply_and_follow(
             );
         }
         let documents = sources.documents();
-        if let Err(error) = ignore_closed_output(why::print_addresses(&api, &documents, &api.namespace).await) {
+        if let Err(error) = ignore_closed_output(print_addresses(&api, &documents, &api.namespace).await) {
             out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
         }
         only = Some(progress::workloads(&documents, &api.namespace));
     }
     let source = Source::InProcess(cluster.handle().client());
-    let following = FollowOptions { only, until_ready: false, explain_with: Some(Arc::clone(&api)) };
+    let following = FollowOptions { only, until_ready: false, explain_with: Some(ApiClient::clone(&api)) };
     if options.wait {
-        ignore_closed_output(apply::wait_until_ready(source.clone(), &api, sources, &api.namespace).await)?;
+        ignore_closed_output(steersman_projects::wait(source.clone(), &api, sources, &api.namespace).await)?;
         ignore_closed_output(out::println("all ready"))?;
     }
     if options.wait || options.detach {
@@ -385,11 +382,11 @@ async fn apply_and_follow(
     // The cluster keeps running when the watch or the display fails.
     if let Some(watcher) = watcher
         && let Some(compose) = &mut sources.compose
-        && let Err(error) = apply::watch_project(&api, compose, watcher, &images, ApplyOptions::PLAIN).await
+        && let Err(error) = watch_project(&api, compose, watcher, &images, ApplyOptions::PLAIN).await
     {
         out::eprintln(format!("cannot watch the project any longer: {error:#}"));
     }
-    if let Err(error) = follow::follow(source, following).await {
+    if let Err(error) = follow::follow(&api.host, source, following).await {
         out::eprintln(format!("cannot show the progress any longer: {error:#}"));
     }
     std::future::pending().await
@@ -443,6 +440,7 @@ mod tests {
             {"runtimeClassName": "simulated", "containers": [{"name": "c", "image": "none"}]}}}}"#;
         cluster.handle().apply(web).await.expect("applied");
         let following = follow::follow(
+            steersman_cli::host::local(),
             Source::InProcess(cluster.handle().client()),
             FollowOptions { until_ready: true, ..FollowOptions::default() },
         );

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use steersman_application::claims::last_backup::{LAST_BACKUP, LastBackup};
 use steersman_application::client::ApiError;
 use steersman_cli::client::{Api, ApiRequest, ChannelReceiver, ChannelSender, has_status};
-use steersman_cli::commands::exec::{RESULT, STDERR, STDOUT, exit_code};
+use steersman_cli::container_streams::{RESULT, STDERR, STDOUT, exit_code};
 use steersman_cli::out;
 use steersman_domain::backups::Report;
 use steersman_domain::ports::{

@@ -8,10 +8,12 @@ use super::{UpOptions, check};
 use crate::config::Start;
 use anyhow::{Context as _, bail};
 use std::path::Path;
-use steersman_cli::commands::develop::{self, NodeImages, Watcher};
+use steersman_cli::compose_flags::ComposeFlags;
+use steersman_cli::develop::{self, Watcher};
 use steersman_cli::local::shell_quote;
-use steersman_cli::sources::{ComposeFlags, Sources, compose_files};
-use steersman_cli::{errors, out};
+use steersman_cli::{errors, host, out};
+use steersman_projects::ports::NodeImages;
+use steersman_projects::sources::{Sources, compose_files};
 
 /// The part that the current directory has in a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ impl Need {
 /// Makes the current directory the source if that is the default. A service has no `start`.
 pub(super) fn add_default(options: &mut UpOptions, start: Option<&Start>) -> Folder {
     let Some(start) = start else { return Folder::Unused };
-    if !options.files.is_empty() || options.no_compose || compose_files(Path::new(".")).is_empty() {
+    if !options.files.is_empty() || options.no_compose || compose_files(host::local(), Path::new(".")).is_empty() {
         return Folder::Unused;
     }
     if !start.applies_folder {
@@ -79,12 +81,12 @@ pub(super) fn read(
     if options.wait && options.files.is_empty() {
         bail!("--wait needs manifests to wait for: add --filename");
     }
-    let (mut sources, project) = Sources::find(&options.files, false)?;
-    let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.neighbours.paths().count() == 0);
+    let (mut sources, project) = Sources::find(host::local(), &options.files, false)?;
+    let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.adjacent.paths().count() == 0);
     let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
     let need = if is_named || has_flags { Need::Required } else { Need::Optional };
-    leave_out_neighbours(&mut sources, folder);
-    match project.load(&options.compose, None) {
+    leave_out_adjacent(&mut sources, folder);
+    match project.load(&options.compose.options(), None) {
         Ok(compose) => sources.compose = compose,
         Err(error) => need.excuse(error)?,
     }
@@ -101,9 +103,9 @@ pub(super) fn read(
 }
 
 /// Leaves out the manifests beside a Compose file that no argument names.
-pub(super) fn leave_out_neighbours(sources: &mut Sources, folder: Folder) {
+pub(super) fn leave_out_adjacent(sources: &mut Sources, folder: Folder) {
     if folder == Folder::Applied {
-        for file in std::mem::take(&mut sources.neighbours).paths() {
+        for file in std::mem::take(&mut sources.adjacent).paths() {
             out::eprintln(format!("note: {} is left out, since no -f names it or its directory", file.display()));
         }
     }

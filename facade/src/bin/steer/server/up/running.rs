@@ -4,26 +4,25 @@ use super::UpOptions;
 use super::folder::{self, Folder};
 use crate::config::Start;
 use crate::server::node_store::NodeStore;
-use std::sync::Arc;
-use steersman_cli::client::{Api, ClientFlags};
-use steersman_cli::commands::apply::{self, ApplyOptions};
-use steersman_cli::commands::{develop, why};
-use steersman_cli::follow::Source;
-use steersman_cli::sources::{Sources, is_project};
-use steersman_cli::{local, out};
+use steersman_cli::client::{Api, ApiClient, ClientFlags};
+use steersman_cli::{host, local, out};
+use steersman_projects::addresses::print_addresses;
+use steersman_projects::apply::ApplyOptions;
+use steersman_projects::follow::Source;
+use steersman_projects::sources::{Sources, is_project};
 
 /// Returns whether the start names a project, and asks nothing of the cluster that the running one lacks.
 pub(super) fn takes_project(options: &UpOptions, start: Option<&Start>) -> bool {
     let data_dir = &options.serve.data_dir;
     let running = if local::is_running(data_dir) { Start::read(data_dir).ok().flatten() } else { None };
     let has_settings = start.zip(running).is_some_and(|(start, running)| start.is_covered_by(&running));
-    has_settings && options.files.iter().any(|file| is_project(file))
+    has_settings && options.files.iter().any(|file| is_project(host::local(), file))
 }
 
 /// Applies the sources as `steer apply` does.
 pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
-    let mut sources = Sources::read(&options.files, false, &options.compose, None)?;
-    folder::leave_out_neighbours(&mut sources, folder);
+    let mut sources = Sources::read(host::local(), &options.files, false, &options.compose.options(), None)?;
+    folder::leave_out_adjacent(&mut sources, folder);
     out::eprintln(format!("note: applying to the cluster that runs in {}", options.serve.data_dir.display()));
     let flags = ClientFlags { kubeconfig: Some(options.serve.data_dir.join("kubeconfig")), context: None };
     if let Some(compose) = &mut sources.compose {
@@ -32,13 +31,13 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
         compose.note_devices();
     }
     steersman_cli::run_client(async {
-        let api = Arc::new(Api::new(&flags)?);
+        let api = Api::new(&flags)?;
         let images = NodeStore::OfCluster(flags);
-        develop::prepare(&mut sources, &images, false).await?;
-        apply::apply_sources(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
-        why::print_addresses(&api, &sources.documents(), &api.namespace).await?;
+        steersman_projects::build(&mut sources, &images).await?;
+        steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
+        print_addresses(&api, &sources.documents(), &api.namespace).await?;
         if options.wait {
-            apply::wait_until_ready(Source::Remote(Arc::clone(&api)), &api, &sources, &api.namespace).await?;
+            steersman_projects::wait(Source::Remote(ApiClient::clone(&api)), &api, &sources, &api.namespace).await?;
             out::println("all ready")?;
         }
         Ok(())

@@ -1,0 +1,24 @@
+//! `--watch` for `apply`, `up` and `compose up` (ADR 0056), and image uploads.
+//!
+//! The `watcher` compares the `tree` of files for each of the `rules`, and sends the `changes` to the running
+//! `containers`, or as a layer to new ones. `watch` applies the project again when a service needs new pods.
+//! If this machine has no node, `remote_images` sends each build to the project's namespace as an `upload`.
+
+mod changes;
+mod containers;
+mod node_dir;
+mod patterns;
+mod plan;
+mod remote_images;
+mod rules;
+mod synced;
+mod tree;
+mod upload;
+mod watch;
+mod watcher;
+
+pub use node_dir::node_dir_of;
+pub use remote_images::{ReadArchive, RemoteImages};
+pub(crate) use watch::watch;
+pub use watch::watch_project;
+pub use watcher::{Watcher, prepare};

@@ -1,0 +1,117 @@
+//! Sends an image through the API: it asks which blobs the namespace lacks, and sends those in compressed parts.
+//!
+//! Every request may be repeated, and a later upload continues an interrupted one.
+
+use crate::client::ApiRequest;
+use crate::out;
+use anyhow::Context as _;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Deserialize;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+use steersman_application::image_sharing::sent::{Begun, Finished, Upload};
+use steersman_domain::ports::HeldImage;
+use steersman_domain::sent_images::{CHUNK_BYTES, MissingBlob, UploadError};
+use steersman_projects::images::ImageEndpoint;
+
+/// The parts that are compressed ahead of the one that is being sent. Only one is sent at a time, since each request must
+/// arrive within half a minute on a slow line too.
+const PARTS_AHEAD: usize = 4;
+
+/// A part of a blob.
+struct Part {
+    digest: String,
+    size: u64,
+    offset: u64,
+}
+
+fn file_of(blobs: &Path, digest: &str) -> PathBuf {
+    blobs.join(digest.trim_start_matches("sha256:"))
+}
+
+/// Returns the architecture that the configuration of an image names.
+pub(super) fn architecture(image: &HeldImage, blobs: &Path) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Config {
+        architecture: String,
+    }
+    let config: Config = serde_json::from_slice(&std::fs::read(file_of(blobs, &image.image.id)).ok()?).ok()?;
+    Some(config.architecture).filter(|name| !name.is_empty())
+}
+
+/// Adds an image to a namespace, under `stored_name`. `blobs` is the directory of its blobs, unless the namespace has them
+/// all.
+pub(super) async fn send(
+    endpoint: ImageEndpoint<'_>,
+    image: &HeldImage,
+    stored_name: &str,
+    blobs: Option<&Path>,
+) -> anyhow::Result<()> {
+    let name = &image.image.name;
+    let upload = Upload { name: stored_name.into(), digest: image.image.digest.clone(), blobs: image.blobs.clone() };
+    let upload = serde_json::to_value(upload)?;
+    let Begun { node, missing } =
+        endpoint.call(ApiRequest::post(endpoint.path("/begin"), &upload).idempotent()).await?;
+    if !missing.is_empty() {
+        let blobs = blobs.with_context(|| format!("the layers of {name} have just been removed: try again"))?;
+        let layers = missing.iter().filter(|missing| missing.blob.digest != image.image.id).count();
+        let bytes: u64 = missing.iter().map(|missing| missing.blob.size.saturating_sub(missing.offset)).sum();
+        let all = image.blobs.len().saturating_sub(1);
+        let size = if bytes < 100_000 {
+            format!("{} kB", bytes.div_ceil(1000))
+        } else {
+            format!("{:.1} MB", bytes as f64 / 1e6)
+        };
+        out::eprintln(format!("sending {name}: {layers} of {all} layers, {size}"));
+        send_blobs(endpoint, &node, &missing, blobs).await?;
+    }
+    let finish = ApiRequest::post(endpoint.path("/finish"), &upload).query("node", node.as_str()).idempotent();
+    for warning in endpoint.call::<Result<Finished, UploadError>>(finish).await??.warnings {
+        out::eprintln(format!("Warning: the image {name} is not on all trusted nodes yet: {warning}"));
+    }
+    Ok(())
+}
+
+async fn send_blobs(
+    endpoint: ImageEndpoint<'_>,
+    node: &str,
+    missing: &[MissingBlob],
+    blobs: &Path,
+) -> anyhow::Result<()> {
+    let mut parts = Vec::new();
+    for MissingBlob { blob, offset } in missing {
+        for offset in (*offset..blob.size).step_by(CHUNK_BYTES) {
+            parts.push(Part { digest: blob.digest.to_string(), size: blob.size, offset });
+        }
+    }
+    let path = endpoint.path("/write");
+    let blobs = blobs.to_owned();
+    let compress = move |part: Part| {
+        let path = path.clone();
+        let file = file_of(&blobs, &part.digest);
+        tokio::task::spawn_blocking(move || part.request(path, &file))
+    };
+    let mut requests = stream::iter(parts).map(compress).buffered(PARTS_AHEAD);
+    while let Some(request) = requests.try_next().await? {
+        endpoint.call::<()>(request.context("cannot read a layer")?.query("node", node)).await?;
+    }
+    Ok(())
+}
+
+impl Part {
+    /// Reads and compresses the part. Blocks.
+    fn request(self, path: String, file: &Path) -> io::Result<ApiRequest> {
+        let mut file = File::open(file)?;
+        file.seek(SeekFrom::Start(self.offset))?;
+        let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+        io::copy(&mut file.take(CHUNK_BYTES as u64), &mut packed)?;
+        let request = ApiRequest::post_bytes(path, "application/gzip", packed.finish()?.into()).idempotent();
+        Ok(request
+            .query("digest", self.digest)
+            .query("size", self.size.to_string())
+            .query("offset", self.offset.to_string()))
+    }
+}

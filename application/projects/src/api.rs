@@ -1,0 +1,102 @@
+//! A client for the Kubernetes API on top of the [`Transport`] port. It knows paths and JSON, not kinds.
+
+mod channels;
+mod deletion;
+mod disconnects;
+mod discovery;
+mod lines;
+mod objects;
+mod request;
+mod status;
+
+use crate::host::Host;
+use crate::ports::{Transport, TransportError};
+use anyhow::Context as _;
+use bytes::Bytes;
+pub use channels::{ChannelReceiver, ChannelSender};
+pub use deletion::{ObjectAddress, wait_gone};
+pub use discovery::{Discovery, Resource};
+pub use lines::Lines;
+pub use objects::{Chunks, ResumingWatch};
+pub use request::{ApiRequest, encode};
+use serde_json::Value;
+pub use status::{StatusError, has_status};
+use std::fmt;
+use std::sync::Arc;
+
+/// Media type of JSON merge patches.
+pub const MERGE_PATCH: &str = "application/merge-patch+json";
+/// Media type of strategic merge patches.
+pub const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
+/// Media type of JSON patches.
+pub const JSON_PATCH: &str = "application/json-patch+json";
+/// `Accept` header that requests a table, with the plain object as a fallback.
+pub const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io, application/json";
+/// The annotation that holds the last applied manifest. It is kubectl's, so both tools can manage
+/// one object.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The endpoint that maps times to revisions, which only Steersman has.
+pub const REVISIONS: &str = "/apis/steersman.io/v1/revisions";
+
+/// A user's connection to a cluster. Clones share the transport.
+#[derive(Clone)]
+pub struct ApiClient {
+    transport: Arc<dyn Transport>,
+    /// The namespace for objects that do not specify one.
+    pub namespace: String,
+    /// The clock, files and output for operations that use this client.
+    pub host: Host,
+}
+
+impl fmt::Debug for ApiClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ApiClient").field("server", &self.server()).finish_non_exhaustive()
+    }
+}
+
+impl ApiClient {
+    /// Creates a client with a default namespace.
+    pub fn new(transport: Arc<dyn Transport>, namespace: impl Into<String>, host: Host) -> Self {
+        ApiClient { transport, namespace: namespace.into(), host }
+    }
+
+    /// Returns the server's address, for messages.
+    pub fn server(&self) -> &str {
+        self.transport.server()
+    }
+
+    /// Sends a request and returns the whole response body.
+    pub(crate) async fn bytes(&self, call: &ApiRequest) -> anyhow::Result<Bytes> {
+        self.transport.send(call).await.map_err(TransportError::into_cause)
+    }
+
+    /// Sends a request and parses the response as JSON.
+    ///
+    /// # Errors
+    /// A [`StatusError`] for any error status. Also fails if the server is unreachable or the response is not JSON.
+    pub async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
+        let body = self.bytes(&call).await?;
+        let not_json = || format!("the response of {} to {} is not JSON", self.server(), call.path);
+        serde_json::from_slice(&body).with_context(not_json)
+    }
+
+    /// Like [`ApiClient::json`], but returns `None` when the path does not exist.
+    ///
+    /// # Errors
+    /// As [`ApiClient::json`], except `NotFound`.
+    pub async fn find(&self, call: ApiRequest) -> anyhow::Result<Option<Value>> {
+        match self.json(call).await {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if has_status(&error, 404) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a request and reads the response line by line as it arrives.
+    ///
+    /// # Errors
+    /// A [`StatusError`] for any error status. Also fails if the server is unreachable.
+    pub async fn lines(&self, call: ApiRequest) -> anyhow::Result<Lines> {
+        Ok(Lines::new(self.transport.stream(&call).await.map_err(TransportError::into_cause)?))
+    }
+}

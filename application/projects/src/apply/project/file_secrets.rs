@@ -1,0 +1,74 @@
+//! The Secrets that carry the files of bind mounts. Each stays for as long as a revision of a workload mounts it.
+
+use super::ReconcileOptions;
+use super::actions::PlannedAction;
+use super::existing::LiveObject;
+use crate::project::Project;
+use crate::project::services::Service;
+use crate::sources::Compose;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use steersman_compose::{CARRIED_FROM, Carry, Object, Options};
+use steersman_domain::views::VerbatimTemplate;
+use steersman_domain::{ControllerRevision, PodSpec, PodTemplateSpec, ReplicaSet};
+
+/// Sets the options by which the translation decides on each bind mount.
+pub(super) fn choose(options: &mut Options, services: &[Service], intent: &ReconcileOptions) {
+    options.carry = if intent.always_carries_files { Carry::Always } else { Carry::WithoutNode };
+    let volumes = services.iter().flat_map(|service| &service.template.spec.volumes);
+    options.host_paths = volumes.filter_map(|volume| Some(volume.host_path.as_ref()?.path.to_string())).collect();
+}
+
+/// Returns the paths whose files the project carries.
+pub(super) fn sources(compose: &Compose) -> BTreeSet<PathBuf> {
+    let manifests = compose.translation.objects.iter().map(|object| &object.manifest);
+    let origins = manifests.filter_map(|manifest| manifest["metadata"]["annotations"][CARRIED_FROM].as_str());
+    origins.map(|origin| compose.project.directory.join(origin)).collect()
+}
+
+/// Keeps the earlier files of the project's services. The pods that serve until the end of a rollout need them for a
+/// restart, and so does `rollout undo`.
+pub(super) async fn keep_for_revisions(
+    project: &Project,
+    compose: &Compose,
+    existing: &[LiveObject],
+    actions: &mut [PlannedAction],
+) -> anyhow::Result<()> {
+    let services: BTreeSet<&str> = compose.translation.objects.iter().filter_map(Object::service).collect();
+    let mut outdated = Vec::new();
+    for (object, action) in existing.iter().zip(actions) {
+        let has_service = object.service().is_some_and(|name| services.contains(name));
+        if *action == PlannedAction::DeleteLast && has_service && object.metadata.annotations.contains_key(CARRIED_FROM)
+        {
+            outdated.push((object, action));
+        }
+    }
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    let mounted = mounted_secrets(project).await?;
+    for (object, action) in outdated {
+        if mounted.contains(object.name()) {
+            *action = PlannedAction::Keep;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the Secrets in the volumes of all revisions. Jobs have none, and an apply replaces them as a whole.
+async fn mounted_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    let mut add = |spec: &PodSpec| {
+        let secrets = spec.volumes.iter().filter_map(|volume| volume.secret.as_ref());
+        names.extend(secrets.map(|secret| secret.secret_name.to_string()));
+    };
+    for set in project.list::<ReplicaSet>().await? {
+        add(&set.spec.template.spec);
+    }
+    for revision in project.list::<ControllerRevision>().await? {
+        let template = VerbatimTemplate::of_revision(&revision).spec.template.unwrap_or_default();
+        // The domain's types keep unknown fields as text, which they can take only from text.
+        add(&serde_json::from_str::<PodTemplateSpec>(&template.to_string())?.spec);
+    }
+    Ok(names)
+}

@@ -1,0 +1,322 @@
+//! The apply of a Compose project.
+//!
+//! It reads the `existing` objects, resolves the `images`, and translates the project with what it has learnt. Then each
+//! object gets one of the `actions`, and the containers that are to run again are named for a wait that starts them.
+
+mod actions;
+mod cause;
+mod existing;
+mod file_secrets;
+pub mod images;
+mod mounted_files;
+mod notes;
+pub(crate) mod ports;
+
+use super::{ApplyOptions, apply_known};
+use crate::api::{ApiRequest, Discovery, has_status, wait_gone};
+use crate::local_node::local_node;
+use crate::ports::NodeImages;
+use crate::project::Project;
+use crate::project::services::Service;
+use crate::project::stage::Stage;
+use crate::project::waiting::{Until, Wait};
+use crate::sources::Compose;
+use actions::PlannedAction;
+pub use existing::{CLAIM, FILES, LiveObject};
+use images::Pull;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use steersman_application::releases::Reference;
+use steersman_compose::{EDITION, Edition, Object};
+use steersman_domain::{Kind, Uid};
+
+/// The choices in which `steer compose` differs from `steer apply`. The default is the latter.
+#[derive(Clone, Debug, Default)]
+pub struct ReconcileOptions {
+    /// The names of the workloads to apply. `None` stands for all.
+    pub only: Option<BTreeSet<String>>,
+    /// True to behave as Docker does: every service that has ended runs again, and a missing image is an error.
+    pub is_up: bool,
+    pub orphans: Orphans,
+    pub recreate: Recreate,
+    pub pull: Pull,
+    /// True if the small files of read-only bind mounts go to the cluster even from a machine with a node. A machine
+    /// without a node then gets a refusal for any other bind mount, in place of a warning.
+    pub always_carries_files: bool,
+}
+
+/// What happens to the services that the files no longer have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Orphans {
+    /// They are removed, unless they come from a file that this apply does not read.
+    #[default]
+    RemoveOwn,
+    Remove,
+    Keep,
+}
+
+/// The services that get new containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Recreate {
+    #[default]
+    Changed,
+    /// Also those with these workloads.
+    Also(BTreeSet<String>),
+    /// Only those that have none.
+    Missing,
+}
+
+impl ReconcileOptions {
+    /// Returns whether the apply concerns the objects of a service. `None` stands for those that services share.
+    fn selects(&self, service: Option<&str>) -> bool {
+        service.is_none_or(|name| self.only.as_ref().is_none_or(|only| only.contains(name)))
+    }
+}
+
+/// The result of an apply.
+#[derive(Default)]
+pub struct Applied {
+    /// The services as they were before.
+    pub before: Vec<Service>,
+    /// The names of the applied workloads.
+    services: BTreeSet<String>,
+    /// The pods whose containers are to run again.
+    resting: BTreeSet<Uid>,
+}
+
+impl Applied {
+    /// Returns the wait that starts the resting containers, and lasts until the services are so far.
+    pub fn wait(&self, until: Until) -> Wait {
+        Wait { services: self.services.clone(), until, resting: self.resting.clone(), ignores_other_services: false }
+    }
+}
+
+/// Applies the project as `steer apply` does, and starts the services that are to run again.
+pub(super) async fn apply_and_resume(
+    project: &Project,
+    compose: &mut Compose,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    let applied = apply(project, compose, images, options, &ReconcileOptions::default()).await?;
+    if !applied.resting.is_empty() {
+        applied.wait(Until::Resumed).run(project).await?;
+    }
+    Ok(())
+}
+
+/// Applies the project, and prints each result and the published ports.
+pub async fn apply(
+    project: &Project,
+    compose: &mut Compose,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+    intent: &ReconcileOptions,
+) -> anyhow::Result<Applied> {
+    let api = &project.api;
+    let discovery = Discovery::load(api).await?;
+    let Prepared { existing, before, with_new_files } =
+        prepare(project, compose, &discovery, images, options, intent).await?;
+    cause::record(compose, &existing).await;
+
+    let mut documents = compose.documents_of(|object| is_applied(object, &before, intent));
+    let namespace = ApiRequest::get(format!("/api/v1/namespaces/{}", project.namespace));
+    if options.dry_run && compose.options.namespace.is_none() && api.find(namespace).await?.is_none() {
+        let name = &project.namespace;
+        project.api.host.note(format!("note: the server checks the other objects only if the namespace {name} exists"));
+        documents.retain(|document| document.object["kind"] == "Namespace");
+        return apply_known(api, &discovery, &documents, options).await.map(|()| Applied::default());
+    }
+
+    let mut actions = actions::plan(&existing, compose, &before, &with_new_files, intent);
+    file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
+    let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
+    remove_first(project, &with_action(&[PlannedAction::DeleteFirst, PlannedAction::Replace]), &before, options)
+        .await?;
+    if options.dry_run {
+        // The old object is still there, so the server would refuse the new one.
+        for replaced in with_action(&[PlannedAction::Replace]) {
+            documents.retain(|document| !replaced.is(&document.object));
+        }
+    }
+    apply_known(api, &discovery, &documents, options).await?;
+    for object in with_action(&[PlannedAction::DeleteLast]) {
+        object.remove(api, "Background", options).await?;
+    }
+    notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
+    if options.dry_run {
+        return Ok(Applied::default());
+    }
+    if !compose.is_awaited {
+        ports::announce(compose, options, intent);
+    }
+    images::prune(project, images, &compose.pinned_images()).await;
+
+    let workloads = compose.translation.objects.iter().filter(|object| object.is_workload());
+    let services = workloads.filter(|object| intent.selects(object.service())).map(|object| object.name().to_owned());
+    let services: BTreeSet<String> = services.collect();
+    let is_second_edition = compose.options.edition == Edition::Second;
+    let resting = resting(&before, &services, &with_new_files, is_second_edition, intent);
+    Ok(Applied { before, services, resting })
+}
+
+/// The state of a project before its apply.
+struct Prepared {
+    existing: Vec<LiveObject>,
+    before: Vec<Service>,
+    /// The workloads whose mounted files have changed.
+    with_new_files: BTreeSet<String>,
+}
+
+/// Reads the project from the cluster, resolves its images, and translates it with both.
+async fn prepare(
+    project: &Project,
+    compose: &mut Compose,
+    discovery: &Discovery,
+    images: &dyn NodeImages,
+    options: ApplyOptions,
+    intent: &ReconcileOptions,
+) -> anyhow::Result<Prepared> {
+    find_node(project, compose).await?;
+    let (existing, foreign) = LiveObject::list(project, discovery).await?;
+    let before = project.services().await?;
+    compose.options.edition = edition(&existing, &before, intent);
+    let claims = existing.iter().filter(|object| object.kind() == CLAIM);
+    compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
+    file_secrets::choose(&mut compose.options, &before, intent);
+    compose.keep_registry_auth(&project.api).await?;
+    compose.translate()?;
+    notes::check_host_paths(compose)?;
+    notes::check_other_projects(compose, &before, &foreign)?;
+    images::resolve(compose, &before, images, intent, options.dry_run).await?;
+    compose.translate()?;
+    existing::record_files(compose);
+    let with_new_files = mounted_files::record(compose, &before, &existing);
+    notes::before_apply(project, compose, &before, images, intent).await;
+    Ok(Prepared { existing, before, with_new_files })
+}
+
+/// Translates the project for a release, and starts its stopped services, as an apply does. Returns the objects that the apply would remove.
+pub async fn plan(
+    project: &Project,
+    compose: &mut Compose,
+    discovery: &Discovery,
+    images: &dyn NodeImages,
+) -> anyhow::Result<Vec<Reference>> {
+    let intent = &ReconcileOptions { always_carries_files: true, ..ReconcileOptions::default() };
+    let Prepared { existing, before, with_new_files } =
+        prepare(project, compose, discovery, images, ApplyOptions::PLAIN, intent).await?;
+    let mut actions = actions::plan(&existing, compose, &before, &with_new_files, intent);
+    file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
+    let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
+    notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
+    resume(project, compose, &before, &with_new_files).await;
+    let removed = with_action(&[PlannedAction::DeleteFirst, PlannedAction::DeleteLast]).into_iter();
+    Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())
+}
+
+/// Starts the stopped services before a release, since its migration may need them. A service that does not start must
+/// not block the release that fixes it.
+async fn resume(project: &Project, compose: &Compose, before: &[Service], with_new_files: &BTreeSet<String>) {
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    let wanted: BTreeSet<&str> = compose.translation.objects.iter().filter_map(Object::service).collect();
+    let kept = before.iter().filter(|service| service.kind != Kind::Job && wanted.contains(service.name()));
+    let services: BTreeSet<String> = kept.map(|service| service.name().to_owned()).collect();
+    let is_second_edition = compose.options.edition == Edition::Second;
+    let resting = resting(before, &services, with_new_files, is_second_edition, &ReconcileOptions::default());
+    if resting.is_empty() {
+        return;
+    }
+    let wait = Wait { services, until: Until::Resumed, resting, ignores_other_services: false };
+    match project.api.host.timeout(TIMEOUT, Box::pin(wait.run(project))).await {
+        Some(Ok(_)) => {}
+        Some(Err(error)) => project.api.host.note(format!("Warning: a stopped service has not started: {error:#}")),
+        None => project.api.host.note("Warning: not all stopped services have started: see `steer compose ps --all`"),
+    }
+}
+
+/// Finds the node on this machine, unless the caller has named it.
+async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<()> {
+    if compose.options.node.is_none() {
+        compose.options.node = match local_node(&project.api).await {
+            // A user with a role in one namespace may not list nodes.
+            Err(error) if has_status(&error, 403) => None,
+            found => found?,
+        };
+    }
+    Ok(())
+}
+
+/// Returns the edition of the existing objects. A project that gets new containers anyway moves to the latest.
+fn edition(existing: &[LiveObject], services: &[Service], intent: &ReconcileOptions) -> Edition {
+    let is_marked = |metadata: &steersman_domain::ObjectMeta| metadata.annotations.contains_key(EDITION);
+    let is_recreated =
+        |service: &&Service| matches!(&intent.recreate, Recreate::Also(names) if names.contains(service.name()));
+    let mut staying = services.iter().filter(|service| !is_recreated(service));
+    let mut claims = existing.iter().filter(|object| object.kind() == CLAIM).peekable();
+    let is_first = if services.is_empty() {
+        // `steer delete -f` leaves only the claims. No script of an earlier release calls `steer compose`.
+        !intent.is_up && claims.peek().is_some() && !claims.any(|claim| is_marked(&claim.metadata))
+    } else {
+        staying.any(|service| !is_marked(&service.metadata))
+    };
+    if is_first { Edition::First } else { Edition::Second }
+}
+
+fn is_applied(object: &Object, before: &[Service], intent: &ReconcileOptions) -> bool {
+    let is_kept = intent.recreate == Recreate::Missing
+        && object.is_workload()
+        && before.iter().any(|service| service.name() == object.name() && service.kind != Kind::Job);
+    intent.selects(object.service()) && !is_kept
+}
+
+/// Removes objects, and waits until their pods have ended.
+async fn remove_first(
+    project: &Project,
+    objects: &[&LiveObject],
+    services: &[Service],
+    options: ApplyOptions,
+) -> anyhow::Result<()> {
+    if !options.dry_run {
+        let removed: BTreeSet<&Uid> = objects.iter().map(|object| &object.metadata.uid).collect();
+        let services: Vec<&Service> =
+            services.iter().filter(|service| removed.contains(&service.metadata.uid)).collect();
+        project.stop_before_deletion(&services).await?;
+    }
+    for object in objects {
+        object.remove(&project.api, "Foreground", options).await?;
+    }
+    if !options.dry_run {
+        for object in objects {
+            wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the pods whose containers are to run again. A rollout replaces those of a changed service instead.
+fn resting(
+    before: &[Service],
+    applied: &BTreeSet<String>,
+    with_new_files: &BTreeSet<String>,
+    is_second_edition: bool,
+    intent: &ReconcileOptions,
+) -> BTreeSet<Uid> {
+    let by_name: BTreeMap<&str, &Service> = before.iter().map(|service| (service.name(), service)).collect();
+    let mut resting = BTreeSet::new();
+    for service in applied.iter().filter_map(|name| by_name.get(name.as_str())) {
+        for pod in service.pods.iter().filter(|pod| !pod.is_terminal()) {
+            let runs_again = match Stage::of(pod) {
+                Stage::Stopped(_) => true,
+                Stage::Exited(code) => {
+                    intent.is_up || with_new_files.contains(service.name()) || code != 0 && is_second_edition
+                }
+                _ => false,
+            };
+            if runs_again {
+                resting.insert(pod.metadata.uid.clone());
+            }
+        }
+    }
+    resting
+}

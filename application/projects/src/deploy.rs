@@ -1,0 +1,240 @@
+//! Releases a project: an apply with a record and a verdict (ADR 0062).
+//!
+//! The client builds, and makes a `plan` from the dry runs of an apply, in `stages` around the migrations. The controller
+//! of releases writes that plan, judges it and undoes it, so none of that depends on this process.
+
+mod changes;
+mod images;
+mod manifest;
+mod plan;
+mod preview;
+mod stages;
+mod variables;
+
+use crate::addresses::show_addresses;
+use crate::api::{ApiClient, Discovery};
+use crate::apply::project;
+use crate::host::Host;
+use crate::images::{build, keep_builds};
+use crate::ports::NodeImages;
+use crate::project::Project;
+use crate::releases::history::{History, define_kinds, next_number};
+use crate::releases::progress::{follow, wait_for_earlier_releases};
+use crate::releases::scope::{named_namespace, project_of_folder};
+use crate::sources::{ComposeOptions, Sources};
+use crate::typed;
+use anyhow::{bail, ensure};
+pub use changes::Changes;
+pub use plan::Plan;
+use plan::Planner;
+use preview::Preview;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+use steersman_application::releases::{Image, Release, Spec};
+use steersman_compose::namespace_of;
+
+/// What to release, and how long to wait for it. The defaults are those of `steer deploy`.
+#[derive(Clone, Debug)]
+pub struct DeployOptions {
+    /// Compose files, manifests and directories.
+    pub files: Vec<PathBuf>,
+    /// True to include subdirectories.
+    pub recursive: bool,
+    pub compose: ComposeOptions,
+    /// The name for a project that consists of manifests. The default is the name of their folder.
+    pub project: Option<String>,
+    /// Overrides the project's own namespace.
+    pub namespace: Option<String>,
+    /// The time limit for the migrations, and again for the pods to become ready.
+    pub timeout: Duration,
+    /// How long a crash or a rise in errors can still undo the release.
+    pub observe: Duration,
+    /// The name of a preview to release instead of the project itself.
+    pub preview: Option<String>,
+    /// The preview's lifetime. The default is a week.
+    pub expires: Option<Duration>,
+}
+
+impl Default for DeployOptions {
+    fn default() -> Self {
+        DeployOptions {
+            files: vec![".".into()],
+            recursive: false,
+            compose: ComposeOptions::default(),
+            project: None,
+            namespace: None,
+            timeout: Duration::from_secs(300),
+            observe: Duration::from_secs(30),
+            preview: None,
+            expires: None,
+        }
+    }
+}
+
+impl DeployOptions {
+    /// Returns the folder that names a project of manifests, and whose commit the release records.
+    fn folder(&self, host: &Host) -> &Path {
+        let first = self.files.first().map_or(Path::new("."), PathBuf::as_path);
+        let parent = first.parent().filter(|parent| !parent.as_os_str().is_empty());
+        if host.is_dir(first) { first } else { parent.unwrap_or(Path::new(".")) }
+    }
+
+    fn project_name(&self, host: &Host, sources: &Sources) -> anyhow::Result<String> {
+        match (&sources.compose, &self.project) {
+            (Some(_), Some(_)) => {
+                bail!("--project names manifests: set `name` or COMPOSE_PROJECT_NAME for a Compose file")
+            }
+            (Some(compose), None) => Ok(namespace_of(&compose.project.name)),
+            (None, Some(name)) => Ok(namespace_of(name)),
+            (None, None) => match project_of_folder(host, self.folder(host)) {
+                Some(name) => Ok(name),
+                None => bail!("the folder has no name that the project could take: name it with --project"),
+            },
+        }
+    }
+
+    /// Returns the one namespace of the release.
+    fn namespace(&self, sources: &Sources, api: &ApiClient) -> anyhow::Result<String> {
+        if let Some(compose) = &sources.compose {
+            return Ok(compose.translation.namespace.clone());
+        }
+        let declared = sources.manifests.iter().map(|document| typed::metadata(&document.object).namespace);
+        let declared: BTreeSet<String> = declared.filter(|name| !name.is_empty()).map(String::from).collect();
+        ensure!(
+            declared.len() <= 1,
+            "a release has one namespace, and the manifests name {}: deploy them one by one, or use `steer apply`",
+            Vec::from_iter(declared).join(", ")
+        );
+        Ok(self.namespace.clone().or(declared.into_iter().next()).unwrap_or_else(|| api.namespace.clone()))
+    }
+}
+
+/// Builds, plans and releases a project, and waits for the verdict. `store` receives the built images.
+///
+/// `interrupt` is first polled once the release has started. If it completes, this function stops waiting and the
+/// cluster continues the release.
+///
+/// # Errors
+/// When a file has a mistake, a build fails, the cluster refuses an object, or the release does not succeed.
+pub async fn deploy(
+    api: &ApiClient,
+    store: &dyn NodeImages,
+    options: &DeployOptions,
+    interrupt: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let mut candidate = Box::pin(Candidate::prepare(api, store, options)).await?;
+    let commit = api.host.workspace.commit(options.folder(&api.host)).await;
+    // A plan holds only for the state from which it was made, so a client that loses its turn makes another one.
+    let (release, plan) = loop {
+        let (plan, earlier) = candidate.plan().await?;
+        let spec = Spec {
+            project: candidate.project.clone(),
+            number: next_number(&earlier),
+            commit: commit.clone(),
+            images: candidate.known_images(),
+            timeout_seconds: Some(options.timeout.as_secs()),
+            observe_seconds: if plan.changes.is_empty() { 0 } else { options.observe.as_secs() },
+            ..Spec::default()
+        };
+        if let Some(release) = candidate.history().create(&spec).await? {
+            break (release, plan);
+        }
+    };
+    let history = candidate.history();
+    history.send(&release, &plan.record).await?;
+    api.host.show(&format!("release {}: {}", release.metadata.name, plan.changes));
+    let pruning = async {
+        if let Some(compose) = &candidate.sources.compose {
+            project::images::prune(&Project::of(api, compose), store, &compose.pinned_images()).await;
+        }
+    };
+    let mut interrupt = pin!(interrupt);
+    let (result, ()) = tokio::join!(biased; follow(history, &release, &mut interrupt), pruning);
+    result?;
+    tokio::select! {
+        biased;
+        () = interrupt => {}
+        () = show_addresses(api, &plan.documents, &candidate.namespace) => {}
+    }
+    Ok(())
+}
+
+/// Returns the plan that [`deploy()`] would release, without creating a release.
+///
+/// This is not a dry run. It builds images, starts stopped services, and applies the objects that no release can undo,
+/// such as the namespace and volume claims.
+///
+/// # Errors
+/// When a file has a mistake, a build fails, or the cluster refuses an object.
+pub async fn plan(api: &ApiClient, store: &dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Plan> {
+    let (plan, _) = Box::pin(Candidate::prepare(api, store, options)).await?.plan().await?;
+    Ok(plan)
+}
+
+/// A project that has been loaded and built, and is ready to be planned.
+struct Candidate<'a> {
+    api: &'a ApiClient,
+    store: &'a dyn NodeImages,
+    sources: Sources,
+    project: String,
+    namespace: String,
+    discovery: Discovery,
+    preview: Option<Preview>,
+    /// The locally built images that the manifests use.
+    pinned: Vec<Image>,
+}
+
+impl<'a> Candidate<'a> {
+    async fn prepare(api: &'a ApiClient, store: &'a dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Self> {
+        let host = &api.host;
+        let requested = named_namespace(api, options.namespace.as_deref());
+        let mut sources =
+            Sources::read(host, &options.files, options.recursive, &options.compose, requested.as_deref())?;
+        let project = options.project_name(host, &sources)?;
+        let mut namespace = options.namespace(&sources, api)?;
+        define_kinds(api, &namespace).await?;
+        let discovery = Discovery::load(api).await?;
+        sources.take_adjacent(host, &discovery, &namespace);
+        let preview = options.preview.as_deref().map(|name| Preview::new(name, &namespace)).transpose()?;
+        if let Some(preview) = &preview {
+            preview.separate(host, &mut sources)?;
+            namespace = preview.provide(api, options.expires).await?;
+        }
+        if let Some(compose) = &mut sources.compose {
+            compose.note_devices();
+            compose.is_followed = true;
+        }
+        build(&mut sources, store).await?;
+        let pinned = images::pin_builds(host, &mut sources.manifests, &namespace, store).await?;
+        variables::add_checksums(&mut sources.manifests);
+        Ok(Candidate { api, store, sources, project, namespace, discovery, preview, pinned })
+    }
+
+    fn history(&self) -> History<'_> {
+        History { api: self.api, namespace: &self.namespace, project: &self.project }
+    }
+
+    /// Waits until no other release is in progress. Returns the plan, and the releases that it follows.
+    async fn plan(&mut self) -> anyhow::Result<(Plan, Vec<Release>)> {
+        let api = self.api;
+        let history = History { api, namespace: &self.namespace, project: &self.project };
+        let planner =
+            Planner { api, discovery: &self.discovery, images: self.store, history, preview: self.preview.as_ref() };
+        loop {
+            let earlier = wait_for_earlier_releases(history).await?;
+            Box::pin(keep_builds(&api.host, &mut self.sources, self.store)).await?;
+            if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
+                return Ok((plan, earlier));
+            }
+        }
+    }
+
+    /// Returns the images whose IDs are known, for the release's record.
+    fn known_images(&self) -> Vec<Image> {
+        let of_services = self.sources.compose.iter().flat_map(images::of_services);
+        let known: BTreeSet<Image> = of_services.chain(self.pinned.clone()).collect();
+        known.into_iter().collect()
+    }
+}

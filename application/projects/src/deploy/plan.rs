@@ -1,0 +1,210 @@
+//! The plan of a release: each object as an apply would leave it.
+
+use super::changes::{Changes, Verb};
+use super::preview::Preview;
+use super::stages::{Stages, take_job_dependencies};
+use crate::api::{ApiClient, ApiRequest, Discovery};
+use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, project};
+use crate::files::{Document, object_kind};
+use crate::host::Host;
+use crate::ports::NodeImages;
+use crate::project::Project;
+use crate::releases::diff;
+use crate::releases::history::History;
+use crate::sources::Sources;
+use crate::typed;
+use anyhow::{Context as _, ensure};
+use futures_util::StreamExt as _;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use steersman_application::releases::{Entry, KINDS, Record, RecordName, Reference, Release, content, current};
+use steersman_compose::PROJECT_LABEL;
+
+/// The dry runs in flight. From another machine, each waits for the network.
+const CONCURRENT_DRY_RUNS: usize = 8;
+/// The kinds whose requests the gateway counts.
+const ROUTES: [&str; 3] = ["Ingress", "HTTPRoute", "GRPCRoute"];
+/// The kinds that every user expects a rollback to leave alone.
+const PERMANENT: [&str; 2] = ["Namespace", "PersistentVolumeClaim"];
+
+pub(super) struct Planner<'a> {
+    pub(super) api: &'a ApiClient,
+    pub(super) discovery: &'a Discovery,
+    pub(super) images: &'a dyn NodeImages,
+    pub(super) history: History<'a>,
+    pub(super) preview: Option<&'a Preview>,
+}
+
+/// The objects of a release, and how they differ from the cluster.
+pub struct Plan {
+    /// What the release controller writes and deletes.
+    pub record: Record,
+    pub changes: Changes,
+    /// The manifests of the record.
+    pub documents: Vec<Document>,
+}
+
+/// The errors of the dry runs. They are printed only if no other release explains them.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster refuses {} objects", .0.len())]
+struct Refusals(Vec<anyhow::Error>);
+
+pub(super) fn reference(manifest: &Value) -> Reference {
+    Reference { kind: object_kind(manifest).1.to_owned(), name: typed::metadata(manifest).name.into() }
+}
+
+/// Returns the place of an object's kind among those of a release.
+pub(super) fn rank(manifest: &Value) -> Option<usize> {
+    KINDS.iter().position(|released| (released.api_version, released.kind) == object_kind(manifest))
+}
+
+fn is_workload(reference: &Reference) -> bool {
+    reference.released_kind().is_some_and(|kind| matches!(kind.group, "apps" | "batch"))
+}
+
+impl Planner<'_> {
+    /// Plans the release that follows the `earlier` ones. The objects that no release can undo are applied now.
+    ///
+    /// Returns `None` if that fails and another release has begun meanwhile. Its writes may have come between any two
+    /// reads, so the failure says nothing about the files.
+    pub(super) async fn plan(&self, sources: &mut Sources, earlier: &[Release]) -> anyhow::Result<Option<Plan>> {
+        let error = match self.try_plan(sources, current(earlier)).await {
+            Ok(plan) => return Ok(Some(plan)),
+            Err(error) => error,
+        };
+        if self.history.has_grown_since(earlier).await {
+            return Ok(None);
+        }
+        let Refusals(failures) = error.downcast::<Refusals>()?;
+        self.api.host.combine_errors(failures).map(|()| None)
+    }
+
+    async fn try_plan(&self, sources: &mut Sources, running: Option<&Release>) -> anyhow::Result<Plan> {
+        let mut removed = Vec::new();
+        if let Some(compose) = &mut sources.compose {
+            removed = project::plan(&Project::of(self.api, compose), compose, self.discovery, self.images).await?;
+        }
+        let mut documents = sources.documents();
+        if let Some(preview) = self.preview {
+            preview.adapt(&self.api.host, &mut documents)?;
+        }
+        let routes = documents.iter().map(|document| reference(&document.object));
+        let routes = routes.filter(|route| ROUTES.contains(&route.kind.as_str())).collect();
+        let (mut documents, others): (Vec<_>, Vec<_>) =
+            documents.into_iter().partition(|it| rank(&it.object).is_some());
+        let mut references = BTreeSet::new();
+        for document in &documents {
+            let reference = reference(&document.object);
+            ensure!(
+                references.insert(reference.clone()),
+                "{}: {reference} is there twice: remove one",
+                document.origin
+            );
+        }
+        removed.extend(self.dropped_manifests(running, &references).await?);
+        removed.retain(|reference| !references.contains(reference));
+        self.apply_others(&others).await?;
+
+        let stages = Stages::of(&documents);
+        documents.iter_mut().for_each(|document| take_job_dependencies(&mut document.object));
+        documents.iter_mut().for_each(|document| keep_job(&self.api.host, document));
+        documents.sort_by_key(|document| rank(&document.object));
+        let mut record = Record { objects: Vec::new(), removed, routes, changes: Vec::new() };
+        let mut changes = Changes::default();
+        for (document, AppliedObject { effect, object, earlier, .. }) in
+            documents.iter().zip(self.dry_run(&documents).await?)
+        {
+            let reference = reference(&document.object);
+            let manifest = content(object);
+            match effect {
+                Effect::Created if reference.kind == "Job" => changes.add(Verb::Runs, &reference),
+                Effect::Created => changes.add(Verb::Creates, &reference),
+                Effect::Configured if !diff::of_objects(&content(earlier), &manifest).is_empty() => {
+                    changes.add(Verb::Changes, &reference);
+                }
+                Effect::Configured | Effect::Unchanged => {}
+            }
+            let stage = stages.of_object(&document.object, effect);
+            record.objects.push(Entry { reference, stage, manifest });
+        }
+        record.removed.iter().for_each(|reference| changes.add(Verb::Deletes, reference));
+        record.to_secrets(&Release::default(), RecordName::Manifests)?;
+        Ok(Plan { record, changes, documents })
+    }
+
+    async fn dry_run(&self, documents: &[Document]) -> anyhow::Result<Vec<AppliedObject>> {
+        let dry_run = &DryRun::new(self.api, self.discovery, self.history.namespace);
+        let results = futures_util::stream::iter(documents).map(|document| async move {
+            let written = match object_kind(&document.object) {
+                (_, "Job") => dry_run.of_job(&document.object).await,
+                _ => dry_run.of_object(&document.object).await,
+            };
+            written.with_context(|| format!("checking {}", document.origin))
+        });
+        let mut all = Vec::new();
+        let mut failures = Vec::new();
+        for result in results.buffered(CONCURRENT_DRY_RUNS).collect::<Vec<_>>().await {
+            match result {
+                Ok(written) => all.push(written),
+                Err(error) => failures.push(error),
+            }
+        }
+        if failures.is_empty() { Ok(all) } else { Err(Refusals(failures).into()) }
+    }
+
+    /// Applies the objects of other kinds with the user's rights. They come first, since the others may need them.
+    async fn apply_others(&self, documents: &[Document]) -> anyhow::Result<()> {
+        let others = documents.iter().map(|document| reference(&document.object));
+        let notable: Vec<String> =
+            others.filter(|other| !PERMANENT.contains(&other.kind.as_str())).map(|other| other.to_string()).collect();
+        if !notable.is_empty() {
+            self.api.host.note(format!("note: no undo or rollback covers these objects: {}", notable.join(", ")));
+        }
+        apply_documents(self.api, documents, Some(self.history.namespace), ApplyOptions::PLAIN).await
+    }
+
+    /// Returns the objects that the running release had from manifests, and that still exist. Those of a Compose file
+    /// follow the rules of its apply instead.
+    async fn dropped_manifests(
+        &self,
+        running: Option<&Release>,
+        kept: &BTreeSet<Reference>,
+    ) -> anyhow::Result<Vec<Reference>> {
+        let Some(running) = running else { return Ok(Vec::new()) };
+        let earlier = self.history.record(running).await?.unwrap_or_default().objects;
+        let keeps_a_workload = earlier.iter().any(|it| is_workload(&it.reference) && kept.contains(&it.reference));
+        let mut dropped = Vec::new();
+        for Entry { reference, manifest, .. } in earlier {
+            let Some(kind) = reference.released_kind() else { continue };
+            if kept.contains(&reference) || typed::metadata(&manifest).labels.contains_key(PROJECT_LABEL) {
+                continue;
+            }
+            let resource = self.discovery.of_kind(kind.api_version, kind.kind)?;
+            let path = resource.path(Some(self.history.namespace), Some(&reference.name));
+            if self.api.find(ApiRequest::get(path)).await?.is_some() {
+                dropped.push(reference);
+            }
+        }
+        // The folders of two applications may have one name, such as `k8s`.
+        let lost: Vec<String> = dropped.iter().filter(|it| is_workload(it)).map(Reference::to_string).collect();
+        ensure!(
+            keeps_a_workload || lost.is_empty(),
+            "these files have no workload of the project {}, and would delete {}: name another project with --project, \
+             or delete those first",
+            self.history.project,
+            lost.join(", ")
+        );
+        Ok(dropped)
+    }
+}
+
+/// A completed Job has to stay, since it is the evidence that the migration has run.
+fn keep_job(host: &Host, document: &mut Document) {
+    if object_kind(&document.object).1 == "Job"
+        && let Some(Value::Object(spec)) = document.object.get_mut("spec")
+        && spec.remove("ttlSecondsAfterFinished").is_some()
+    {
+        let origin = &document.origin;
+        host.note(format!("note: {origin}: ttlSecondsAfterFinished is left out, so that the Job runs only once"));
+    }
+}

@@ -1,0 +1,101 @@
+//! A preview: the same files in a namespace of their own, without anything that the project's release would share.
+
+mod adapt;
+
+use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, has_status};
+use crate::files::Document;
+use crate::host::Host;
+use crate::releases::history::collection;
+use crate::sources::Sources;
+use anyhow::{Context as _, bail, ensure};
+use serde::Deserialize;
+use serde_json::json;
+use std::time::Duration;
+use steersman_application::releases::{API_VERSION, PREVIEW, PreviewSpec, PreviewStatus, preview_namespace};
+use steersman_domain::names;
+
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The time for the namespace to appear. That of an expired preview with the same name has to end first.
+const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) struct Preview {
+    name: String,
+    /// The namespace of the project.
+    production: String,
+    namespace: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WithStatus {
+    status: PreviewStatus,
+}
+
+impl Preview {
+    pub(super) fn new(name: &str, production: &str) -> anyhow::Result<Self> {
+        let namespace = preview_namespace(production, name);
+        ensure!(
+            names::label(name).is_ok() && names::label(&namespace).is_ok(),
+            "the preview would get the namespace {namespace:?}: name it with lower-case letters, digits and hyphens, so \
+             that this has at most 63 of them"
+        );
+        Ok(Preview { name: name.to_owned(), production: production.to_owned(), namespace })
+    }
+
+    /// Moves a Compose project to the preview's namespace and to networks of its own. Refuses sources that cannot be a
+    /// preview, before anything is created.
+    pub(super) fn separate(&self, host: &Host, sources: &mut Sources) -> anyhow::Result<()> {
+        if let Some(compose) = &mut sources.compose {
+            // On a shared network, the preview's `db` would be an answer to the production's question for that name.
+            for network in compose.project.networks.values_mut() {
+                network.name = format!("{}-preview-{}", network.name, self.name);
+                network.external = false;
+            }
+            compose.options.namespace = Some(self.namespace.clone());
+            compose.translate()?;
+        }
+        adapt::all(host, self, &mut sources.documents())?.iter().for_each(|note| host.note(format!("note: {note}")));
+        Ok(())
+    }
+
+    /// Gives the objects the preview's namespace and host names, and no port of a host.
+    pub(super) fn adapt(&self, host: &Host, documents: &mut Vec<Document>) -> anyhow::Result<()> {
+        adapt::all(host, self, documents).map(drop)
+    }
+
+    /// Creates or renews the Preview, and returns its namespace as soon as that is ready.
+    pub(super) async fn provide(&self, api: &ApiClient, lifetime: Option<Duration>) -> anyhow::Result<String> {
+        let expires_at = api.host.now().truncated().after(lifetime.unwrap_or(DEFAULT_LIFETIME));
+        let spec = PreviewSpec { expires_at: Some(expires_at) };
+        let all = collection(&PREVIEW, &self.production);
+        let path = format!("{all}/{}", self.name);
+        if api.find(ApiRequest::patch(path.clone(), MERGE_PATCH, &json!({"spec": spec}))).await?.is_none() {
+            let metadata = json!({"name": self.name});
+            let body =
+                json!({"apiVersion": API_VERSION, "kind": PREVIEW.kind.as_str(), "metadata": metadata, "spec": spec});
+            match api.json(ApiRequest::post(all, &body).idempotent()).await {
+                // Another deploy of this preview has just created it.
+                Err(error) if has_status(&error, 409) => {}
+                created => {
+                    created.with_context(|| format!("cannot add a preview to the namespace {}", self.production))?;
+                }
+            }
+        }
+        let deadline = api.host.monotonic() + NAMESPACE_TIMEOUT;
+        while api.host.monotonic() < deadline {
+            let preview = api.find(ApiRequest::get(path.clone())).await?.context("the preview has expired at once")?;
+            let PreviewStatus { namespace, refusal } = WithStatus::deserialize(&preview)?.status;
+            if let Some(refusal) = refusal {
+                api.find(ApiRequest::delete(path, &json!({}))).await?;
+                bail!("{refusal}");
+            }
+            if let Some(namespace) = namespace {
+                api.host.show(&format!("preview {} has the namespace {namespace} until {expires_at}", self.name));
+                return Ok(namespace);
+            }
+            api.host.sleep(POLL_INTERVAL).await;
+        }
+        bail!("the namespace {} is not ready: `steer events -n {}` may show why", self.namespace, self.production)
+    }
+}

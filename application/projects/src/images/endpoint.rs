@@ -1,0 +1,46 @@
+//! The endpoint of the API for the images of one namespace.
+
+use crate::api::{ApiClient, ApiRequest, encode, has_status};
+use anyhow::{Context as _, bail};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use steersman_application::image_sharing::sent::SentImages;
+use steersman_domain::ImageReference;
+
+/// The endpoint of the images of one namespace.
+#[derive(Clone, Copy)]
+pub struct ImageEndpoint<'a> {
+    pub api: &'a ApiClient,
+    pub namespace: &'a str,
+}
+
+impl ImageEndpoint<'_> {
+    pub fn path(self, step: &str) -> String {
+        let mut path = "/apis/steersman.io/v1/namespaces/".to_owned();
+        encode(self.namespace, &mut path);
+        format!("{path}/images{step}")
+    }
+
+    pub async fn call<T: DeserializeOwned>(self, request: ApiRequest) -> anyhow::Result<T> {
+        // The domain's types keep unknown fields as text, which they can take only from text.
+        let text = self.api.json(request).await?.to_string();
+        serde_json::from_str(&text).context("the server's response about images is not valid")
+    }
+
+    pub async fn list(self) -> anyhow::Result<SentImages> {
+        match self.call(ApiRequest::get(self.path(""))).await {
+            Err(error) if has_status(&error, 404) => bail!(
+                "the cluster at {} has no node on this machine, and takes no images through its API: update steer on its \
+                 servers. Or push the image to a registry, and give a service that `image` and `pull_policy: always`",
+                self.api.server()
+            ),
+            listed => listed.with_context(|| format!("cannot list the images of the namespace {}", self.namespace)),
+        }
+    }
+
+    /// Returns the names that the pods and revisions of the namespace refer to, with their pins.
+    pub async fn in_use(self) -> anyhow::Result<BTreeSet<ImageReference>> {
+        let names: Vec<String> = self.call(ApiRequest::get(self.path("/used"))).await?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+}

@@ -1,0 +1,123 @@
+//! The ports for building and storing images.
+
+use std::io::Read;
+use std::path::PathBuf;
+use steersman_compose::model::{Build, Project};
+use steersman_domain::ImageReference;
+use steersman_domain::ports::{Image, ImageDetails};
+
+/// The image store that receives builds and pulls, usually that of a node on this machine.
+#[async_trait::async_trait]
+pub trait NodeImages: Send + Sync {
+    /// Returns whether this machine has such a node, and this user may change its images.
+    fn is_available(&self) -> bool;
+
+    /// Returns the store that takes the builds for a namespace in place of this one, if this machine has no such node.
+    fn remote_store(&self, _namespace: &str) -> Option<Box<dyn NodeImages>> {
+        None
+    }
+
+    /// Returns the platform of the nodes, if it is not that of this machine.
+    async fn platform(&self) -> anyhow::Result<Option<String>> {
+        Ok(None)
+    }
+
+    /// Returns an image if the node has it.
+    async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>>;
+
+    /// Returns the settings of an image that the node has.
+    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails>;
+
+    /// Returns the names of all images.
+    async fn names(&self) -> anyhow::Result<Vec<ImageReference>>;
+
+    /// Fetches the image that a name stands for in its registry.
+    async fn pull(&self, name: &ImageReference) -> anyhow::Result<Image>;
+
+    /// Gives an image a further name, if `name` still stands for this ID.
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()>;
+
+    /// Removes a name, and returns whether it existed.
+    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool>;
+
+    /// Adds the only image of an archive under a name.
+    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image>;
+
+    /// Adds an image that is `base` with a further layer. A missing `base` is pulled.
+    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> anyhow::Result<Image>;
+}
+
+/// A program that builds images, such as docker, podman or buildah.
+#[async_trait::async_trait]
+pub trait ImageBuilder: Send + Sync {
+    /// Returns the program's name, for messages.
+    fn name(&self) -> &str;
+
+    /// Returns the path of a build's Dockerfile if that file does not exist.
+    fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf>;
+
+    /// Builds a service's image and returns the builder's ID for it.
+    async fn build(&self, project: &Project, service: &str, build: &Build) -> anyhow::Result<String>;
+
+    /// Returns the ID of an image in the builder's own store.
+    async fn image_id(&self, name: &str) -> Option<String>;
+
+    /// Like [`Self::image_id`], but ignores images that the builder pulled instead of building.
+    async fn built_image_id(&self, name: &str) -> Option<String>;
+
+    /// Copies the image that the builder knows as `written_name` and `id` into a store, under `name`.
+    async fn export(
+        &self,
+        written_name: &str,
+        id: &str,
+        name: &ImageReference,
+        images: &dyn NodeImages,
+    ) -> anyhow::Result<Image>;
+}
+
+/// The image store of a host that has none. The nodes pull all images from registries.
+#[derive(Clone, Copy, Debug)]
+pub struct NoImageStore;
+
+fn no_store<T>() -> anyhow::Result<T> {
+    anyhow::bail!("this host has no image store")
+}
+
+#[async_trait::async_trait]
+impl NodeImages for NoImageStore {
+    fn is_available(&self) -> bool {
+        false
+    }
+
+    async fn find(&self, _: &ImageReference) -> anyhow::Result<Option<Image>> {
+        Ok(None)
+    }
+
+    async fn details(&self, _: &Image) -> anyhow::Result<ImageDetails> {
+        no_store()
+    }
+
+    async fn names(&self) -> anyhow::Result<Vec<ImageReference>> {
+        Ok(Vec::new())
+    }
+
+    async fn pull(&self, _: &ImageReference) -> anyhow::Result<Image> {
+        no_store()
+    }
+
+    async fn add_name(&self, _: &ImageReference, _: &str, _: &ImageReference) -> anyhow::Result<()> {
+        no_store()
+    }
+
+    async fn remove(&self, _: &ImageReference) -> anyhow::Result<bool> {
+        Ok(false)
+    }
+
+    async fn load(&self, _: Box<dyn Read + Send>, _: &ImageReference) -> anyhow::Result<Image> {
+        no_store()
+    }
+
+    async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> anyhow::Result<Image> {
+        no_store()
+    }
+}

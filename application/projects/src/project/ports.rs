@@ -1,0 +1,82 @@
+//! The reports of hosts on the published ports of a project. A pod is ready also while another program has its port,
+//! so only the condition `PortsBound` shows that a port is served.
+
+use crate::host::Host;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use steersman_domain::meta::condition;
+use steersman_domain::{Condition, Pod, Protocol, Service};
+
+const PORTS_BOUND: &str = "PortsBound";
+/// The longest wait for a report, which takes milliseconds on an idle host. Simulated nodes never report, and hosts of
+/// earlier releases report only the ports that they cannot open.
+pub(crate) const REPORT_TIME: Duration = Duration::from_secs(10);
+
+/// Returns the report of a port that a host cannot open. A port that is served at another number is not blocked.
+pub(crate) fn blocked(conditions: &[Condition]) -> Option<&Condition> {
+    condition(conditions, PORTS_BOUND).filter(|bound| bound.reason == "PortBlocked")
+}
+
+/// Returns whether the host of a pod has yet to report on its host ports.
+pub(crate) fn is_pod_unreported(pod: &Pod) -> bool {
+    let is_forwarded = !pod.spec.host_network() && pod.host_ports().any(|(port, _)| port.protocol != Protocol::Sctp);
+    let is_live = !pod.status.pod_ip.is_empty() && !pod.is_terminal() && !pod.metadata.is_deleting();
+    is_forwarded && is_live && condition(&pod.status.conditions, PORTS_BOUND).is_none()
+}
+
+/// Returns whether no host has reported yet on the ports that a Service has now.
+pub(crate) fn is_service_unreported(service: &Service) -> bool {
+    if !service.has_node_ports() || service.metadata.is_deleting() {
+        return false;
+    }
+    // A Service has no generation, so the message of a host lists the ports that it is about.
+    let reported: BTreeSet<&str> = match condition(&service.status.conditions, PORTS_BOUND) {
+        Some(bound) if !bound.is_true() => return false,
+        Some(bound) => bound.message.split([' ', ',']).collect(),
+        None => BTreeSet::new(),
+    };
+    let mut served = service.spec.ports.iter().filter(|port| port.protocol != Protocol::Sctp);
+    served.any(|port| !reported.contains(format!("{}/{}", port.port, port.protocol).as_str()))
+}
+
+/// Says that a wait has ended without a report on the ports of a service.
+pub(crate) fn note_unreported(host: &Host, service: &str) {
+    host.note(format!(
+        "note: service {service}: no host has confirmed its published ports; hosts of earlier releases never do"
+    ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn bound(status: &str, reason: &str, message: &str) -> Value {
+        json!([{"type": PORTS_BOUND, "status": status, "reason": reason, "message": message}])
+    }
+
+    #[test]
+    fn a_report_on_the_former_ports_of_a_service_does_not_count() {
+        let is_unreported = |conditions: Value| {
+            let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}, {"port": 53, "protocol": "UDP"}]});
+            let service = json!({"spec": spec, "status": {"conditions": conditions}});
+            is_service_unreported(&serde_json::from_str(&service.to_string()).unwrap())
+        };
+        assert!(is_unreported(json!([])));
+        assert!(is_unreported(bound("True", "Listening", "all ports are bound: 8080/TCP, 53/UDP")));
+        assert!(!is_unreported(bound("True", "Listening", "all ports are bound: 80/TCP, 53/UDP")));
+        assert!(!is_unreported(bound("False", "PortRemapped", "it is served at 10080")));
+    }
+
+    #[test]
+    fn a_remapped_port_of_a_pod_is_reported_and_not_blocked() {
+        let pod = |conditions: Value| -> Pod {
+            let spec = json!({"containers": [{"name": "web", "ports": [{"containerPort": 80, "hostPort": 80}]}]});
+            let pod = json!({"spec": spec, "status": {"podIP": "10.216.0.2", "conditions": conditions}});
+            serde_json::from_str(&pod.to_string()).unwrap()
+        };
+        assert!(is_pod_unreported(&pod(json!([]))));
+        let remapped = pod(bound("False", "PortRemapped", "it is served at 10080"));
+        assert!(!is_pod_unreported(&remapped) && blocked(&remapped.status.conditions).is_none());
+    }
+}

@@ -1,0 +1,39 @@
+//! A project's releases: their `history`, the `progress` of a running one, the `diff` between two, and `rollback`.
+
+pub(crate) mod diff;
+pub mod history;
+pub(crate) mod progress;
+mod rollback;
+pub mod scope;
+
+use anyhow::{Context as _, bail};
+use history::History;
+pub use rollback::rollback;
+use steersman_application::releases::{Release, current};
+
+/// The reminder that goes with every rollback.
+pub const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, and no migration is reversed";
+
+fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
+    let found = releases.iter().find(|release| release.spec.number == number);
+    found.with_context(|| format!("the project has no release {number}: `steer releases` lists those that are kept"))
+}
+
+/// Returns the lines of a diff between two releases. If `numbers` has only one, it is compared with the current release.
+///
+/// # Errors
+/// When a release does not exist, or its objects cannot be read.
+pub async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<Vec<String>> {
+    let all = history.list().await?;
+    let mut compared: Vec<&Release> = numbers.iter().map(|number| numbered(&all, *number)).collect::<Result<_, _>>()?;
+    if compared.len() == 1 {
+        compared.push(current(&all).context("no release runs: name a second one")?);
+    }
+    let mut records = Vec::new();
+    for release in compared {
+        let record = history.record(release).await?;
+        records.push(record.with_context(|| format!("release {} has no stored objects", release.spec.number))?);
+    }
+    let [from, to] = records.as_slice() else { bail!("--diff takes one release or two") };
+    Ok(diff::lines(from, to))
+}

@@ -1,0 +1,107 @@
+//! The differences between the objects of two releases.
+
+use crate::apply::last_applied;
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_application::releases::{Entry, Record, Reference};
+use steersman_kubernetes::{Difference, differences};
+
+/// A longer value, such as a file in a ConfigMap, is only reported as changed.
+const MAX_VALUE_CHARS: usize = 200;
+/// Annotations that describe the release rather than the object.
+const OMITTED: [&str; 2] = ["kubernetes.io/change-cause", "steersman.io/compose-files"];
+
+/// Returns the lines for all objects that differ: `+` added, `-` removed, `~` changed.
+pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
+    let from = by_reference(from);
+    let to = by_reference(to);
+    let all: BTreeSet<&Reference> = from.keys().chain(to.keys()).copied().collect();
+    let mut lines = Vec::new();
+    for reference in all {
+        match (from.get(reference), to.get(reference)) {
+            (Some(old), Some(new)) => {
+                let changed = of_objects(&as_written(&old.manifest), &as_written(&new.manifest));
+                if !changed.is_empty() {
+                    lines.push(format!("~ {reference}"));
+                    lines.extend(changed.iter().map(|difference| format!("    {}", line(reference, difference))));
+                }
+            }
+            (Some(_), None) => lines.push(format!("- {reference}")),
+            (None, _) => lines.push(format!("+ {reference}")),
+        }
+    }
+    lines
+}
+
+/// Returns the fields in which two versions of an object differ.
+pub(crate) fn of_objects(from: &Value, to: &Value) -> Vec<Difference> {
+    let [from, to] = [from, to].map(|object| {
+        let mut object = object.clone();
+        if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+            && let Value::Object(annotations) = metadata.entry("annotations").or_insert(Value::Object(Map::new()))
+        {
+            annotations.retain(|name, _| !OMITTED.contains(&name.as_str()));
+        }
+        object
+    });
+    differences(&from, &to)
+}
+
+/// Returns the manifest of a recorded object. That lacks what the server or an autoscaler has chosen.
+fn as_written(object: &Value) -> Value {
+    let manifest = last_applied(object);
+    if manifest.is_null() { object.clone() } else { manifest }
+}
+
+fn by_reference(record: &Record) -> BTreeMap<&Reference, &Entry> {
+    record.objects.iter().map(|entry| (&entry.reference, entry)).collect()
+}
+
+/// No field of a Secret shows its value, since its annotations repeat its data.
+fn line(object: &Reference, difference: &Difference) -> String {
+    let is_long = [&difference.from, &difference.to].iter().any(|value| value.to_string().len() > MAX_VALUE_CHARS);
+    if object.kind != "Secret" && !is_long {
+        return difference.to_string();
+    }
+    let change = match (difference.from.is_null(), difference.to.is_null()) {
+        (true, _) => "added",
+        (_, true) => "removed",
+        _ => "changed",
+    };
+    format!("{}: {change}", difference.path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn record(objects: &[(&str, Value)]) -> Record {
+        let entry = |(kind, manifest): &(&str, Value)| Entry {
+            reference: Reference { kind: (*kind).to_owned(), name: "web".to_owned() },
+            stage: 0,
+            manifest: manifest.clone(),
+        };
+        Record { objects: objects.iter().map(entry).collect(), ..Record::default() }
+    }
+
+    #[test]
+    fn the_values_of_secrets_stay_hidden() {
+        let from = record(&[
+            ("Secret", json!({"data": {"password": "b2xk"}})),
+            ("Deployment", json!({"spec": {"replicas": 1}})),
+            ("Ingress", json!({})),
+        ]);
+        let to = record(&[
+            ("Secret", json!({"data": {"password": "bmV3"}, "metadata": {"annotations": {"copy": "bmV3"}}})),
+            ("Deployment", json!({"spec": {"replicas": 2}})),
+            ("Service", json!({})),
+        ]);
+        let lines = lines(&from, &to);
+        let start = ["~ deployment/web", "    spec.replicas: 1 -> 2", "- ingress/web", "~ secret/web"];
+        assert_eq!(lines[..4], start);
+        assert_eq!(lines[4], "    data.password: changed");
+        assert_eq!(lines.last().map(String::as_str), Some("+ service/web"));
+        assert!(!lines.concat().contains("bmV3") && !lines.concat().contains("b2xk"), "{lines:?}");
+    }
+}

@@ -1,0 +1,141 @@
+//! The Releases of one project in the API, and their records.
+
+use crate::api::{ApiClient, ApiRequest, encode, has_status};
+use crate::project::path_of;
+use anyhow::{Context as _, bail};
+use serde_json::{Value, json};
+use steersman_application::releases::{API_VERSION, RELEASE, Record, RecordName, Release, Spec, name_of};
+use steersman_domain::dynamic::DynamicKind;
+use steersman_domain::object::from_value;
+use steersman_domain::{Kind, Secret};
+
+/// The namespace of the service accounts that `steer access` creates.
+pub const ACCESS_NAMESPACE: &str = "steersman-access";
+
+/// The releases of a project.
+#[derive(Clone, Copy)]
+pub struct History<'a> {
+    pub api: &'a ApiClient,
+    pub namespace: &'a str,
+    pub project: &'a str,
+}
+
+/// Returns the path of the Releases or the Previews of a namespace.
+pub fn collection(kind: &DynamicKind, namespace: &str) -> String {
+    let mut path = format!("/apis/{API_VERSION}/namespaces/");
+    encode(namespace, &mut path);
+    format!("{path}/{}", kind.plural)
+}
+
+/// Has the server define the kinds Release and Preview, unless it has them.
+pub(crate) async fn define_kinds(api: &ApiClient, namespace: &str) -> anyhow::Result<()> {
+    let call = ApiRequest::post(format!("/apis/{API_VERSION}/releasekinds"), &json!({})).query("namespace", namespace);
+    if api.find(call).await?.is_none() {
+        bail!("the server is Kubernetes or an earlier release of steer, and has no releases: use `steer apply --wait`");
+    }
+    Ok(())
+}
+
+/// Returns the Releases of a namespace as the server has them. A cluster that has never had one lacks the kind.
+pub async fn list_json(api: &ApiClient, namespace: &str) -> anyhow::Result<Vec<Value>> {
+    match api.list(&ApiRequest::get(collection(&RELEASE, namespace))).await {
+        Err(error) if has_status(&error, 404) => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+pub fn decode(release: &Value) -> anyhow::Result<Release> {
+    from_value(release).context("cannot read a release")
+}
+
+/// Returns the author of a release. A grant has the name that it was given, without that of its service account.
+pub fn author(release: &Release) -> &str {
+    let account = release.spec.author.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+    match account {
+        Some((namespace, name)) if namespace == ACCESS_NAMESPACE => name,
+        Some(_) | None => &release.spec.author,
+    }
+}
+
+/// Returns the number of the next release. Its name is unique, so only one client gets it.
+pub(crate) fn next_number(releases: &[Release]) -> u64 {
+    releases.iter().map(|release| release.spec.number).max().unwrap_or(0) + 1
+}
+
+impl History<'_> {
+    pub(super) fn path(&self, release: &Release) -> String {
+        format!("{}/{}", collection(&RELEASE, self.namespace), release.metadata.name)
+    }
+
+    /// Returns the releases, the oldest first.
+    pub async fn list(&self) -> anyhow::Result<Vec<Release>> {
+        let all: anyhow::Result<Vec<Release>> = list_json(self.api, self.namespace).await?.iter().map(decode).collect();
+        let mut own: Vec<Release> = all?.into_iter().filter(|release| release.spec.project == self.project).collect();
+        own.sort_by_key(|release| release.spec.number);
+        Ok(own)
+    }
+
+    /// Returns whether another client has created a release after these were listed.
+    pub(crate) async fn has_grown_since(&self, earlier: &[Release]) -> bool {
+        self.list().await.is_ok_and(|all| next_number(&all) > next_number(earlier))
+    }
+
+    /// Creates a release. Returns `None` if another client has taken its number.
+    pub async fn create(&self, spec: &Spec) -> anyhow::Result<Option<Release>> {
+        let metadata = json!({"name": name_of(self.project, spec.number)});
+        let body =
+            json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});
+        let call = ApiRequest::post(collection(&RELEASE, self.namespace), &body);
+        match self.api.json(call.idempotent().query("fieldManager", "steer")).await {
+            Ok(created) => decode(&created).map(Some),
+            Err(error) if has_status(&error, 409) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends the objects of a new release, which starts it. If that fails, the release is deleted again.
+    pub async fn send(&self, release: &Release, record: &Record) -> anyhow::Result<()> {
+        let sending = async {
+            for secret in record.to_secrets(release, RecordName::Manifests)? {
+                let call = ApiRequest::post(path_of(Kind::Secret, Some(self.namespace)), &json!(secret));
+                self.api.json(call.idempotent().query("fieldManager", "steer")).await?;
+            }
+            anyhow::Ok(())
+        };
+        let Err(error) = sending.await else { return Ok(()) };
+        if self.withdraw(release).await {
+            return Err(error.context("cannot store the objects of the release, so nothing was changed"));
+        }
+        Err(error.context("cannot store the objects of the release: `steer releases` shows whether it has started"))
+    }
+
+    /// Deletes a release that the controller has not started. Returns whether it has.
+    pub(super) async fn withdraw(&self, release: &Release) -> bool {
+        let Ok(Ok(latest)) = self.api.json(ApiRequest::get(self.path(release))).await.map(|json| decode(&json)) else {
+            return false;
+        };
+        if latest.phase() != Default::default() {
+            return false;
+        }
+        let preconditions = json!({"resourceVersion": latest.metadata.resource_version});
+        let options = json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": preconditions});
+        self.api.json(ApiRequest::delete(self.path(release), &options)).await.is_ok()
+    }
+
+    /// Returns the objects of a release, unless they have never arrived or have been deleted.
+    pub async fn record(&self, release: &Release) -> anyhow::Result<Option<Record>> {
+        let mut secrets: Vec<Secret> = Vec::new();
+        for name in RecordName::Manifests.secret_names(&release.metadata.name) {
+            let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
+            let secret = match self.api.find(ApiRequest::get(path)).await {
+                Err(error) if has_status(&error, 403) => {
+                    return Err(error.context("the objects of a release are in Secrets, which need the role `edit`"));
+                }
+                found => found?,
+            };
+            let Some(secret) = secret else { break };
+            secrets.push(from_value(&secret)?);
+        }
+        Ok(Record::from_secrets(&secrets))
+    }
+}

@@ -1,0 +1,164 @@
+//! Shows the progress of a release until it has ended. The cluster carries the release on without this client.
+
+use super::history::{History, author, decode};
+use crate::api::{ApiRequest, has_status};
+use crate::errors::{AlreadyPrinted, format_causes};
+use crate::hiding::{Filter, KnownSecrets};
+use crate::pod_logs::last_lines;
+use anyhow::bail;
+use std::time::Duration;
+use steersman_application::releases::{ContainerName, Phase, Release, Status};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time after which a phase is polled slowly. Most phases end sooner.
+const FAST_POLLING: Duration = Duration::from_secs(3);
+/// The time for which the servers may be unreachable, as during an election or a restart.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time after which a release without a status shows a leader that knows no releases. Any other leader has given up
+/// on missing manifests by then.
+const UNSEEN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that a state has to last before it gets a line.
+const SHOWN_AFTER: Duration = Duration::from_millis(300);
+const LOG_LINES: usize = 30;
+
+/// Waits until no release of the project is in progress, and returns all of them.
+pub(crate) async fn wait_for_earlier_releases(history: History<'_>) -> anyhow::Result<Vec<Release>> {
+    loop {
+        let all = history.list().await?;
+        let Some(other) = all.iter().find(|release| !release.phase().is_final()) else { return Ok(all) };
+        history.api.host.show(&format!("waiting for release {} by {}", other.metadata.name, author(other)));
+        let mut poll = Poll::new(history, other);
+        while poll.next().await?.is_some_and(|status| !status.phase.is_final()) {}
+    }
+}
+
+/// Follows a release to its end, or until `interrupt` completes.
+///
+/// # Errors
+/// When it has not succeeded. Its cause is printed, with the log.
+pub(crate) async fn follow(
+    history: History<'_>,
+    release: &Release,
+    interrupt: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        biased;
+        () = interrupt => bail!(detached_message(release)),
+        result = show_progress(history, release) => result,
+    }
+}
+
+fn detached_message(release: &Release) -> String {
+    format!("release {} goes on without this command: `steer releases` shows its result", release.metadata.name)
+}
+
+/// Returns the filter for the messages and logs of a release. Its record keeps the passwords that an undo removes.
+async fn filter_of(history: History<'_>, release: &Release) -> Filter {
+    let mut known = KnownSecrets::default();
+    for entry in history.record(release).await.ok().flatten().unwrap_or_default().objects {
+        known.add_object(entry.manifest);
+    }
+    known.into_filter(history.api, history.namespace, "").await
+}
+
+async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Result<()> {
+    let name = &release.metadata.name;
+    let mut poll = Poll::new(history, release);
+    let filter = filter_of(history, release).await;
+    let mut shown = String::new();
+    let mut has_shown_cause = false;
+    loop {
+        let Some(mut status) = poll.next().await? else {
+            bail!("release {name} was deleted before it had ended, so the project may have a part of it");
+        };
+        status.message = filter.text(&status.message);
+        match status.phase {
+            Phase::Pending | Phase::RollingOut | Phase::Observing => {
+                let is_due = status.phase == Phase::Observing || history.api.host.elapsed(poll.changed) >= SHOWN_AFTER;
+                if is_due && !status.message.is_empty() && status.message != shown {
+                    history.api.host.show(&format!("  {}", status.message));
+                    shown = status.message;
+                }
+            }
+            Phase::Succeeded => {
+                history.api.host.show(&format!("release {name} has succeeded: {}", status.message));
+                return Ok(());
+            }
+            Phase::Undoing | Phase::Undone | Phase::Failed => {
+                if !has_shown_cause || status.phase == Phase::Failed {
+                    history.api.host.note(format!("error: release {name} has failed: {}", status.message));
+                }
+                if let (false, Some(container)) = (has_shown_cause, &status.failed_container) {
+                    print_log(history, container, &filter).await;
+                }
+                has_shown_cause = true;
+                if status.phase == Phase::Undone {
+                    history.api.host.note(format!("release {name} is undone. Changes to data are not rolled back."));
+                }
+                if status.phase.is_final() {
+                    return Err(AlreadyPrinted(1).into());
+                }
+            }
+        }
+    }
+}
+
+async fn print_log(history: History<'_>, name: &ContainerName, filter: &Filter) {
+    let ContainerName { pod, container } = name;
+    match last_lines(history.api, history.namespace, pod, container, LOG_LINES).await {
+        Ok(log) if log.trim().is_empty() => history.api.host.note(format!("pod {pod} has written no log")),
+        Ok(log) => {
+            history.api.host.note(format!("the log of pod {pod} ends with:"));
+            filter.text(&log).lines().for_each(|line| history.api.host.note(format!("  {line}")));
+        }
+        Err(error) => history.api.host.note(format!("cannot read the log of pod {pod}: {}", format_causes(&error))),
+    }
+}
+
+/// Reads the status of one release again and again.
+struct Poll<'a> {
+    history: History<'a>,
+    release: &'a Release,
+    last: Option<Status>,
+    /// The time of the last change of the status.
+    changed: Duration,
+}
+
+impl<'a> Poll<'a> {
+    fn new(history: History<'a>, release: &'a Release) -> Self {
+        Poll { history, release, last: None, changed: history.api.host.monotonic() }
+    }
+
+    /// Returns the status after a pause, or `None` if the release has been deleted.
+    async fn next(&mut self) -> anyhow::Result<Option<Status>> {
+        let host = &self.history.api.host;
+        let name = &self.release.metadata.name;
+        let began = host.monotonic();
+        let latest = loop {
+            let is_fast = host.elapsed(self.changed) < FAST_POLLING;
+            host.sleep(if is_fast { POLL_INTERVAL } else { SLOW_POLL_INTERVAL }).await;
+            match self.history.api.find(ApiRequest::get(self.history.path(self.release)).hide_secrets(true)).await {
+                Ok(None) => return Ok(None),
+                Ok(Some(json)) => break decode(&json)?,
+                Err(error)
+                    if has_status(&error, 401) || has_status(&error, 403) || host.elapsed(began) > OUTAGE_TIMEOUT =>
+                {
+                    return Err(error.context(detached_message(self.release)));
+                }
+                Err(_) => {}
+            }
+        };
+        if latest.status != self.last {
+            self.last.clone_from(&latest.status);
+            self.changed = host.monotonic();
+        }
+        if latest.status.is_none()
+            && host.elapsed(self.changed) > UNSEEN_TIMEOUT
+            && self.history.withdraw(&latest).await
+        {
+            bail!("the leader has not started release {name}: update all servers, which `steer cluster status` lists");
+        }
+        Ok(Some(latest.status.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,416 @@
+//! The sources of `-f` for the commands that deploy: manifests, and the files of one Compose project.
+
+mod adjacent;
+mod registry_auth;
+
+use crate::api::Discovery;
+use crate::files::{self, Document};
+use crate::host::Host;
+use crate::shell::shell_quote;
+pub use adjacent::AdjacentManifests;
+use anyhow::{Context as _, ensure};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use steersman_compose::model::Project;
+use steersman_compose::{Entry, Files, Input, Object, Options, ServiceImage, Translation};
+use steersman_domain::ImageReference;
+use steersman_domain::compose::pinned_name;
+use steersman_domain::ports::Image;
+
+/// The options that apply only to Compose files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ComposeOptions {
+    /// The active profiles. If empty, `COMPOSE_PROFILES` selects them.
+    pub profiles: Vec<String>,
+    /// Files with variables. If empty, `.env` beside the Compose file is used.
+    pub env_files: Vec<PathBuf>,
+    /// True to copy the workspace's registry credentials into a pull secret for the project.
+    pub with_registry_auth: bool,
+}
+
+impl ComposeOptions {
+    /// Fails if any option is set. Call it when there is no Compose file.
+    pub fn refuse(&self) -> anyhow::Result<()> {
+        ensure!(
+            !self.with_registry_auth,
+            "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets"
+        );
+        ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: name one with -f");
+        Ok(())
+    }
+}
+
+/// The content of the sources of one command.
+#[derive(Debug, Default)]
+pub struct Sources {
+    pub manifests: Vec<Document>,
+    pub compose: Option<Compose>,
+    /// The manifests in the directory of the project. They are not among the `manifests` until the cluster is known.
+    pub adjacent: AdjacentManifests,
+}
+
+/// A Compose project and its objects.
+#[derive(Debug)]
+pub struct Compose {
+    pub project: Project,
+    /// A change takes effect with the next [`Compose::translate`], which every apply calls.
+    pub options: Options,
+    pub translation: Translation,
+    /// The images that this command has built or would build, by their names.
+    pub built: BTreeMap<ImageReference, Image>,
+    /// True if the command goes on to show the pods, and with them the warnings of their nodes.
+    pub is_followed: bool,
+    /// True if the command waits until the services are ready, and names their published ports only then.
+    pub is_awaited: bool,
+    pub pulls_quietly: bool,
+    disk: ProjectFiles,
+}
+
+/// The workspace's files, overlaid with contents that exist only in memory.
+#[derive(Debug)]
+pub struct ProjectFiles {
+    host: Host,
+    /// The sources that were read to find their format. A pipe cannot be read again.
+    read_before: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl ProjectFiles {
+    /// Creates a view of a host's workspace with an empty overlay.
+    pub fn new(host: &Host) -> Self {
+        ProjectFiles { host: host.clone(), read_before: BTreeMap::new() }
+    }
+
+    /// Sets the content of a file that cannot be read from its path.
+    pub fn provide(&mut self, path: &Path, content: Vec<u8>) {
+        self.read_before.insert(path.to_owned(), content);
+    }
+}
+
+impl Files for ProjectFiles {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        match self.read_before.get(path) {
+            Some(content) => Ok(content.clone()),
+            None => self.host.workspace.read(path),
+        }
+    }
+
+    fn read_text(&self, path: &Path) -> io::Result<String> {
+        let decoded = files::decode_text(self.read(path)?);
+        decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Entry> {
+        self.host.workspace.entry(path)
+    }
+}
+
+/// Returns the Compose file of a directory and its override file, or nothing.
+pub fn compose_files(host: &Host, directory: &Path) -> Vec<PathBuf> {
+    // The last part of the path is the name of the project, so it must not be `..`.
+    let Ok(directory) = host.workspace.canonicalize(directory) else { return Vec::new() };
+    let disk = ProjectFiles::new(host);
+    let found = steersman_compose::default_files(&directory, &disk);
+    // Manifests may have such a name too.
+    let is_manifest = found.first().and_then(|file| disk.read(file).ok()).is_some_and(files::is_manifest);
+    if is_manifest { Vec::new() } else { found }
+}
+
+/// Returns whether a source is a Compose file, or a directory with one.
+pub fn is_project(host: &Host, source: &Path) -> bool {
+    let is_file = host.is_file(source)
+        && ProjectFiles::new(host).read(source).is_ok_and(|text| steersman_compose::is_compose(&text));
+    is_file || !compose_files(host, source).is_empty()
+}
+
+/// Returns whether a file is the Compose file of its directory, whatever mistakes it has.
+fn is_default_file(host: &Host, path: &Path) -> bool {
+    compose_files(host, &path.with_file_name(".")).first().is_some_and(|file| file.file_name() == path.file_name())
+}
+
+impl Sources {
+    /// Reads and checks all sources, and prints their warnings. A directory with a Compose file stands for that
+    /// project and its [`AdjacentManifests`]. `namespace` replaces the project's own.
+    ///
+    /// # Errors
+    /// When a source cannot be read, is malformed, or asks for something that a cluster cannot do.
+    pub fn read(
+        host: &Host,
+        paths: &[PathBuf],
+        recursive: bool,
+        options: &ComposeOptions,
+        namespace: Option<&str>,
+    ) -> anyhow::Result<Self> {
+        let (mut sources, project) = Self::find(host, paths, recursive)?;
+        sources.compose = project.load(options, namespace)?;
+        Ok(sources)
+    }
+
+    /// Reads the manifests, and returns them beside the files of the project, which is not loaded yet.
+    ///
+    /// # Errors
+    /// When a source cannot be read, a manifest is malformed, or the sources have no objects.
+    pub fn find(host: &Host, paths: &[PathBuf], recursive: bool) -> anyhow::Result<(Self, ProjectSources)> {
+        let mut sources = Self::default();
+        let mut project = ProjectSources { files: Vec::new(), only_directory: None, disk: ProjectFiles::new(host) };
+        for path in paths {
+            if project.add_directory(path) {
+                sources.adjacent.add(host, path, recursive, paths);
+                continue;
+            }
+            for (origin, text) in files::texts(host, std::slice::from_ref(path), recursive, files::ENDINGS)? {
+                if !host.is_dir(path) && (project.takes(path, &text) || is_default_file(host, path)) {
+                    project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
+                } else {
+                    sources.manifests.extend(files::parse(host, &origin, &text)?);
+                }
+            }
+        }
+        if project.files.is_empty() && sources.manifests.is_empty() && !paths.is_empty() {
+            return Err(files::no_objects(paths));
+        }
+        Ok((sources, project))
+    }
+
+    /// Returns whether there is nothing to apply.
+    pub fn is_empty(&self) -> bool {
+        self.compose.is_none() && self.manifests.is_empty() && self.adjacent.is_empty()
+    }
+
+    /// Moves the adjacent manifests that are objects of this cluster to the start of the manifests.
+    pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) {
+        let served = std::mem::take(&mut self.adjacent).into_served(host, discovery, &self.documents(), namespace);
+        self.manifests.splice(0..0, served);
+    }
+
+    /// Returns the objects of the project, and then the manifests.
+    pub fn documents(&self) -> Vec<Document> {
+        let mut documents = self.compose.as_ref().map(Compose::documents).unwrap_or_default();
+        documents.extend_from_slice(&self.manifests);
+        documents
+    }
+}
+
+impl Compose {
+    /// Loads and translates a project, and prints its warnings. `namespace` replaces the project's own.
+    pub fn load(input: &Input, disk: ProjectFiles, namespace: Option<&str>) -> anyhow::Result<Self> {
+        let host = &disk.host;
+        let project = steersman_compose::load(input, &disk)?;
+        for warning in &project.warnings {
+            host.note(format!("Warning: {warning}"));
+        }
+        let mut options = Options::default();
+        options.namespace = namespace.map(str::to_owned);
+        let translation = translate(&project, &options, &disk)?;
+        for warning in &translation.warnings {
+            host.note(format!("Warning: {warning}"));
+        }
+        Ok(Compose {
+            project,
+            options,
+            translation,
+            built: BTreeMap::new(),
+            is_followed: false,
+            is_awaited: false,
+            pulls_quietly: false,
+            disk,
+        })
+    }
+
+    pub(crate) fn host(&self) -> &Host {
+        &self.disk.host
+    }
+
+    /// Translates the project again, with the current options and the current files of its secrets and configs.
+    ///
+    /// # Errors
+    /// When one of those files cannot be used any longer.
+    pub fn translate(&mut self) -> anyhow::Result<()> {
+        let translation = translate(&self.project, &self.options, &self.disk)?;
+        let shown: BTreeSet<_> = self.translation.warnings.iter().collect();
+        for warning in translation.warnings.iter().filter(|warning| !shown.contains(warning)) {
+            self.host().note(format!("Warning: {warning}"));
+        }
+        self.translation = translation;
+        Ok(())
+    }
+
+    /// Tells the user of a cluster that already runs how its node gets the devices of the services.
+    pub fn note_devices(&self) {
+        Self::note_devices_of(self.host(), &self.translation.devices);
+    }
+
+    pub fn note_devices_of(host: &Host, devices: &[String]) {
+        if !devices.is_empty() {
+            let setting = shell_quote(&devices.join(","));
+            host.note(format!("note: the node has to offer the devices: start it with --devices {setting}"));
+        }
+    }
+
+    /// Returns the objects in the order in which they are to be applied.
+    pub fn documents(&self) -> Vec<Document> {
+        self.documents_of(|_| true)
+    }
+
+    pub(crate) fn documents_of(&self, is_wanted: impl Fn(&Object) -> bool) -> Vec<Document> {
+        let objects = self.translation.objects.iter().filter(|object| is_wanted(object));
+        objects.map(|object| Document { origin: object.place.to_string(), object: object.manifest.clone() }).collect()
+    }
+
+    /// Returns the names under which nodes keep the known images.
+    pub(crate) fn pinned_images(&self) -> BTreeSet<ImageReference> {
+        let pinned = |(key, image): (&String, &ServiceImage)| {
+            let name = steersman_compose::image_name(&self.project, key).parse().ok()?;
+            pinned_name(&name, &self.translation.namespace, image.id.as_ref()?)
+        };
+        self.options.images.iter().filter_map(pinned).collect()
+    }
+}
+
+/// Returns the input of the loader for a working directory, with the workspace's environment variables.
+pub fn input_in(host: &Host, current: &Path, profiles: &[String], env_files: &[PathBuf]) -> Input {
+    let mut input = Input::new(current);
+    input.profiles = profiles.to_vec();
+    input.env_files = env_files.iter().map(|file| current.join(file)).collect();
+    for (name, value) in host.workspace.variables() {
+        // No Compose file can name such a variable.
+        let Ok(name) = name.into_string() else { continue };
+        match value.into_string() {
+            Ok(value) => _ = input.environment.insert(name, value),
+            Err(_) => host.note(format!("warning: the variable {name} is not UTF-8, so Compose files see it as unset")),
+        }
+    }
+    input
+}
+
+fn translate(project: &Project, options: &Options, disk: &ProjectFiles) -> anyhow::Result<Translation> {
+    match steersman_compose::translate(project, options, disk) {
+        Ok(translation) => Ok(translation),
+        Err(refusal) => {
+            for problem in &refusal.problems {
+                disk.host.note(format!("error: {problem}"));
+            }
+            Err(crate::errors::AlreadyPrinted(refusal.problems.len()).into())
+        }
+    }
+}
+
+/// The sources that belong to the Compose project.
+#[derive(Debug)]
+pub struct ProjectSources {
+    files: Vec<PathBuf>,
+    /// The directory that is the only source so far.
+    only_directory: Option<PathBuf>,
+    disk: ProjectFiles,
+}
+
+impl ProjectSources {
+    /// Adds the Compose files of a directory, and returns whether it has any.
+    fn add_directory(&mut self, directory: &Path) -> bool {
+        let host = &self.disk.host;
+        let found = if host.is_dir(directory) { compose_files(host, directory) } else { Vec::new() };
+        let Some(first) = found.first() else { return false };
+        self.only_directory = if self.files.is_empty() { first.parent().map(Path::to_owned) } else { None };
+        self.files.extend(found);
+        true
+    }
+
+    /// Returns whether the project comes from a directory alone, so that no argument names a file of it.
+    pub fn is_of_directory(&self) -> bool {
+        self.only_directory.is_some()
+    }
+
+    /// Returns whether a file belongs to the project. Only the first file needs `services`.
+    fn takes(&self, path: &Path, text: &str) -> bool {
+        // The `name` of a `package.json` would rename the project.
+        let may_override = !self.files.is_empty() && path.extension().is_none_or(|extension| extension != "json");
+        steersman_compose::is_compose(text.as_bytes())
+            || (may_override && !files::is_manifest(text.as_bytes().to_vec()))
+    }
+
+    fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
+        let path = self.disk.host.absolute(path).context("cannot find the current directory")?;
+        self.only_directory = None;
+        self.disk.provide(&path, text.into_bytes());
+        self.files.push(path);
+        Ok(())
+    }
+
+    /// Loads and translates the project, if there is one, and prints its warnings.
+    ///
+    /// # Errors
+    /// When a file has a mistake, or asks for something that a cluster cannot do. When there are flags without a project.
+    pub fn load(self, options: &ComposeOptions, namespace: Option<&str>) -> anyhow::Result<Option<Compose>> {
+        if self.files.is_empty() {
+            options.refuse()?;
+            return Ok(None);
+        }
+        let host = &self.disk.host;
+        let current = host.workspace.current_dir().context("cannot find the current directory")?;
+        let mut input = input_in(host, &current, &options.profiles, &options.env_files);
+        match self.only_directory {
+            // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
+            Some(directory) => input.directory = directory,
+            None => input.files = self.files,
+        }
+        let mut compose = Compose::load(&input, self.disk, namespace)?;
+        if options.with_registry_auth {
+            compose.add_registry_auth()?;
+        }
+        Ok(Some(compose))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{DIRECTORY, host_with};
+
+    const MANIFEST: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: extra}\n";
+
+    fn read(host: &Host, names: &[&str]) -> Sources {
+        let paths: Vec<PathBuf> = names.iter().map(|name| Path::new(DIRECTORY).join(name)).collect();
+        Sources::read(host, &paths, false, &ComposeOptions::default(), None).expect("valid")
+    }
+
+    fn image(sources: &Sources) -> Option<&str> {
+        sources.compose.as_ref()?.project.services["web"].image.as_deref()
+    }
+
+    #[test]
+    fn a_directory_is_its_project_with_the_override_and_a_file_only_itself() {
+        let host = host_with(&[
+            ("docker-compose.yml", "\u{feff}name: shop\r\nservices:\r\n  web: {image: one}"),
+            ("docker-compose.override.yml", "services: {web: {image: two}}"),
+            ("my prod.yml", "services: {web: {image: three}}"),
+            ("volumes.yml", "volumes: {data: {name: old}}"),
+            ("package.json", "{\"name\": \"shop\"}"),
+            ("extra.yaml", MANIFEST),
+        ]);
+        let whole = read(&host, &["."]);
+        assert_eq!((image(&whole), whole.manifests.len()), (Some("two"), 0));
+        assert_eq!(Vec::from_iter(whole.adjacent.paths()), [Path::new(DIRECTORY).join("extra.yaml")]);
+        assert_eq!(image(&read(&host, &["docker-compose.yml"])), Some("one"));
+        let mixed = read(&host, &["docker-compose.yml", "extra.yaml", "my prod.yml", "volumes.yml"]);
+        assert_eq!((image(&mixed), mixed.manifests.len()), (Some("three"), 1));
+    }
+
+    #[test]
+    fn a_compose_file_of_the_first_format_gets_its_remedy() {
+        let host = host_with(&[("docker-compose.yml", "web:\n  image: nginx\n")]);
+        let paths = [Path::new(DIRECTORY).join("docker-compose.yml")];
+        let error = Sources::read(&host, &paths, false, &ComposeOptions::default(), None).expect_err("no services");
+        assert!(error.to_string().contains("below the key `services`"), "{error}");
+    }
+
+    #[test]
+    fn manifests_in_a_file_with_the_name_of_a_compose_file_stay_manifests() {
+        let host = host_with(&[("compose.yaml", MANIFEST)]);
+        let sources = read(&host, &["."]);
+        assert!(sources.compose.is_none() && sources.manifests.len() == 1);
+
+        let flags = ComposeOptions { profiles: vec!["debug".to_owned()], ..ComposeOptions::default() };
+        let error = Sources::read(&host, &[DIRECTORY.into()], false, &flags, None).expect_err("no effect");
+        assert!(error.to_string().contains("only to Compose files"), "{error}");
+    }
+}
