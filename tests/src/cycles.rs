@@ -52,6 +52,28 @@ pub fn top_level_cycles(files: &[File], root: &str) -> Vec<String> {
     errors
 }
 
+/// Returns a sentence for each import of one command by another. The commands are the children of the module
+/// `commands` in the crate with this root file.
+#[must_use]
+pub fn imports_between_commands(files: &[File], root: &str) -> Vec<String> {
+    let mut errors = Vec::new();
+    for (module, targets) in imports_of_files(files, root) {
+        let Some(own) = command_of(&module) else { continue };
+        for target in targets.iter().filter(|target| command_of(target).is_some_and(|other| other != own)) {
+            let [from, to] = [&module, target].map(|path| path.join("::"));
+            errors.push(format!("{root}: {from} imports {to}: move what they share out of `commands`"));
+        }
+    }
+    errors
+}
+
+fn command_of(module: &Path) -> Option<&str> {
+    match module.as_slice() {
+        [parent, command, ..] if parent == "commands" => Some(command),
+        _ => None,
+    }
+}
+
 /// Returns for each file of a crate the other files whose items it names.
 fn imports_of_files(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>> {
     let texts: BTreeMap<&str, &str> = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
@@ -316,5 +338,27 @@ mod tests {
         let test = "pub struct C; #[cfg(test)] mod tests { use crate::a::A; }";
         let errors = cycles(&[LIB, ("a.rs", "use crate::b::B;"), ("b.rs", "use crate::c::C;"), ("c.rs", test)]);
         assert!(errors.is_empty(), "{errors:?}");
+    }
+
+    #[test]
+    fn a_command_may_import_shared_modules_but_no_other_command() {
+        let errors = |import: &str| {
+            let files = [
+                ("src/lib.rs", "mod commands; mod shared;"),
+                ("src/shared.rs", ""),
+                ("src/commands.rs", "mod get; mod logs;"),
+                ("src/commands/get.rs", ""),
+                ("src/commands/logs.rs", "mod history;"),
+                ("src/commands/logs/history.rs", import),
+            ];
+            let files = files.map(|(path, text)| File { path: path.to_owned(), text: text.to_owned() });
+            imports_between_commands(&files, "src/lib.rs")
+        };
+        assert!(errors("use crate::shared::Select; use super::Logs;").is_empty());
+        for import in ["use crate::commands::get::Select;", "fn f() { super::super::get::run() }"] {
+            let expected =
+                "src/lib.rs: commands::logs::history imports commands::get: move what they share out of `commands`";
+            assert_eq!(errors(import), [expected]);
+        }
     }
 }

@@ -61,6 +61,11 @@ fn top_level_modules_of_the_facade_and_the_client_have_one_direction() {
 }
 
 #[test]
+fn no_command_imports_another_command() {
+    assert_none(&cycles::imports_between_commands(files(), "adapters/cli/src/lib.rs"));
+}
+
+#[test]
 fn the_domain_depends_on_no_executor_or_system_crate() {
     assert_none(&dependencies::forbidden_in_domain(metadata()));
 }
