@@ -30,6 +30,7 @@ mod plugins;
 mod previews;
 mod priorities;
 mod probes;
+mod projects;
 mod recordings;
 mod releases;
 mod replication;

@@ -1,0 +1,175 @@
+//! The client's side of a project, from the Compose file to the verdict. Requests go straight to the API's HTTP
+//! dispatch, without a socket, so everything runs in virtual time.
+
+use crate::fixture::{Setup, TestEnv, check, slow_to_open};
+use crate::history::image;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::{Request, StatusCode, header};
+use http_body_util::BodyExt as _;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman::simulation::SimulatedLife;
+use steersman_application::releases::Phase;
+use steersman_domain::Pod;
+use steersman_domain::pod_logs::RunList;
+use steersman_domain::ports::ContainerSpec;
+use steersman_http::{ApiService, Body, ServiceConfig, User};
+use steersman_projects::api::{ApiRequest, StatusError};
+use steersman_projects::errors::AlreadyPrinted;
+use steersman_projects::follow::Source;
+use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
+use steersman_projects::ports::{ByteStream, NoImageStore, Transport, TransportError};
+use steersman_projects::sources::ComposeOptions;
+use steersman_projects::{
+    ApiClient, ApplyOptions, DeployOptions, Error, History, Host, Sources, apply, deploy, plan, rollback, wait,
+};
+
+/// Sends each request to the API service as an administrator.
+struct InProcess(ApiService);
+
+impl InProcess {
+    async fn call(&self, call: &ApiRequest) -> Result<Body, TransportError> {
+        // The endpoint for kept logs uses tokio's timers, which the simulation lacks. Without that endpoint, the client
+        // reads the pod's own log, as it does on Kubernetes.
+        if call.path.starts_with(&RunList::path("shop")) {
+            return Err(StatusError::parse(StatusCode::NOT_FOUND, b"").into());
+        }
+        let mut request = Request::builder().method(call.method.clone()).uri(call.target());
+        request = request.header(header::ACCEPT, call.accept).extension(User::master("admin"));
+        let request = match &call.body {
+            Some((content_type, body)) => {
+                request.header(header::CONTENT_TYPE, *content_type).body(Body::whole(body.clone()))
+            }
+            None => request.body(Body::empty()),
+        };
+        let (head, body) = self.0.call(request.expect("a valid request")).await.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        Err(StatusError::parse(head.status, &body.collect_all().await.map_err(broken_body)?).into())
+    }
+}
+
+fn broken_body(error: impl std::fmt::Display) -> TransportError {
+    TransportError::Failed(Error::msg(error.to_string()))
+}
+
+#[async_trait::async_trait]
+impl Transport for InProcess {
+    fn server(&self) -> &str {
+        "the simulated cluster"
+    }
+
+    async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError> {
+        self.call(request).await?.collect_all().await.map_err(broken_body)
+    }
+
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {
+        Ok(self.call(request).await?.into_data_stream().map_err(broken_body).boxed())
+    }
+}
+
+/// The image decides what a container does.
+fn life(container: &ContainerSpec) -> SimulatedLife {
+    let exit = match container.image.as_str() {
+        "migrate:1" => Some((Duration::from_secs(4), 0)),
+        "web:crashing" => Some((Duration::from_secs(1), 3)),
+        _ => None,
+    };
+    SimulatedLife { exit, ..slow_to_open(container) }
+}
+
+/// Returns a client in the folder of a shop whose web service runs `web_image` after a migration.
+fn shop(env: &TestEnv, web_image: &str, output: &Arc<MemoryOutput>) -> ApiClient {
+    let compose = format!(
+        "
+services:
+  migrate:
+    image: migrate:1
+  web:
+    image: {web_image}
+    restart: always
+    depends_on:
+      migrate: {{condition: service_completed_successfully}}
+"
+    );
+    let workspace = MemoryWorkspace::new("/shop").with_file("compose.yaml", compose);
+    let host = Host { clock: env.cluster.clock(), workspace: Arc::new(workspace), output: output.clone() };
+    let service = ApiService::builder(env.api.clone(), ServiceConfig::default()).build();
+    ApiClient::new(Arc::new(InProcess(service)), "default", host)
+}
+
+async fn release(api: &ApiClient) -> Result<(), Error> {
+    Box::pin(deploy(api, &NoImageStore, &DeployOptions::default(), pending())).await
+}
+
+/// Returns the images of the web service's pods, except for those that are being deleted.
+async fn web_images(api: &ApiClient) -> Vec<String> {
+    let pods = api.list(&ApiRequest::get("/api/v1/namespaces/shop/pods")).await.expect("listed");
+    let pods = pods.iter().map(steersman_projects::typed::resource::<Pod>);
+    pods.filter(|pod| pod.is_active() && pod.metadata.name.starts_with("web-"))
+        .map(|pod| image(&pod).to_owned())
+        .collect()
+}
+
+#[test]
+fn a_compose_project_is_planned_released_undone_and_rolled_back() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::default();
+        let api = shop(env, "web:1", &output);
+        let history = History { api: &api, namespace: "shop", project: "shop" };
+
+        let first = plan(&api, &NoImageStore, &DeployOptions::default()).await.expect("planned");
+        let stages: Vec<_> =
+            first.record.objects.iter().map(|entry| (entry.reference.to_string(), entry.stage)).collect();
+        assert!(
+            stages.contains(&("job/migrate".into(), 0)) && stages.contains(&("deployment/web".into(), 1)),
+            "{stages:?}"
+        );
+        assert!(history.list().await.expect("listed").is_empty() && web_images(&api).await.is_empty());
+
+        let began = env.now();
+        release(&api).await.unwrap_or_else(|error| panic!("{error:#}\n{}", output.take()));
+        let printed = output.take();
+        assert!(
+            printed.contains(&first.changes.to_string()) && printed.contains("release shop-1 has succeeded"),
+            "{printed}"
+        );
+        assert!(env.now() - began >= DeployOptions::default().observe);
+        release(&shop(env, "web:2", &output)).await.expect("a good release");
+
+        let error = release(&shop(env, "web:crashing", &output)).await.expect_err("a bad release");
+        let printed = output.take();
+        assert!(error.is::<AlreadyPrinted>(), "{error:#}");
+        assert!(printed.contains("exited with 3") && printed.contains("release shop-3 is undone"), "{printed}");
+        assert_eq!(web_images(&api).await, ["web:2"]);
+
+        rollback(history, None, Duration::from_secs(60), pending()).await.expect("rolled back");
+        assert_eq!(web_images(&api).await, ["web:1"]);
+        let phases: Vec<Phase> = history.list().await.expect("listed").iter().map(|release| release.phase()).collect();
+        assert_eq!(phases, [Phase::Succeeded, Phase::Succeeded, Phase::Undone, Phase::Succeeded]);
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_wait_ends_when_the_applied_services_are_ready() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::default();
+        let api = shop(env, "web:1", &output);
+        let mut sources =
+            Sources::read(&api.host, &[".".into()], false, &ComposeOptions::default(), None).expect("valid");
+        apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect("applied");
+        assert!(output.take().contains("deployment.apps/web created"));
+
+        Box::pin(wait(Source::Remote(api.clone()), &api, &sources, "default")).await.expect("ready");
+        let printed = output.take();
+        assert!(
+            printed.contains("shop/job/migrate 1/1 done") && printed.contains("shop/deployment/web 1/1 ready"),
+            "{printed}"
+        );
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
