@@ -1,5 +1,6 @@
-//! `life`, `deploy` and `mutations`: play and measure the releases and the faults of applications. This module provides
-//! the programs, and `life.py`, `deploy_speed.py` and `mutations.py` in `tests/conformance` do the rest.
+//! `life`, `releases`, `deploy` and `mutations`: play and measure the releases and the faults of applications. This
+//! module provides the programs, and `life.py`, `releases.py`, `deploy_speed.py` and `mutations.py` in
+//! `tests/conformance` do the rest.
 
 use crate::binaries::build_steer;
 use crate::packages::with_libraries;
@@ -9,12 +10,23 @@ use crate::test_tools::TestTool;
 use anyhow::Result;
 use std::process::{Command, Stdio};
 
+/// The WSGI server that the rows of `releases.py` deploy.
+const GUNICORN: &str = "gunicorn==23.0.0";
+
 /// Plays the steps that the options of `life.py` select.
 ///
 /// # Errors
 /// When a package is not available, or the build or a check fails.
 pub(crate) fn life(options: &[&str]) -> Result<()> {
     run(script("life", options)?.envs(TestTool::Kubectl.fetch()?))
+}
+
+/// Deploys the good and bad releases that the options of `releases.py` select.
+///
+/// # Errors
+/// When a package is not available, the build fails, or a release gets the wrong verdict.
+pub(crate) fn releases(options: &[&str]) -> Result<()> {
+    run(script("releases", options)?.env("PYTHONPATH", python::packages("gunicorn", &[GUNICORN])?))
 }
 
 /// Runs the benchmark with the options of `deploy_speed.py`.

@@ -214,6 +214,13 @@ const SUITES: &[Task] = &[
         run: life::life,
     },
     Task {
+        name: "releases",
+        options: "[--only NAME]... [--jobs N] [--steer FILE]",
+        about: "as root, deploy good and bad releases of nginx, gunicorn and Node.js, and compare each verdict with \
+            what visitors get",
+        run: life::releases,
+    },
+    Task {
         name: "mutations",
         options: "[--half seen|unseen]... [--healthy] [--seed N] [--count N] [--only NAME]... [--jobs N] \
             [--steer FILE]",

@@ -37,6 +37,7 @@ mod propagation;
 mod pulls;
 mod recovery;
 mod registry;
+mod releases;
 mod resize;
 mod restarts;
 mod rootless;
