@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the newest release.
-pub(crate) const NEWEST: &str = "8f744b65";
+pub(crate) const NEWEST: &str = "4351f4f0";
 
 /// The commits that count as released, oldest first.
-pub(crate) const COMMITS: [&str; 4] = ["790b5b7", "accfa4c6", "460ebdc3", NEWEST];
+pub(crate) const COMMITS: [&str; 5] = ["790b5b7", "accfa4c6", "460ebdc3", "8f744b65", NEWEST];
 
 /// Runs the servers and agents of each released commit beside those of this tree, in one cluster.
 ///

@@ -60,6 +60,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
             "--test=released-accfa4c6",
             "--test=released-460ebdc3",
             "--test=released-8f744b65",
+            "--test=released-4351f4f0",
         ],
         tools: &[Kubectl, Curl, Postgres, Restic],
     },

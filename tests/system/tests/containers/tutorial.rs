@@ -1,5 +1,9 @@
 //! Runs the command of the README and then those of `docs/getting-started.md`, as an ordinary user on a host of its own,
-//! and compares their output. Also replays the tutorials of the releases.
+//! and compares their output. Also replays the tutorials of the releases, and their guides and data that need containers.
+
+#[cfg(target_arch = "x86_64")]
+#[path = "../../released/4351f4f0/containers.rs"]
+mod data_of_0_1_4;
 
 use crate::browser::Browser;
 use crate::develop::Docker;
@@ -170,16 +174,16 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
     });
 }
 
-/// Runs the tutorial of a release, whose commands have to keep their exit codes.
-fn replay_tutorial(commit: &str) {
-    let script = Script::of(commit, "tutorial");
-    Hosts::new(commit).on(0, || {
+/// Runs a script of a release, whose commands have to keep their exit codes.
+fn replay(commit: &str, name: &str) {
+    let script = Script::of(commit, name);
+    Hosts::new(&format!("{commit}-{name}")).on(0, || {
         let registry = Registry::start();
         registry.push("library/nginx:1.27", &catalog::nginx());
         let shell = Shell::new(format!("http://{}", registry.host()), &script.examples());
         let _docker = install_docker(&shell);
         if let Err(output) = run_to_end(&mut shell.command(&script.line())) {
-            panic!("the tutorial has failed at its last command:\n{output}");
+            panic!("{name}.sh has failed at its last command:\n{output}");
         }
     });
 }
@@ -187,13 +191,31 @@ fn replay_tutorial(commit: &str) {
 #[test]
 #[ignore = "needs root"]
 fn the_tutorial_of_0_1_2_still_works() {
-    replay_tutorial("460ebdc3");
+    replay("460ebdc3", "tutorial");
 }
 
 #[test]
 #[ignore = "needs root"]
 fn the_tutorial_of_0_1_3_still_works() {
-    replay_tutorial("8f744b65");
+    replay("8f744b65", "tutorial");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_compose_guide_of_0_1_4_still_works() {
+    replay("4351f4f0", "compose");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_production_guide_of_0_1_4_still_works() {
+    replay("4351f4f0", "production");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_releases_guide_of_0_1_4_still_works() {
+    replay("4351f4f0", "releases");
 }
 
 #[test]

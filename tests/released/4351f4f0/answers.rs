@@ -1,0 +1,1 @@
+../790b5b7/answers.rs

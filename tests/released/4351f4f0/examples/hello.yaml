@@ -1,0 +1,1 @@
+../../460ebdc3/examples/hello.yaml
