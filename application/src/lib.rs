@@ -61,6 +61,8 @@ pub mod pod_security;
 #[doc(hidden)]
 pub mod releases;
 #[doc(hidden)]
+pub mod rollout;
+#[doc(hidden)]
 pub mod sandbox;
 pub mod scheduling;
 pub mod service_account;

@@ -8,6 +8,7 @@ use crate::reader::Collection;
 use crate::scene::Want;
 use crate::view::View;
 use serde_json::{Value, json};
+use steersman_application::rollout::REVISION;
 use steersman_domain::views::{ManagedFieldsEntry, VerbatimTemplate};
 use steersman_domain::{ControllerRevision, Key, Object, ObjectMeta, ReplicaSet, Str, Time};
 use steersman_kubernetes::differences;
@@ -22,7 +23,7 @@ struct Revision {
 
 impl Revision {
     fn of_replica_set(set: &ReplicaSet) -> Option<Self> {
-        let number = set.metadata.annotations.get("deployment.kubernetes.io/revision")?.parse().ok()?;
+        let number = set.metadata.annotations.get(REVISION)?.parse().ok()?;
         // The controller adds this label, which differs in every revision.
         let mut template = (*set.spec.template).clone();
         template.metadata.labels.remove("pod-template-hash");

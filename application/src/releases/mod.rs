@@ -8,7 +8,6 @@ mod inquiries;
 mod record;
 mod requests;
 pub(crate) mod sites;
-pub(crate) mod workloads;
 
 pub use crate::traffic::Count;
 use crate::traffic::Outcomes;
@@ -24,7 +23,6 @@ use std::fmt;
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
 use steersman_domain::views::spec_of;
 use steersman_domain::{Object, ObjectMeta, OwnerReference, Pod, Str, Time};
-pub use workloads::{has_downtime, template_of};
 
 /// The `apiVersion` of both kinds.
 pub const API_VERSION: &str = "steersman.io/v1";

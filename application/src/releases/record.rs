@@ -1,6 +1,7 @@
 //! The objects of a release, and their storage in Secrets.
 
 use super::{Release, WRITTEN_BY};
+use crate::rollout::REVISION;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -135,7 +136,7 @@ pub fn content(mut object: Value) -> Value {
         metadata.retain(|name, _| KEPT.contains(&name.as_str()));
         if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
             annotations.remove(WRITTEN_BY);
-            annotations.remove("deployment.kubernetes.io/revision");
+            annotations.remove(REVISION);
         }
         metadata.retain(|_, value| value.as_object().is_none_or(|map| !map.is_empty()));
     }

@@ -10,38 +10,38 @@ use crate::view::View;
 use steersman_domain::{ContainerStateWaiting, Key, Kind, Node, Pod};
 
 /// The explanation of a container that its node does not start.
-struct Obstacle {
+struct Explanation {
     /// Completes the sentence "container NAME …".
     cause: String,
     remedy: &'static str,
 }
 
-impl Obstacle {
+impl Explanation {
     fn of(container: Observed<'_>, waiting: &ContainerStateWaiting) -> Self {
         let image = &container.spec.image;
         let awaited = AwaitedImage::of(container, &waiting.message);
         let node = &container.pod.spec.node_name;
         match waiting.reason.as_str() {
-            "InvalidImageName" => Obstacle {
+            "InvalidImageName" => Explanation {
                 cause: format!("has the invalid image name {:?}{}", awaited.name, awaited.purpose),
                 remedy: "Correct the name.",
             },
-            "ErrImageNeverPull" => Obstacle {
+            "ErrImageNeverPull" => Explanation {
                 cause: format!(
                     "needs the image {awaited}, which its node lacks, and {} is Never",
                     awaited.policy_field
                 ),
                 remedy: "Load the image into the node, or change the policy.",
             },
-            "NetworkPolicyNotEnforced" => Obstacle {
+            "NetworkPolicyNotEnforced" => Explanation {
                 cause: format!("waits because a NetworkPolicy selects its pod, and node {node} has no router"),
                 remedy: ROUTER_REMEDY,
             },
-            _ if waiting.message.contains("runAsNonRoot") => Obstacle {
+            _ if waiting.message.contains("runAsNonRoot") => Explanation {
                 cause: format!("must not run as root, but the image {image} names no other user by number"),
                 remedy: "Set securityContext.runAsUser to the number of a user.",
             },
-            _ => Obstacle {
+            _ => Explanation {
                 cause: format!("cannot start: {}", waiting.message),
                 remedy: "Correct what the message names.",
             },
@@ -85,7 +85,7 @@ fn cannot_start(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
     if let Some(finding) = unusable_value(view, container, waiting) {
         return Some(finding);
     }
-    let obstacle = Obstacle::of(container, waiting);
+    let obstacle = Explanation::of(container, waiting);
     if let Some(explanation) = explanations::of_line(view, container, &waiting.message) {
         let finding = observed::of_container(view, container, &waiting.reason, &explanation.added_to(&obstacle.cause));
         return Some(finding.remedy(explanation.remedy));

@@ -4,6 +4,7 @@ use super::node_selection::{is_selected, unselected};
 use super::{check_each, check_key, creation, dependencies};
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
+use steersman_application::rollout::{RolloutState, RolloutStatus};
 use steersman_domain::meta::condition;
 use steersman_domain::{
     DaemonSet, Deployment, Key, Kind, Node, ObjectMeta, Pod, REVISION_HASH, ReplicaSet, Resource as _, StatefulSet,
@@ -45,8 +46,8 @@ pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<
     if status.updated_replicas == 0 && status.replicas > 0 {
         findings.extend(dependencies::held_update(view, &key, &deployment.spec.template));
     }
-    if let Some(progressing) = condition(&status.conditions, "Progressing")
-        && progressing.reason == "ProgressDeadlineExceeded"
+    if let RolloutState::Failed(_) = RolloutStatus::of_deployment(deployment).state
+        && let Some(progressing) = condition(&status.conditions, "Progressing")
     {
         let stall = format!("the rollout has stalled with {} of {desired} pods updated", status.updated_replicas);
         // If pods fail, the stall is only a consequence. Otherwise it is all that can be said.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use steersman_application::releases::WRITTEN_BY;
+use steersman_application::rollout;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Map, Object, ObjectMeta, Pod, Str, Time, Uid};
 
@@ -9,7 +10,6 @@ use steersman_domain::{Kind, Map, Object, ObjectMeta, Pod, Str, Time, Uid};
 pub const KINDS: [Kind; 7] =
     [Kind::Pod, Kind::ReplicaSet, Kind::Job, Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Service];
 
-const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
 /// The characters of a revision or a release that are kept. Tenants can write both annotations.
 const MAX_LABEL: usize = 80;
 /// The length of the longest `KIND/NAME`. An owner reference can have any text.
@@ -87,7 +87,7 @@ impl<'a> Census<'a> {
                     }
                 }
                 Object::Deployment(deployment) => {
-                    let revision = meta.annotations.get(DEPLOYMENT_REVISION).map_or("", |revision| revision.as_str());
+                    let revision = meta.annotations.get(rollout::REVISION).map_or("", |revision| revision.as_str());
                     census.add_template("Deployment", meta, &deployment.spec.template.metadata.labels, revision);
                 }
                 Object::StatefulSet(set) => {

@@ -1,10 +1,8 @@
 //! The progress of a rollout, in kubectl's words.
 
-use steersman_domain::meta::condition;
-use steersman_domain::{Deployment, Object};
+use steersman_application::rollout::{Awaited, REVISION, RolloutState, RolloutStatus};
+use steersman_domain::{Kind, Object};
 
-/// The annotation with the number of the revision that a Deployment or a ReplicaSet has.
-pub const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The annotation of a workload that its next revision gets as its line in `rollout history`.
 pub const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
@@ -21,58 +19,59 @@ pub enum Progress {
 
 /// Returns the progress of a workload's rollout from its status. Only a Deployment can be asked for a revision.
 pub fn progress(workload: &Object, revision: i64) -> Progress {
+    let failed = |reason: &str| Progress::Failed(reason.to_owned());
     let (kind, strategy) = match workload {
-        Object::Deployment(deployment) => return of_deployment(deployment, revision),
-        Object::StatefulSet(set) => ("statefulset", &set.spec.update_strategy.kind),
-        Object::DaemonSet(set) => ("daemon set", &set.spec.update_strategy.kind),
-        _ => return Progress::Failed("only deployments, statefulsets and daemonsets have rollouts".to_owned()),
+        Object::Deployment(_) => ("deployment", "RollingUpdate"),
+        Object::StatefulSet(set) => ("statefulset", set.spec.update_strategy.kind.as_str()),
+        Object::DaemonSet(set) => ("daemon set", set.spec.update_strategy.kind.as_str()),
+        _ => return failed("only deployments, statefulsets and daemonsets have rollouts"),
     };
-    if revision > 0 {
-        return Progress::Failed("--revision works only for deployments".to_owned());
+    let is_deployment = workload.kind() == Kind::Deployment;
+    if revision > 0 && !is_deployment {
+        return failed("--revision works only for deployments");
     }
     if strategy == "OnDelete" {
-        return Progress::Failed("rollout status is only available for RollingUpdate strategy type".to_owned());
+        return failed("rollout status is only available for RollingUpdate strategy type");
+    }
+    let running = workload.meta().annotations.get(REVISION).and_then(|text| text.parse::<i64>().ok());
+    if revision > 0 && running != Some(revision) {
+        let running = running.map_or_else(|| "none".to_owned(), |running| running.to_string());
+        return failed(&format!("desired revision ({revision}) is different from the running revision ({running})"));
     }
     let name = workload.meta().name.as_str();
-    match super::state::of(workload).map(|state| state.waiting_for).filter(|missing| !missing.is_empty()) {
-        Some(missing) => Progress::Waiting(format!("Waiting for {kind} {name:?} rollout to finish: {missing}...")),
-        None => Progress::Done(format!("{kind} {name:?} successfully rolled out")),
+    let status = RolloutStatus::of(workload).expect("these three kinds have pods");
+    match status.state {
+        RolloutState::Complete => Progress::Done(format!("{kind} {name:?} successfully rolled out")),
+        RolloutState::Failed(_) => Progress::Failed(deadline_message(name)),
+        RolloutState::Waiting(Awaited::Controller) if is_deployment => {
+            Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned())
+        }
+        RolloutState::Waiting(awaited) => {
+            let missing = describe(awaited, workload.kind(), &status);
+            Progress::Waiting(format!("Waiting for {kind} {name:?} rollout to finish: {missing}..."))
+        }
     }
 }
 
-pub(super) fn of_deployment(deployment: &Deployment, revision: i64) -> Progress {
-    let name = deployment.metadata.name.as_str();
-    let status = &deployment.status;
-    if revision > 0 {
-        let have = deployment.metadata.annotations.get(REVISION).and_then(|text| text.parse::<i64>().ok());
-        if have != Some(revision) {
-            let have = have.map_or_else(|| "none".to_owned(), |have| have.to_string());
-            return Progress::Failed(format!(
-                "desired revision ({revision}) is different from the running revision ({have})"
-            ));
+pub(super) fn deadline_message(deployment: &str) -> String {
+    format!("deployment {deployment:?} exceeded its progress deadline")
+}
+
+/// Says what a rollout waits for.
+pub(super) fn describe(awaited: Awaited, kind: Kind, status: &RolloutStatus) -> String {
+    let is_deployment = kind == Kind::Deployment;
+    match awaited {
+        Awaited::Controller => "its spec has not been observed yet".to_owned(),
+        Awaited::Update { have, want } if is_deployment => {
+            format!("{have} out of {want} new replicas have been updated")
         }
-    }
-    if deployment.metadata.generation > status.observed_generation {
-        return Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
-    }
-    let progressing = condition(&status.conditions, "Progressing");
-    if progressing.is_some_and(|condition| condition.reason == "ProgressDeadlineExceeded") {
-        return Progress::Failed(format!("deployment {name:?} exceeded its progress deadline"));
-    }
-    let wanted = deployment.replicas();
-    let all = status.replicas;
-    let updated = status.updated_replicas;
-    let available = status.available_replicas;
-    let waiting =
-        |message: String| Progress::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {message}..."));
-    if updated < wanted {
-        waiting(format!("{updated} out of {wanted} new replicas have been updated"))
-    } else if all > updated {
-        waiting(format!("{} old replicas are pending termination", all - updated))
-    } else if available < updated {
-        waiting(format!("{available} of {updated} updated replicas are available"))
-    } else {
-        Progress::Done(format!("deployment {name:?} successfully rolled out"))
+        Awaited::Update { have, want } => format!("{have} of {want} pods have been updated"),
+        Awaited::Termination(count) => format!("{count} old replicas are pending termination"),
+        Awaited::Availability { have, want } if is_deployment => {
+            format!("{have} of {want} updated replicas are available")
+        }
+        Awaited::Availability { have, want } => format!("{have} of {want} pods are ready"),
+        Awaited::Completion => format!("{} of {} completions", status.ready, status.desired),
     }
 }
 

@@ -3,14 +3,12 @@
 use super::list;
 use crate::api::ApiClient;
 use std::collections::BTreeMap;
+use steersman_application::rollout::{RolloutState, RolloutStatus};
 use steersman_compose::{CONTAINER_NAME, ONE_OFF, SERVICE_KEY, SERVICE_LABEL};
 use steersman_domain::{
-    Container, ContainerStatus, Deployment, Job, Kind, ObjectMeta, Pod, PodTemplateSpec, ReplicaSet, Shared,
-    StatefulSet, Str, Uid,
+    Container, ContainerStatus, Deployment, Job, Kind, ObjectMeta, Pod, PodTemplateSpec, REVISION_HASH, ReplicaSet,
+    Shared, StatefulSet, Str, Uid,
 };
-
-/// The label of a StatefulSet's pod that names its revision.
-const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// The objects from which the services of a project are read.
 pub struct Workloads {
@@ -50,7 +48,7 @@ impl Present {
     fn has(&self, pod: &Pod) -> bool {
         match self {
             Present::Owner(uid) => pod.metadata.controller().is_some_and(|owner| owner.uid == *uid),
-            Present::Revision(name) => pod.metadata.labels.get(REVISION_LABEL) == Some(name),
+            Present::Revision(name) => pod.metadata.labels.get(REVISION_HASH) == Some(name),
             Present::Unknown => false,
         }
     }
@@ -77,23 +75,22 @@ impl Workloads {
                 sets.entry(&owner.uid).or_default().push(set);
             }
         }
-        for Deployment { metadata, spec, status, .. } in self.deployments {
+        for deployment in self.deployments {
+            let outcome = failure(&RolloutStatus::of_deployment(&deployment)).map(Err);
+            let Deployment { metadata, spec, .. } = deployment;
             let mut own = sets.get(&metadata.uid).into_iter().flatten();
             let set = own.find(|set| is_same_template(&set.spec.template, &spec.template));
-            let overdue = status.conditions.iter().find(|condition| condition.reason == "ProgressDeadlineExceeded");
-            let is_observed = status.observed_generation >= metadata.generation;
-            let outcome = if is_observed { overdue.map(|condition| Err(condition.message.clone())) } else { None };
             let service = Service { outcome, ..Service::new(Kind::Deployment, metadata, spec.template, spec.replicas) };
             add(service, set.map_or(Present::Unknown, |set| Present::Owner(set.metadata.uid.clone())));
         }
-        for StatefulSet { metadata, spec, status, .. } in self.stateful_sets {
-            let is_observed = status.observed_generation >= metadata.generation;
+        for set in self.stateful_sets {
+            let is_observed = RolloutStatus::of_stateful_set(&set).is_observed();
+            let StatefulSet { metadata, spec, status, .. } = set;
             let present = if is_observed { Present::Revision(status.update_revision) } else { Present::Unknown };
             add(Service::new(Kind::StatefulSet, metadata, spec.template, spec.replicas), present);
         }
         for job in self.jobs {
-            let outcome =
-                job.finished().map(|end| if end.kind == "Failed" { Err(end.message.clone()) } else { Ok(()) });
+            let outcome = job.finished().map(|_| failure(&RolloutStatus::of_job(&job)).map_or(Ok(()), Err));
             let present = Present::Owner(job.metadata.uid.clone());
             add(
                 Service { outcome, ..Service::new(Kind::Job, job.metadata, job.spec.template, job.spec.completions) },
@@ -117,6 +114,13 @@ impl Workloads {
             service.pods.sort_by_key(|pod| (pod.metadata.name.len(), pod.metadata.name.clone()));
         }
         services
+    }
+}
+
+fn failure(status: &RolloutStatus) -> Option<Str> {
+    match &status.state {
+        RolloutState::Failed(failure) => Some(failure.to_string().into()),
+        RolloutState::Complete | RolloutState::Waiting(_) => None,
     }
 }
 

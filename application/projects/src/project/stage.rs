@@ -1,19 +1,11 @@
 //! The state of a service's container in Docker's terms, from the status of its pod.
 
 use super::services::status_of;
+use steersman_application::rollout::Obstacle;
 use steersman_domain::compose::{DEPENDENCY_FAILED, RestartLimit, RunRequest, STOPPED, is_stopped};
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, Pod, PodPhase, RestartPolicy};
 
-/// The reasons for which a container waits although time alone will hardly start it.
-const OBSTACLES: [&str; 6] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CreateContainerConfigError",
-    DEPENDENCY_FAILED,
-];
 /// The reasons of an end after which the node starts the container again, whatever its restart policy.
 const INTERRUPTIONS: [&str; 2] = ["AgentStopped", "ContainerStatusUnknown"];
 
@@ -58,7 +50,7 @@ impl Stage {
             Some(waiting) if waiting.reason == "CrashLoopBackOff" && restarts >= requested => {
                 Stage::Restarting(last_code.unwrap_or(0))
             }
-            Some(waiting) if OBSTACLES.contains(&waiting.reason.as_str()) => {
+            Some(waiting) if waiting.reason == DEPENDENCY_FAILED || Obstacle::of(waiting).is_some() => {
                 Stage::Blocked(waiting.message.to_string())
             }
             Some(_) | None => Stage::Created,

@@ -1,9 +1,8 @@
 //! The workloads and pods behind a site.
 
-use super::health;
 use super::routing::{Routing, Site};
 use super::target::Target;
-use crate::releases::template_of;
+use crate::rollout::{current_pods, template_of};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use steersman_domain::meta::condition;
@@ -50,7 +49,7 @@ pub(super) fn new_pods<'a>(
         selected_pods(routing, site, snapshot)
     } else {
         let live = workloads.iter().filter_map(|workload| snapshot.object(&workload.key()));
-        live.flat_map(|workload| health::new_pods(workload, snapshot)).collect()
+        live.flat_map(|workload| current_pods(workload, snapshot)).collect()
     };
     pods.retain(|pod| pod.is_active() && are_containers_ready(pod));
     pods

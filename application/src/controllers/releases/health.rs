@@ -2,28 +2,16 @@
 
 use crate::pod::{INTERRUPTED, STATUS_UNKNOWN};
 use crate::releases::{ContainerName, Reference};
+use crate::rollout::{Obstacle, RolloutState, RolloutStatus, current_pods};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::compose::{DEPENDENCIES_MET, RestartLimit, STOPPED};
 use steersman_domain::meta::condition;
-use steersman_domain::{
-    ContainerStateTerminated, ContainerStatus, Deployment, Job, Object, Pod, REVISION_HASH, ReplicaSet, StatefulSet,
-    Time,
-};
+use steersman_domain::{ContainerStateTerminated, ContainerStatus, Job, Kind, Object, Pod, Time};
 
-const REVISION: &str = "deployment.kubernetes.io/revision";
 // The translation of Compose files writes and documents this annotation.
 const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
-/// The reasons for which a container waits although time alone will hardly start it.
-const OBSTACLES: [&str; 6] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-];
 /// The age of a pod from which an obstacle fails its release. A failed pull is repeated once within that time.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -50,41 +38,20 @@ pub(super) struct Failure {
     pub(super) retried_after: Option<Time>,
 }
 
-/// The numbers of a rollout, and the pods of its new template.
-struct Rollout<'a> {
-    is_observed: bool,
-    wanted: i32,
-    all: i32,
-    updated: i32,
-    available: i32,
-    pods: Vec<&'a Arc<Pod>>,
-}
-
 /// Judges a workload. Exits before `since`, the start of the release, do not count.
 pub(super) fn of(workload: &Object, snapshot: &Snapshot, since: Time, now: Time) -> Health {
     let name = Reference::of(&workload.key());
-    let rollout = match workload {
-        Object::Job(job) => return of_job(job, &name, snapshot, now),
-        Object::Deployment(deployment) => of_deployment(deployment, snapshot),
-        Object::StatefulSet(set) => of_stateful_set(set, snapshot),
-        Object::DaemonSet(set) => {
-            let pods = snapshot.controlled::<Pod>(&set.metadata.uid);
-            Rollout {
-                is_observed: set.status.observed_generation >= set.metadata.generation,
-                wanted: set.status.desired_number_scheduled.0,
-                all: set.status.current_number_scheduled.0,
-                updated: match set.spec.update_strategy.kind.as_str() {
-                    "OnDelete" => set.status.current_number_scheduled.0,
-                    _ => set.status.updated_number_scheduled,
-                },
-                available: set.status.number_available,
-                pods: pods.filter(|pod| pod.metadata.creation_timestamp >= Some(since)).collect(),
-            }
-        }
-        _ => return Health { waits: None, failure: None, is_starting: false },
+    if let Object::Job(job) = workload {
+        return of_job(job, &name, snapshot, now);
+    }
+    let Some(rollout) = RolloutStatus::of(workload) else {
+        return Health { waits: None, failure: None, is_starting: false };
     };
-    let Rollout { is_observed, wanted, all, updated, available, mut pods } = rollout;
-    pods.retain(|pod| is_observed && pod.is_active());
+    let mut pods = current_pods(workload, snapshot);
+    // The old pods of a DaemonSet are known only by their age.
+    pods.retain(|pod| {
+        pod.is_active() && (workload.kind() != Kind::DaemonSet || pod.metadata.creation_timestamp >= Some(since))
+    });
     let healthy_within = workload.meta().annotations.get(HEALTHY_WITHIN).and_then(|seconds| seconds.parse().ok());
     let failure = pods.iter().find_map(|pod| {
         let unhealthy = || unhealthy(pod, Duration::from_secs(healthy_within?), now);
@@ -93,7 +60,8 @@ pub(super) fn of(workload: &Object, snapshot: &Snapshot, since: Time, now: Time)
         crash(pod, since).or_else(|| if is_new { obstacle(pod, now).or_else(unhealthy) } else { None })
     });
     let failure = failure.map(|failure| Failure { problem: failure.problem.of(&name), ..failure });
-    let is_done = is_observed && updated >= wanted && all <= updated && available >= wanted;
+    // The release's own timeout takes the place of a Deployment's progress deadline.
+    let is_done = rollout.state == RolloutState::Complete;
     let waits = (!is_done).then(|| match pods.iter().find(|pod| !pod.is_ready()) {
         Some(pod) => why_unready(pod).of(&name),
         None => {
@@ -101,41 +69,9 @@ pub(super) fn of(workload: &Object, snapshot: &Snapshot, since: Time, now: Time)
             Problem { message: format!("{name} is rolling out{refusal}"), container: None }
         }
     });
-    let is_starting = wanted > 0 && available == 0 && failure.is_none() && !pods.iter().any(|pod| awaits_others(pod));
+    let is_starting =
+        rollout.desired > 0 && rollout.ready == 0 && failure.is_none() && !pods.iter().any(|pod| awaits_others(pod));
     Health { waits, failure, is_starting }
-}
-
-fn of_deployment<'a>(deployment: &Deployment, snapshot: &'a Snapshot) -> Rollout<'a> {
-    let revision = |set: &&Arc<ReplicaSet>| set.metadata.annotations.get(REVISION)?.parse::<i64>().ok();
-    let newest = snapshot.controlled::<ReplicaSet>(&deployment.metadata.uid).max_by_key(revision);
-    let status = &deployment.status;
-    Rollout {
-        is_observed: status.observed_generation >= deployment.metadata.generation,
-        wanted: deployment.replicas(),
-        all: status.replicas,
-        updated: status.updated_replicas,
-        available: status.available_replicas,
-        pods: newest.into_iter().flat_map(|set| snapshot.controlled::<Pod>(&set.metadata.uid)).collect(),
-    }
-}
-
-fn of_stateful_set<'a>(set: &StatefulSet, snapshot: &'a Snapshot) -> Rollout<'a> {
-    let status = &set.status;
-    let strategy = &set.spec.update_strategy;
-    // The pods that the strategy leaves at their old template are not awaited.
-    let held = match strategy.kind.as_str() {
-        "OnDelete" => status.replicas.0,
-        _ => strategy.rolling_update.as_ref().and_then(|update| update.partition).unwrap_or(0),
-    };
-    let is_updated = |pod: &&Arc<Pod>| pod.metadata.labels.get(REVISION_HASH) == Some(&status.update_revision);
-    Rollout {
-        is_observed: status.observed_generation >= set.metadata.generation,
-        wanted: set.replicas(),
-        all: status.replicas.0,
-        updated: status.updated_replicas.saturating_add(held).min(status.replicas.0),
-        available: status.available_replicas.0,
-        pods: snapshot.controlled::<Pod>(&set.metadata.uid).filter(is_updated).collect(),
-    }
 }
 
 /// The Job's own `backoffLimit` decides whether an exit is a failure.
@@ -147,14 +83,14 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
         Some(exit_problem(pod, status, exit))
     });
     let waits = |problem: Problem| Some(problem.of(name));
-    match job.finished() {
-        Some(end) if end.kind == "Failed" => {
+    match RolloutStatus::of_job(job).state {
+        RolloutState::Failed(end) => {
             let problem = last_exit.or_else(|| pods.iter().find_map(|pod| interruption(pod)));
-            let problem = problem.unwrap_or_else(|| Problem { message: end.message.to_string(), container: None });
+            let problem = problem.unwrap_or_else(|| Problem { message: end.to_string(), container: None });
             let failure = Failure { problem: problem.clone().of(name), retried_after: None };
             Health { waits: waits(problem), failure: Some(failure), is_starting: false }
         }
-        None if !job.is_suspended() => {
+        RolloutState::Waiting(_) if !job.is_suspended() => {
             let failure = pods.iter().filter(|pod| pod.is_active()).find_map(|pod| obstacle(pod, now));
             let failure = failure.map(|failure| Failure { problem: failure.problem.of(name), ..failure });
             let problem = match pods.first() {
@@ -163,7 +99,7 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
             };
             Health { waits: waits(problem), failure, is_starting: !pods.iter().any(|pod| awaits_others(pod)) }
         }
-        Some(_) | None => Health { waits: None, failure: None, is_starting: false },
+        RolloutState::Waiting(_) | RolloutState::Complete => Health { waits: None, failure: None, is_starting: false },
     }
 }
 
@@ -240,11 +176,8 @@ fn crash(pod: &Pod, since: Time) -> Option<Failure> {
 }
 
 fn obstacle(pod: &Pod, now: Time) -> Option<Failure> {
-    let is_blocked = |status: &ContainerStatus| {
-        status.state.waiting.as_ref().is_some_and(|waiting| OBSTACLES.contains(&waiting.reason.as_str()))
-    };
     let is_overdue = now.since(pod.metadata.creation_timestamp?) >= OBSTACLE_TIMEOUT;
-    (is_overdue && containers(pod).any(is_blocked)).then(|| Failure { problem: why_unready(pod), retried_after: None })
+    (is_overdue && Obstacle::of_pod(pod).is_some()).then(|| Failure { problem: why_unready(pod), retried_after: None })
 }
 
 fn unhealthy(pod: &Pod, limit: Duration, now: Time) -> Option<Failure> {
@@ -279,17 +212,5 @@ fn why_unready(pod: &Pod) -> Problem {
 /// Returns why a pod cannot start, once that has lasted long enough to fail its release.
 pub(super) fn lasting_obstacle(pod: &Pod, now: Time) -> Option<String> {
     obstacle(pod, now)?;
-    let mut waiting = containers(pod).filter_map(|status| status.state.waiting.as_ref());
-    waiting.find(|waiting| !waiting.message.is_empty()).map(|waiting| waiting.message.to_string())
-}
-
-/// Returns the pods of a workload's current template. For a DaemonSet, these are all of its pods.
-pub(super) fn new_pods<'a>(workload: &Object, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
-    let rollout = match workload {
-        Object::Deployment(deployment) => of_deployment(deployment, snapshot),
-        Object::StatefulSet(set) => of_stateful_set(set, snapshot),
-        Object::DaemonSet(set) => return snapshot.controlled::<Pod>(&set.metadata.uid).collect(),
-        _ => return Vec::new(),
-    };
-    if rollout.is_observed { rollout.pods } else { Vec::new() }
+    Some(Obstacle::of_pod(pod)?.message.to_owned())
 }

@@ -4,7 +4,7 @@
 //! mention one of the other's Services.
 
 use super::target::Target;
-use crate::releases::template_of;
+use crate::rollout::template_of;
 use crate::snapshot::Snapshot;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -7,8 +7,8 @@ use super::health::{self, Problem};
 use super::target::Target;
 use crate::client::Write;
 use crate::controllers::cluster::cleanup::delete;
-use crate::releases::workloads::stops_first;
-use crate::releases::{Reference, Release, template_of};
+use crate::releases::{Reference, Release};
+use crate::rollout::{current_pods, stops_first, template_of};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(super) fn plan(target: &Target, release: &Release, snapshot: &Snapshot) -> V
         if images(new).is_subset(&images(old)) {
             continue;
         }
-        let serving = health::new_pods(live, snapshot).into_iter().filter(|pod| pod.is_ready() && has_image(pod));
+        let serving = current_pods(live, snapshot).into_iter().filter(|pod| pod.is_ready() && has_image(pod));
         let nodes: BTreeSet<&Str> = serving.map(|pod| &pod.spec.node_name).collect();
         for node in nodes.into_iter().take(MAX_PULLS - pulls.len()) {
             let pod = puller(new, node, release, pulls.len());

@@ -5,7 +5,8 @@
 
 use crate::client::{DeleteOptions, Part, Propagation, Write};
 use crate::controllers::cluster::cleanup::delete;
-use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content, template_of};
+use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content};
+use crate::rollout::{REVISION, template_of};
 use crate::snapshot::Snapshot;
 use serde::Deserialize;
 use serde_json::Value;
@@ -18,7 +19,6 @@ use steersman_domain::{Job, Key, Kind, Object, ObjectMeta, Pod, REVISION_HASH, R
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
-const REVISION: &str = "deployment.kubernetes.io/revision";
 
 /// A decoded [`Record`].
 #[derive(Debug, Default)]

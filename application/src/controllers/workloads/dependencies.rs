@@ -11,6 +11,7 @@ use super::replica_set::pod_versions;
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::pod::{INTERRUPTED, STATUS_UNKNOWN};
+use crate::rollout::RolloutStatus;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -159,11 +160,10 @@ fn check(dependency: Dependency<'_>, namespace: &str, record: Record<'_>, snapsh
 /// A pod of the former template does not count: an application that changes together with its database waits for the
 /// new database. As in Docker Compose, nothing waits for a workload without replicas.
 fn check_deployment(deployment: &Deployment, awaited: Awaited, snapshot: &Snapshot) -> Result<(), Unmet> {
-    let status = &deployment.status;
     if deployment.replicas() == 0 {
         return Ok(());
     }
-    if status.observed_generation < deployment.metadata.generation || status.updated_replicas < status.replicas {
+    if RolloutStatus::of_deployment(deployment).is_replacing_pods() {
         return Err(Unmet::RollingOut);
     }
     check_pods(pods_of(deployment, snapshot), awaited)
@@ -175,13 +175,10 @@ fn pods_of<'a>(deployment: &'a Deployment, snapshot: &'a Snapshot) -> impl Itera
 }
 
 fn check_stateful_set(set: &StatefulSet, awaited: Awaited, snapshot: &Snapshot) -> Result<(), Unmet> {
-    let status = &set.status;
     if set.replicas() == 0 {
         return Ok(());
     }
-    let has_former_pods =
-        status.current_revision != status.update_revision && status.updated_replicas < status.replicas.0;
-    if status.observed_generation < set.metadata.generation || has_former_pods {
+    if RolloutStatus::of_stateful_set(set).is_replacing_pods() {
         return Err(Unmet::RollingOut);
     }
     check_pods(snapshot.controlled::<Pod>(&set.metadata.uid), awaited)

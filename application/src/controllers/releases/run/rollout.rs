@@ -1,12 +1,13 @@
 //! The phases in which a release can still fail: the rollout and the observation.
 
 use super::{Run, Verdict, plain};
-use crate::controllers::releases::health::{self, Problem};
+use crate::controllers::releases::health::Problem;
 use crate::controllers::releases::pulls::{self, PullsVerdict};
 use crate::controllers::releases::requests::{Observation, Scope};
 use crate::controllers::releases::site_checks::{Progress, SiteChecks, SitesVerdict};
 use crate::controllers::releases::target::{Target, has_mark};
-use crate::releases::{ContainerName, Count, Message, Phase, RecordName, Reference, template_of};
+use crate::releases::{ContainerName, Count, Message, Phase, RecordName, Reference};
+use crate::rollout::{current_pods, template_of};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::selector::Selector;
@@ -190,7 +191,7 @@ impl Run<'_> {
                 .is_some_and(|(it, template)| it.matches(&template.metadata.labels))
         });
         let pod: &Arc<Pod> =
-            own.chain(self.judged(&all)).find_map(|workload| health::new_pods(workload, self.snapshot).pop())?;
+            own.chain(self.judged(&all)).find_map(|workload| current_pods(workload, self.snapshot).pop())?;
         ContainerName::serving(pod)
     }
 

@@ -6,6 +6,7 @@ use crate::controllers::releases::gate;
 use crate::controllers::releases::health::{self, Health, Problem};
 use crate::controllers::releases::target::{Target, has_mark, unblock};
 use crate::releases::{Reference, WRITTEN_BY};
+use crate::rollout::current_pods;
 use std::time::Duration;
 use steersman_domain::{Kind, Object, Time};
 
@@ -31,7 +32,7 @@ impl<'a> Run<'a> {
     /// Returns whether a workload is still starting by itself, rather than waiting for a site check.
     pub(super) fn is_any_starting(&self, target: &Target) -> bool {
         self.judged(&target.workloads(self.status.stage, self.snapshot)).into_iter().any(|workload| {
-            let pods = health::new_pods(workload, self.snapshot);
+            let pods = current_pods(workload, self.snapshot);
             let awaits_check = pods.iter().any(|pod| gate::is_closed(pod) && are_containers_ready(pod));
             !awaits_check && self.health(workload).waits.is_some()
         })

@@ -6,12 +6,12 @@ use super::sets::Set;
 use super::{Rollout, bounds};
 use crate::controllers::ownership::controller_reference;
 use crate::controllers::workloads::awaited_jobs::{COMPLETED_JOBS, Record};
+pub(super) use crate::rollout::REVISION;
 use std::sync::Arc;
 use steersman_domain::{Deployment, ObjectMeta, PodTemplateSpec, ReplicaSet, Str, meta, names};
 
 /// The label that distinguishes the pods of different templates.
 pub(super) const HASH: &str = "pod-template-hash";
-pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 pub(super) const HISTORY: &str = "deployment.kubernetes.io/revision-history";
 pub(super) const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
