@@ -3,7 +3,7 @@
 //! A Kubernetes-compatible orchestrator as a library: an API for `kubectl`, controllers, a
 //! scheduler, nodes that run containers, processes and functions as pods, and Services in front of them.
 //!
-//! There is no global state: several clusters can run in one process, and each stops when it is
+//! Clusters are independent, so one process can run several, and each stops when it is
 //! stopped or dropped. This program runs an async function as three pods behind a Service:
 //!
 //! ```

@@ -4,13 +4,16 @@ mod orders;
 
 use crate::api::{ApiClient, ApiRequest, has_status};
 use crate::files::Document;
+use crate::typed;
+use anyhow::bail;
 use orders::{Order, last_failure};
 use serde::Deserialize;
 use std::time::Duration;
-use steersman_application::gateway::{Step, Trace};
+use steersman_application::gateway::{CERTIFICATE_OPTIONAL, Step, Trace};
 
 /// The endpoint that traces a request through the gateway.
 pub const TRACE_PATH: &str = "/apis/steersman.io/v1/trace";
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait for the addresses of Ingresses, which those of other controllers never get.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,11 +47,55 @@ fn has_step(trace: &Trace, reason: &str) -> bool {
     trace.steps.iter().any(|step| step.reason == reason)
 }
 
-/// Prints the URLs of the Ingresses in some manifests, and what keeps clients from them. `namespace` is the default.
+/// What it means for a command that visitors cannot reach an Ingress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Severity {
+    /// The command did not promise a working site.
+    Warning,
+    Failure,
+}
+
+/// Prints the URLs of the Ingresses in some manifests, and warns about anything that keeps clients from reaching them.
+/// `namespace` is the default.
 ///
 /// # Errors
 /// When the server cannot be asked.
 pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
+    report(api, documents, namespace, Severity::Warning).await.map(drop)
+}
+
+/// Like [`print_addresses`], but reports a failure as a note.
+pub async fn show_addresses(api: &ApiClient, documents: &[Document], namespace: &str) {
+    if let Err(error) = print_addresses(api, documents, namespace).await {
+        note_failure(api, &error);
+    }
+}
+
+/// Like [`show_addresses`], for a command whose success promises a working site.
+///
+/// # Errors
+/// When it has printed a `FAIL` line.
+pub async fn verify_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
+    match report(api, documents, namespace, Severity::Failure).await.as_deref() {
+        Ok([]) => {}
+        Ok(broken @ [first, ..]) => bail!("visitors cannot reach {}: see `steer why {first}`", broken.join(", ")),
+        Err(error) => note_failure(api, error),
+    }
+    Ok(())
+}
+
+fn note_failure(api: &ApiClient, error: &anyhow::Error) {
+    api.host.note(format!("cannot show the addresses of Ingresses: {error:#}"));
+}
+
+/// Prints every Ingress, and returns those with a problem.
+async fn report(
+    api: &ApiClient,
+    documents: &[Document],
+    namespace: &str,
+    severity: Severity,
+) -> anyhow::Result<Vec<String>> {
+    let mut broken = Vec::new();
     let began = api.host.monotonic();
     for object in documents.iter().map(|document| &document.object).filter(|object| object["kind"] == "Ingress") {
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or(namespace);
@@ -56,7 +103,12 @@ pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace:
         let ObjectTrace { trace: traced, orders } = loop {
             let response = match trace(api, &format!("Ingress/{namespace}/{name}")).await {
                 // The server is Kubernetes, or of an earlier release, or this user may not ask.
-                Err(error) if has_status(&error, 404) || has_status(&error, 403) => return Ok(()),
+                Err(error) if has_status(&error, 404) || has_status(&error, 403) => return Ok(broken),
+                // The failure that was already printed decides the result.
+                Err(error) if !broken.is_empty() => {
+                    note_failure(api, &error);
+                    return Ok(broken);
+                }
                 response => response?,
             };
             let traced = &response.trace;
@@ -68,38 +120,50 @@ pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace:
             }
             api.host.sleep(POLL_INTERVAL).await;
         };
+        let annotations = typed::metadata(object).annotations;
         // Another controller may serve that class.
-        if traced.source.is_none() && object["spec"]["ingressClassName"].is_string() {
+        let has_class = object["spec"]["ingressClassName"].is_string() || annotations.contains_key(CLASS_ANNOTATION);
+        if traced.source.is_none() && has_class {
             continue;
         }
-        let summary = if traced.urls.is_empty() {
-            format!("not served: see `steer why ingress/{name}`")
-        } else if traced.addresses.is_empty() {
-            format!("no host serves it yet: see `steer why ingress/{name}`")
-        } else {
-            let doubt = if has_step(&traced, "Listening") { "" } else { "; no host has confirmed the port" };
-            format!("{} (at {}{doubt})", traced.urls.join(" "), traced.addresses.join(", "))
-        };
+        api.host.show(&format!("ingress/{name}: {}", summary(&traced, name)));
         // Its pods are still starting, and the summary has said whether it has an address.
         let is_news = |step: &Step| !step.reason.contains("Endpoints") && step.reason != "NoAddress";
-        let mut text = format!("ingress/{name}: {summary}\n");
+        // cert-manager creates the Secret some time after the Ingress.
+        let has_issuer = annotations.keys().any(|key| key.starts_with("cert-manager.io/"));
+        let mut is_broken = false;
         for step in traced.steps.iter().filter(|step| !step.works && is_news(step)) {
-            text += &match orders.iter().find(|order| order.resolves(step, namespace)) {
-                Some(order) => match last_failure(api, namespace, name).await {
-                    Some(failure) => line(&failure) + "\n",
-                    None => order.line(name),
-                },
-                None => line(step) + "\n",
-            };
+            let is_tolerable =
+                step.reason == "InvalidCertificate" && (has_issuer || has_step(&traced, CERTIFICATE_OPTIONAL));
+            let mut step = step.clone();
+            if let Some(order) = orders.iter().find(|order| order.resolves(&step, namespace)) {
+                let Some(failure) = last_failure(api, namespace, name).await else {
+                    api.host.show(&order.line(name));
+                    continue;
+                };
+                step = failure;
+            }
+            if severity == Severity::Warning || is_tolerable {
+                api.host.show(&format!("  Warning: {}: {}", step.reason, step.message));
+            } else {
+                api.host.show(&line(&step));
+                is_broken = true;
+            }
         }
-        api.host.line(text.strip_suffix('\n').unwrap_or(&text))?;
+        if is_broken {
+            broken.push(format!("ingress/{name}"));
+        }
     }
-    Ok(())
+    Ok(broken)
 }
 
-/// Like [`print_addresses`], but reports a failure as a note.
-pub async fn show_addresses(api: &ApiClient, documents: &[Document], namespace: &str) {
-    if let Err(error) = print_addresses(api, documents, namespace).await {
-        api.host.note(format!("cannot show the addresses of Ingresses: {error:#}"));
+fn summary(trace: &Trace, name: &str) -> String {
+    if trace.urls.is_empty() {
+        format!("not served: see `steer why ingress/{name}`")
+    } else if trace.addresses.is_empty() {
+        format!("no host serves it yet: see `steer why ingress/{name}`")
+    } else {
+        let doubt = if has_step(trace, "Listening") { "" } else { "; no host has confirmed the port" };
+        format!("{} (at {}{doubt})", trace.urls.join(" "), trace.addresses.join(", "))
     }
 }

@@ -11,19 +11,19 @@ mod preview;
 mod stages;
 mod variables;
 
-use crate::addresses::show_addresses;
+use crate::addresses::verify_addresses;
 use crate::api::{ApiClient, Discovery};
 use crate::apply::project;
 use crate::host::Host;
 use crate::images::{build, keep_builds};
 use crate::ports::NodeImages;
 use crate::project::Project;
-use crate::releases::history::{History, define_kinds, next_number};
+use crate::releases::history::{History, Waivers, define_kinds, next_number};
 use crate::releases::progress::{follow, wait_for_earlier_releases};
 use crate::releases::scope::{named_namespace, project_of_folder};
 use crate::sources::{ComposeOptions, Sources};
 use crate::typed;
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 pub use changes::Changes;
 pub use plan::Plan;
 use plan::Planner;
@@ -34,6 +34,9 @@ use std::pin::pin;
 use std::time::Duration;
 use steersman_application::releases::{Image, Release, Spec};
 use steersman_compose::namespace_of;
+
+const START_FIRST_HINT: &str = "if two copies of a service can share its volumes, which a database cannot, set \
+                                `deploy.update_config.order: start-first` to avoid the downtime";
 
 /// What to release, and how long to wait for it. The defaults are those of `steer deploy`.
 #[derive(Clone, Debug)]
@@ -55,6 +58,8 @@ pub struct DeployOptions {
     pub preview: Option<String>,
     /// The preview's lifetime. The default is a week.
     pub expires: Option<Duration>,
+    /// The checks to waive.
+    pub waivers: Waivers,
 }
 
 impl Default for DeployOptions {
@@ -69,6 +74,7 @@ impl Default for DeployOptions {
             observe: Duration::from_secs(30),
             preview: None,
             expires: None,
+            waivers: Waivers::default(),
         }
     }
 }
@@ -117,7 +123,8 @@ impl DeployOptions {
 /// cluster continues the release.
 ///
 /// # Errors
-/// When a file has a mistake, a build fails, the cluster refuses an object, or the release does not succeed.
+/// When a file has a mistake, a build fails, the cluster refuses an object, the release does not succeed, or visitors
+/// cannot reach one of its sites.
 pub async fn deploy(
     api: &ApiClient,
     store: &dyn NodeImages,
@@ -138,13 +145,16 @@ pub async fn deploy(
             observe_seconds: if plan.changes.is_empty() { 0 } else { options.observe.as_secs() },
             ..Spec::default()
         };
-        if let Some(release) = candidate.history().create(&spec).await? {
+        if let Some(release) = candidate.history().create(&spec, &options.waivers).await? {
             break (release, plan);
         }
     };
     let history = candidate.history();
     history.send(&release, &plan.record).await?;
     api.host.show(&format!("release {}: {}", release.metadata.name, plan.changes));
+    if plan.changes.has_downtime() && candidate.sources.compose.is_some() {
+        api.host.note(format!("note: {START_FIRST_HINT}"));
+    }
     let pruning = async {
         if let Some(compose) = &candidate.sources.compose {
             project::images::prune(&Project::of(api, compose), store, &compose.pinned_images()).await;
@@ -155,10 +165,11 @@ pub async fn deploy(
     result?;
     tokio::select! {
         biased;
-        () = interrupt => {}
-        () = show_addresses(api, &plan.documents, &candidate.namespace) => {}
+        () = interrupt => Ok(()),
+        verified = verify_addresses(api, &plan.documents, &candidate.namespace) => {
+            verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
+        }
     }
-    Ok(())
 }
 
 /// Returns the plan that [`deploy()`] would release, without creating a release.
@@ -208,6 +219,9 @@ impl<'a> Candidate<'a> {
         }
         build(&mut sources, store).await?;
         let pinned = images::pin_builds(host, &mut sources.manifests, &namespace, store).await?;
+        if let Some(compose) = &sources.compose {
+            images::note_unused_builds(host, compose, store).await;
+        }
         variables::add_checksums(&mut sources.manifests);
         Ok(Candidate { api, store, sources, project, namespace, discovery, preview, pinned })
     }

@@ -11,5 +11,5 @@ pub use build::{
     services_with,
 };
 pub use endpoint::ImageEndpoint;
-pub(crate) use engine::{PinnedImage, from_builder, pin_built_image};
+pub(crate) use engine::{PinnedImage, from_builder, note_unused_build, pin_built_image};
 pub(crate) use pins::{keep_builds, pin};

@@ -59,6 +59,7 @@ pub mod sources;
 mod testing;
 pub mod typed;
 mod wait;
+pub mod watchdog;
 
 pub use anyhow::Error;
 pub use api::ApiClient;

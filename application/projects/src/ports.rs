@@ -8,7 +8,7 @@ mod output;
 mod transport;
 mod workspace;
 
-pub use images::{ImageBuilder, NoImageStore, NodeImages};
+pub use images::{ImageBuilder, LocalBuild, NoImageStore, NodeImages};
 pub use output::{LiveDisplay, Output, RowHealth, StatusRow};
 pub use transport::{ByteSink, ByteStream, Transport, TransportError, WebSocket};
 pub use workspace::{FileKind, Workspace};

@@ -8,7 +8,7 @@ pub mod scope;
 
 use anyhow::{Context as _, bail};
 use history::History;
-pub use rollback::rollback;
+pub use rollback::{RollbackOptions, rollback};
 use steersman_application::releases::{Release, current};
 
 /// The reminder that goes with every rollback.

@@ -42,7 +42,7 @@ pub use rule::{
 pub use stored::{ENTRY_TYPE, GATEWAY_GROUP, all_entries};
 pub(crate) use stored::{kind_of, owned_hosts, source_of};
 pub use table::{Choice, Found, Query, Route, Table};
-pub use trace::{Step, Subject, Trace, trace};
+pub use trace::{CERTIFICATE_OPTIONAL, Step, Subject, Trace, trace};
 
 /// The name of the gateway's controller in IngressClasses, GatewayClasses and statuses.
 pub const CONTROLLER: &str = "steersman.io/gateway";

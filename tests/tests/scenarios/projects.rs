@@ -21,7 +21,9 @@ use steersman_projects::errors::AlreadyPrinted;
 use steersman_projects::follow::Source;
 use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
 use steersman_projects::ports::{ByteStream, NoImageStore, Transport, TransportError};
+use steersman_projects::releases::RollbackOptions;
 use steersman_projects::sources::ComposeOptions;
+use steersman_projects::watchdog::OnStall;
 use steersman_projects::{
     ApiClient, ApplyOptions, DeployOptions, Error, History, Host, Sources, apply, deploy, plan, rollback, wait,
 };
@@ -144,12 +146,45 @@ fn a_compose_project_is_planned_released_undone_and_rolled_back() {
         let printed = output.take();
         assert!(error.is::<AlreadyPrinted>(), "{error:#}");
         assert!(printed.contains("exited with 3") && printed.contains("release shop-3 is undone"), "{printed}");
+        assert!(printed.contains("changes deployment/web: containers"), "{printed}");
         assert_eq!(web_images(&api).await, ["web:2"]);
 
-        rollback(history, None, Duration::from_secs(60), pending()).await.expect("rolled back");
+        rollback(history, &RollbackOptions::default(), pending()).await.expect("rolled back");
         assert_eq!(web_images(&api).await, ["web:1"]);
         let phases: Vec<Phase> = history.list().await.expect("listed").iter().map(|release| release.phase()).collect();
         assert_eq!(phases, [Phase::Succeeded, Phase::Succeeded, Phase::Undone, Phase::Succeeded]);
+
+        let error = rollback(history, &RollbackOptions::default(), pending()).await.expect_err("nothing older is good");
+        assert!(error.to_string().starts_with("release 2 was already rolled back"), "{error}");
+        assert_eq!(web_images(&api).await, ["web:1"]);
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_rollback_aborts_the_release_in_progress_and_a_second_one_joins_it() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::default();
+        let api = shop(env, "web:1", &output);
+        let history = History { api: &api, namespace: "shop", project: "shop" };
+        release(&api).await.expect("a good release");
+
+        let slow = DeployOptions { observe: Duration::from_secs(3600), ..DeployOptions::default() };
+        let ctrl_c = env.sleep(Duration::from_secs(20));
+        let error =
+            Box::pin(deploy(&shop(env, "web:2", &output), &NoImageStore, &slow, ctrl_c)).await.expect_err("left");
+        assert!(error.to_string().ends_with("`steer rollback` aborts it"), "{error}");
+        assert_eq!(web_images(&api).await, ["web:2"]);
+
+        let began = env.now();
+        let options = RollbackOptions::default();
+        let roll_back = || Box::pin(rollback(history, &options, pending()));
+        tokio::try_join!(biased; roll_back(), roll_back()).expect("rolled back");
+        assert!(env.now() - began < Duration::from_secs(30));
+        assert_eq!(web_images(&api).await, ["web:1"]);
+        let printed = output.take();
+        assert!(printed.contains("aborting release shop-2") && printed.contains("is already returning"), "{printed}");
+        assert_eq!(history.list().await.expect("listed").len(), 3);
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
@@ -164,7 +199,7 @@ fn a_wait_ends_when_the_applied_services_are_ready() {
         apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect("applied");
         assert!(output.take().contains("deployment.apps/web created"));
 
-        Box::pin(wait(Source::Remote(api.clone()), &api, &sources, "default")).await.expect("ready");
+        Box::pin(wait(Source::Remote(api.clone()), &api, &sources, "default", OnStall::GiveUp)).await.expect("ready");
         let printed = output.take();
         assert!(
             printed.contains("shop/job/migrate 1/1 done") && printed.contains("shop/deployment/web 1/1 ready"),

@@ -9,12 +9,13 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman_projects::addresses::show_addresses;
+use steersman_projects::addresses::{show_addresses, verify_addresses};
 use steersman_projects::apply::{ApplyOptions, FieldValidation};
 use steersman_projects::follow::Source;
 use steersman_projects::images::find_images;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::sources::Sources;
+use steersman_projects::watchdog::OnStall;
 
 /// The arguments of `apply`.
 #[derive(Debug, Args)]
@@ -28,7 +29,7 @@ pub struct Apply {
     /// Wait until all workloads are ready (jobs: complete), show their progress, and print the URLs of Ingresses
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
-    /// Give up waiting after this time, such as `30s` or `2m`
+    /// Give up waiting after this time, such as `30s` or `2m`. Default: after 10 minutes without progress
     #[arg(long, requires = "wait", value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -123,7 +124,8 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     }
     let documents = sources.documents();
     let namespace = apply.target.namespace(&api.namespace);
-    let ready = steersman_projects::wait(Source::Remote(ApiClient::clone(&api)), &api, &sources, &namespace);
+    let on_stall = if apply.timeout.is_some() { OnStall::KeepWaiting } else { OnStall::GiveUp };
+    let ready = steersman_projects::wait(Source::Remote(ApiClient::clone(&api)), &api, &sources, &namespace, on_stall);
     match apply.timeout {
         None => ready.await?,
         Some(limit) => match tokio::time::timeout(limit, ready).await {
@@ -131,6 +133,5 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
             Err(_) => bail!("not all workloads are ready after {limit:?}: `steer why` shows what they wait for"),
         },
     }
-    show_addresses(&api, &documents, &namespace).await;
-    Ok(())
+    verify_addresses(&api, &documents, &namespace).await
 }

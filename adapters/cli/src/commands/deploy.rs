@@ -9,6 +9,7 @@ use std::time::Duration;
 use steersman_domain::spans;
 use steersman_projects::DeployOptions;
 use steersman_projects::ports::NodeImages;
+use steersman_projects::releases::history::Waivers;
 
 /// The arguments of `deploy`.
 #[derive(Debug, Args)]
@@ -25,9 +26,15 @@ pub struct Deploy {
     /// Time limit for the migrations, and again for the pods to become ready
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = spans::read)]
     timeout: Duration,
-    /// Time in which a crash, or a clear rise of errors at the gateway, still undoes the release
+    /// How long after the rollout a crash, a failed site check or a clear rise in errors still undoes the release
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = spans::read)]
     observe: Duration,
+    /// Allow the release to stop serving a hostname, or some of its paths, that still has visitors; can be repeated
+    #[arg(long, value_name = "HOST")]
+    drop_host: Vec<String>,
+    /// Judge the release by its pods alone: send no test requests and ignore errors at the gateway
+    #[arg(long)]
+    no_site_checks: bool,
     /// Release a preview with this name, which has its own namespace, host names and empty volumes
     #[arg(long, value_name = "NAME", help_heading = "Previews")]
     preview: Option<String>,
@@ -63,6 +70,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         observe: deploy.observe,
         preview: deploy.preview,
         expires: deploy.expires,
+        waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
     steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await
 }

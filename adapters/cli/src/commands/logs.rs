@@ -102,6 +102,16 @@ pub async fn run(mut logs: Logs) -> anyhow::Result<()> {
         logs.target.namespace = Some(meant.namespace);
         return Box::pin(print(&logs, api)).await;
     }
+    // A deleted object, such as the Job of a release that was undone, can be found only by its logs.
+    if printed.as_ref().is_err_and(|error| has_status(error, 404))
+        && let Some(namespace) = crate::lookup::project_namespace(&logs.target)
+    {
+        logs.target.namespace = Some(namespace);
+        let of_project = Box::pin(print(&logs, api)).await;
+        if !of_project.as_ref().is_err_and(|error| has_status(error, 404) || has_status(error, 403)) {
+            return of_project;
+        }
+    }
     printed
 }
 

@@ -7,8 +7,8 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::releases::{Phase, Release, current};
-use steersman_projects::releases::history::{History, author, decode, list_json};
-use steersman_projects::releases::{self, DATA_NOTE, scope};
+use steersman_projects::releases::history::{History, Waivers, author, decode, list_json};
+use steersman_projects::releases::{self, DATA_NOTE, RollbackOptions, scope};
 use steersman_projects::rollback;
 
 /// The flags that select a project.
@@ -45,11 +45,14 @@ enum Output {
 /// The arguments of `rollback`.
 #[derive(Debug, Args)]
 pub struct Rollback {
-    /// The release to return to. Default: the last good one before the present state
+    /// The release to return to. Default: the last good one that was never rolled back
     number: Option<u64>,
     /// Time limit for the pods to become ready. After it, the rollback is undone
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = steersman_domain::spans::read)]
     timeout: Duration,
+    /// Send no test requests to the sites before they receive traffic
+    #[arg(long)]
+    no_site_checks: bool,
     #[command(flatten)]
     place: ProjectFlags,
 }
@@ -142,5 +145,6 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
     let namespace = &scope::namespace(api, args.place.target.namespace.as_deref());
     let project = &scope::project(api, namespace, args.place.project.as_deref()).await?;
     let history = History { api, namespace, project };
-    rollback(history, args.number, args.timeout, host::ctrl_c()).await
+    let waivers = Waivers { no_site_checks: args.no_site_checks, ..Waivers::default() };
+    rollback(history, &RollbackOptions { number: args.number, timeout: args.timeout, waivers }, host::ctrl_c()).await
 }

@@ -1,9 +1,10 @@
 //! The programs that build images, and their command lines.
 
+mod origin;
+
 use crate::out;
 use anyhow::{Context as _, bail, ensure};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use origin::inspect;
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use steersman_compose::image_name;
 use steersman_compose::model::{Build, Project};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
-use steersman_projects::ports::{ImageBuilder, NodeImages};
+use steersman_projects::ports::{ImageBuilder, LocalBuild, NodeImages};
 
 /// The variable that chooses among several builders. It is no setting of a cluster, so it has another prefix.
 const CHOICE: &str = "STEER_BUILDER";
@@ -23,26 +24,6 @@ const NAMES: [&str; 3] = ["docker", "podman", "buildah"];
 const DOCKERFILES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
 /// The remedy for the most common failure of podman and buildah, which have no default registry on Debian.
 const SHORT_NAMES: &str = "If a short name does not resolve, write the registry in FROM, as in docker.io/library/nginx";
-
-/// The wait for a builder to name an image. The registry is asked after that.
-const INSPECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-
-/// The parts of `docker image inspect` that tell a build from a pull.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct DockerImage {
-    id: String,
-    /// The registries that have the image. With the store of containerd, a build has an entry too.
-    repo_digests: Option<Vec<IgnoredAny>>,
-    /// Only recent releases with that store have it.
-    identity: Option<DockerIdentity>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct DockerIdentity {
-    build: Option<Vec<IgnoredAny>>,
-}
 
 /// An installed builder.
 #[derive(Debug)]
@@ -167,26 +148,21 @@ impl ImageBuilder for Builder {
             "buildah" => command.args(["inspect", "--type=image", "--format={{.FromImageID}}", name]),
             _ => command.args(["image", "inspect", "--format={{.Id}}", name]),
         };
-        let mut command = tokio::process::Command::from(command);
-        let output = tokio::time::timeout(INSPECT_TIMEOUT, command.kill_on_drop(true).output()).await.ok()?.ok()?;
-        let id = format!("sha256:{}", std::str::from_utf8(&output.stdout).ok()?.trim().trim_start_matches("sha256:"));
-        (output.status.success() && steersman_domain::is_digest(&id)).then_some(id)
+        let id = format!("sha256:{}", inspect(command).await?.trim().trim_start_matches("sha256:"));
+        steersman_domain::is_digest(&id).then_some(id)
     }
 
-    /// Like [`Self::image_id`], but only for an image that was built here. A pulled one is left to the nodes, whose
-    /// registry may have a later one, and one for their architecture.
-    async fn built_image_id(&self, name: &str) -> Option<String> {
-        if self.name != "docker" {
-            // These builders put `localhost` before the name of a build that has no registry.
-            return self.image_id(&format!("localhost/{}", name.trim_start_matches("localhost/"))).await;
+    /// A pulled image is left to the nodes, whose registry may have a newer one, and one for their architecture.
+    async fn local_build(&self, name: &str) -> LocalBuild {
+        if self.name == "docker" {
+            return self.docker_build(name).await;
         }
-        let mut command = tokio::process::Command::from(self.command());
-        command.args(["image", "inspect", name]).kill_on_drop(true);
-        let output = tokio::time::timeout(INSPECT_TIMEOUT, command.output()).await.ok()?.ok()?;
-        let [image]: [DockerImage; 1] = serde_json::from_slice(&output.stdout).ok()?;
-        let builds = image.identity.and_then(|identity| identity.build).unwrap_or_default();
-        let is_built = image.repo_digests.unwrap_or_default().is_empty() || !builds.is_empty();
-        (is_built && steersman_domain::is_digest(&image.id)).then_some(image.id)
+        // These builders put `localhost` before the name of a build that has no registry.
+        if let Some(id) = self.image_id(&format!("localhost/{}", name.trim_start_matches("localhost/"))).await {
+            return LocalBuild::Found(id);
+        }
+        let Some(id) = self.image_id(name).await else { return LocalBuild::None };
+        self.buildah_build(name, id).await
     }
 
     /// Pipes the result of a build into the store, so that it needs no space in between.

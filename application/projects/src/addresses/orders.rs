@@ -23,7 +23,7 @@ impl Order {
     pub(super) fn line(&self, ingress: &str) -> String {
         let hosts = self.hosts.join(", ");
         format!(
-            "  the certificate for {hosts} is being ordered: if HTTPS keeps failing, see `steer why ingress/{ingress}`\n"
+            "  the certificate for {hosts} is being ordered: if HTTPS keeps failing, see `steer why ingress/{ingress}`"
         )
     }
 }

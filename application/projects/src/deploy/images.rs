@@ -3,11 +3,12 @@
 use super::manifest::{containers, pod_spec};
 use crate::files::Document;
 use crate::host::Host;
-use crate::images::{PinnedImage, pin_built_image};
+use crate::images::{PinnedImage, note_unused_build, pin_built_image};
 use crate::ports::NodeImages;
 use crate::sources::Compose;
+use futures_util::future::join_all;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::Image;
 use steersman_compose::image_name;
 
@@ -24,6 +25,21 @@ pub(super) fn of_services(compose: &Compose) -> impl Iterator<Item = Image> {
     })
 }
 
+/// Points out local builds of the services' images that will not be released. A machine without a node sends only the
+/// images of services with a `build` key.
+pub(super) async fn note_unused_builds(host: &Host, compose: &Compose, store: &dyn NodeImages) {
+    if compose.options.node.is_some() && store.is_available() {
+        return;
+    }
+    let services = compose.project.services.values();
+    let built: BTreeSet<_> =
+        services.clone().filter(|it| it.build.is_some()).filter_map(|it| it.image.as_deref()).collect();
+    let pulled: BTreeSet<_> =
+        services.filter_map(|it| it.image.as_deref()).filter(|name| !built.contains(name)).collect();
+    let remedy = "Push it first, or give the service a `build` key";
+    join_all(pulled.into_iter().map(|name| note_unused_build(host, name, None, remedy))).await;
+}
+
 /// Sends each image of the manifests that the builder of this machine has built, and has the containers name it by its
 /// ID. A later build under the same tag is then a change, and a rollback finds the earlier one.
 pub(super) async fn pin_builds(
@@ -33,9 +49,13 @@ pub(super) async fn pin_builds(
     store: &dyn NodeImages,
 ) -> anyhow::Result<Vec<Image>> {
     let mut pins: BTreeMap<String, Option<PinnedImage>> = BTreeMap::new();
+    let mut always_pulled = BTreeSet::new();
     for container in manifests.iter_mut().filter_map(|document| pod_spec(&mut document.object)).flat_map(containers) {
         let Ok(Container { image, image_pull_policy }) = Container::deserialize(&*container) else { continue };
         if image_pull_policy.as_deref() == Some("Always") {
+            if always_pulled.insert(image.clone()) {
+                note_unused_build(host, &image, None, "Push it first, or remove `imagePullPolicy: Always`").await;
+            }
             continue;
         }
         if !pins.contains_key(&image) {

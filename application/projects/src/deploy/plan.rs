@@ -18,7 +18,9 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::releases::{Entry, KINDS, Record, RecordName, Reference, Release, content, current};
+use steersman_application::rollout::{RolloutStatus, has_downtime, template_of};
 use steersman_compose::PROJECT_LABEL;
+use steersman_domain::Kind;
 
 /// The dry runs in flight. From another machine, each waits for the network.
 const CONCURRENT_DRY_RUNS: usize = 8;
@@ -60,6 +62,16 @@ pub(super) fn rank(manifest: &Value) -> Option<usize> {
 
 fn is_workload(reference: &Reference) -> bool {
     reference.released_kind().is_some_and(|kind| matches!(kind.group, "apps" | "batch"))
+}
+
+/// Returns whether updating a `live` object to `manifest` leaves a running workload without any pod for a while.
+fn causes_downtime(live: &Value, manifest: &Value) -> bool {
+    let is_same_kind = |kind: &Kind| kind.info().kind == object_kind(manifest).1;
+    let Some(kind) = [Kind::Deployment, Kind::StatefulSet].into_iter().find(is_same_kind) else { return false };
+    let old = typed::object(kind, live);
+    let new = typed::object(kind, manifest);
+    let is_serving = RolloutStatus::of(&old).is_some_and(|status| status.ready > 0);
+    is_serving && template_of(&old) != template_of(&new) && has_downtime(&new)
 }
 
 impl Planner<'_> {
@@ -119,15 +131,19 @@ impl Planner<'_> {
             match effect {
                 Effect::Created if reference.kind == "Job" => changes.add(Verb::Runs, &reference),
                 Effect::Created => changes.add(Verb::Creates, &reference),
-                Effect::Configured if !diff::of_objects(&content(earlier), &manifest).is_empty() => {
-                    changes.add(Verb::Changes, &reference);
+                Effect::Configured => {
+                    if causes_downtime(&earlier, &manifest) {
+                        changes.add_downtime(&reference);
+                    }
+                    changes.add_fields(&reference, &diff::of_objects(&content(earlier), &manifest));
                 }
-                Effect::Configured | Effect::Unchanged => {}
+                Effect::Unchanged => {}
             }
             let stage = stages.of_object(&document.object, effect);
             record.objects.push(Entry { reference, stage, manifest });
         }
         record.removed.iter().for_each(|reference| changes.add(Verb::Deletes, reference));
+        record.changes = changes.details().to_vec();
         record.to_secrets(&Release::default(), RecordName::Manifests)?;
         Ok(Plan { record, changes, documents })
     }

@@ -17,6 +17,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use progress::{Progress, Workloads, unkept_volumes};
 use state::WORKLOAD_KINDS;
+pub(crate) use state::describe_problem;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_application::client::{Client, Selection};

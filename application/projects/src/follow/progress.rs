@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::pod::PULL_PROGRESS;
 use steersman_domain::compose::{UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT};
 use steersman_domain::meta::condition;
-use steersman_domain::{Kind, Object, Pod};
+use steersman_domain::{Object, Pod};
 
 /// Workloads by lower-case kind, namespace and name.
 pub type Workloads = BTreeSet<(String, String, String)>;
@@ -26,6 +26,12 @@ pub fn workloads(documents: &[Document], namespace: &str) -> Workloads {
         found.insert((kind.info().singular.to_owned(), namespace.to_owned(), metadata.name.to_string()));
     }
     found
+}
+
+/// Returns the key of a workload, given its kind in lower case.
+pub(crate) fn key_of(kind: &str, namespace: &str, name: &str) -> Option<steersman_domain::Key> {
+    let kind = state::WORKLOAD_KINDS.into_iter().find(|known| known.info().singular == kind)?;
+    Some(steersman_domain::Key::new(kind, namespace, name))
 }
 
 /// Returns the warning for a pod whose image has volumes that end with the pod.
@@ -164,9 +170,7 @@ impl Progress {
             .filter(|(key, state)| state.failed || self.problems.of(key).is_some() || earlier.get(*key) == Some(state))
             .collect();
         stuck.sort_by_key(|(_, state)| !state.failed);
-        let kind = |key: &Key| Kind::ALL.iter().copied().find(|kind| kind.info().singular == key.kind);
-        let keys = stuck.into_iter().map(|(key, _)| key);
-        keys.filter_map(|key| Some(steersman_domain::Key::new(kind(key)?, &key.namespace, &key.name))).collect()
+        stuck.into_iter().filter_map(|(key, _)| key_of(key.kind, &key.namespace, &key.name)).collect()
     }
 
     /// Returns a row for each workload, for a live display.

@@ -1,7 +1,7 @@
 //! The images that only the engine of a builder has, such as the result of `docker build -t myapp:dev .`.
 
 use crate::host::Host;
-use crate::ports::NodeImages;
+use crate::ports::{LocalBuild, NodeImages};
 use anyhow::Context as _;
 use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
@@ -32,7 +32,18 @@ pub(crate) async fn pin_built_image(
     // The node reports a name that is not valid, and a digest is a pin already.
     let name = written_name.parse::<ImageReference>().ok().filter(|name| name.digest().is_none());
     let (Some(name), Some(builder)) = (name, host.workspace.builder()?) else { return Ok(None) };
-    let Some(id) = builder.built_image_id(written_name).await else { return Ok(None) };
+    let id = match builder.local_build(written_name).await {
+        LocalBuild::Found(id) => id,
+        LocalBuild::None => return Ok(None),
+        LocalBuild::Unknown => {
+            let builder = builder.name();
+            host.note(format!(
+                "note: {written_name} will come from its registry, since {builder} cannot tell whether its own copy was \
+                 built here. To release a local build, push it first, or name it localhost/NAME"
+            ));
+            return Ok(None);
+        }
+    };
     let remote_store = images.remote_store(namespace);
     let images = remote_store.as_deref().unwrap_or(images);
     let failed = || format!("cannot take the image {written_name} from {}", builder.name());
@@ -50,6 +61,19 @@ pub(crate) async fn pin_built_image(
     Ok(Some(PinnedImage { id: image.id.to_string(), pinned }))
 }
 
+/// Says which image will run, if the builder has built a different one under that name. `used` is the node's image, or
+/// `None` if the nodes will pull it.
+pub(crate) async fn note_unused_build(host: &Host, written_name: &str, used: Option<&Image>, remedy: &str) {
+    let Ok(Some(builder)) = host.workspace.builder() else { return };
+    let LocalBuild::Found(id) = builder.local_build(written_name).await else { return };
+    let origin = match used {
+        Some(image) if image.id == id || image.digest == id => return,
+        Some(_) => "the node's own copy",
+        None => "the copy in its registry",
+    };
+    host.note(format!("note: {} has built {written_name} here, but {origin} will run. {remedy}", builder.name()));
+}
+
 /// Returns the image that the builder has under a name, or else `present`. An image that has come to the node in another
 /// way stays, since the builder's may be older.
 pub(crate) async fn from_builder(
@@ -63,6 +87,8 @@ pub(crate) async fn from_builder(
     if let Some(mark) = &mark
         && images.find(mark).await?.is_none()
     {
+        note_unused_build(host, written_name, present.as_ref(), "Remove it with `steer image rm` to use the build")
+            .await;
         return Ok(present);
     }
     let Some(builder) = host.workspace.builder()? else { return Ok(present) };

@@ -47,6 +47,17 @@ pub trait NodeImages: Send + Sync {
     async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> anyhow::Result<Image>;
 }
 
+/// Where a builder's image came from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LocalBuild {
+    /// The builder built it, with this ID.
+    Found(String),
+    /// The builder pulled it, or has no such image.
+    None,
+    /// The builder has such an image, but does not record whether it built or pulled it.
+    Unknown,
+}
+
 /// A program that builds images, such as docker, podman or buildah.
 #[async_trait::async_trait]
 pub trait ImageBuilder: Send + Sync {
@@ -62,8 +73,8 @@ pub trait ImageBuilder: Send + Sync {
     /// Returns the ID of an image in the builder's own store.
     async fn image_id(&self, name: &str) -> Option<String>;
 
-    /// Like [`Self::image_id`], but ignores images that the builder pulled instead of building.
-    async fn built_image_id(&self, name: &str) -> Option<String>;
+    /// Returns whether the builder has built an image under this name.
+    async fn local_build(&self, name: &str) -> LocalBuild;
 
     /// Copies the image that the builder knows as `written_name` and `id` into a store, under `name`.
     async fn export(

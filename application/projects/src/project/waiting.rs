@@ -5,9 +5,11 @@ use super::stage::{Stage, start_error};
 use super::{Project, ports};
 use crate::diagnosis::Reporter;
 use crate::host::Host;
+use crate::watchdog::{self, OnStall};
 use anyhow::bail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use steersman_application::rollout::{Obstacle, ObstacleKind};
 use steersman_compose::HEALTHY_WITHIN;
 use steersman_domain::compose::{Awaited, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items};
 use steersman_domain::{Key, Kind, Pod, Uid};
@@ -18,6 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SCHEDULING_TIME: Duration = Duration::from_secs(15);
 /// The time for the last health check, and for its result to arrive.
 const CHECK_TIME: Duration = Duration::from_secs(3);
+
+/// How long a node may keep failing to create a container or to mount its volumes.
+const RETRY_TIME: Duration = Duration::from_secs(5);
 
 /// The end of a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,20 +46,22 @@ pub struct Wait {
     pub resting: BTreeSet<Uid>,
     /// True if the containers wait only for the dependencies that are among `services`.
     pub ignores_other_services: bool,
+    pub on_stall: OnStall,
 }
 
 /// The time since which each pod has been in a state. The clock of this machine measures it, since that of a node may
 /// differ.
 struct Durations {
     host: Host,
-    since: BTreeMap<(Uid, i32, bool), Duration>,
+    since: BTreeMap<(Uid, i32, bool, bool), Duration>,
 }
 
 impl Durations {
     fn of(&mut self, pod: &Pod) -> Duration {
         let restarts = status_of(pod).map_or(0, |status| status.restart_count.0);
         let now = self.host.monotonic();
-        now.saturating_sub(*self.since.entry((pod.metadata.uid.clone(), restarts, is_running(pod))).or_insert(now))
+        let state = (pod.metadata.uid.clone(), restarts, is_running(pod), may_recover(pod));
+        now.saturating_sub(*self.since.entry(state).or_insert(now))
     }
 }
 
@@ -63,7 +70,15 @@ impl Wait {
     ///
     /// # Errors
     /// When a service cannot get that far.
-    pub async fn run(mut self, project: &Project) -> anyhow::Result<Vec<Service>> {
+    pub async fn run(self, project: &Project) -> anyhow::Result<Vec<Service>> {
+        let kinds = [Kind::Deployment, Kind::StatefulSet, Kind::Job];
+        let keys = |name: &String| kinds.map(|kind| Key::new(kind, &project.namespace, name));
+        let workloads: Vec<Key> = self.services.iter().flat_map(keys).collect();
+        watchdog::guard(&project.api, &workloads, self.on_stall, Box::pin(self.follow(project))).await
+    }
+
+    /// Like [`Wait::run`], for a caller that has its own watchdog.
+    pub(crate) async fn follow(mut self, project: &Project) -> anyhow::Result<Vec<Service>> {
         let mut changes = None;
         let host = &project.api.host;
         let mut durations = Durations { host: host.clone(), since: BTreeMap::new() };
@@ -228,6 +243,7 @@ impl Wait {
             match (Stage::of(pod), start_error(pod)) {
                 // This wait starts such a pod by itself.
                 _ if self.ignores_other_services && waits_for_dependency(pod) => {}
+                (Stage::Blocked(_), _) if may_recover(pod) && durations.of(pod) < RETRY_TIME => {}
                 (Stage::Blocked(cause), _) => return failure(&cause),
                 (Stage::Unscheduled(cause), _) if durations.of(pod) > SCHEDULING_TIME => return failure(&cause),
                 (Stage::Exited(_) | Stage::Restarting(_), Some(cause)) => return failure(cause),
@@ -288,6 +304,12 @@ fn is_ready(service: &Service) -> bool {
 
 fn is_failed_job(service: &Service) -> bool {
     service.kind == Kind::Job && matches!(service.outcome, Some(Err(_)))
+}
+
+/// Returns whether a pod has an obstacle that the node's next attempt often overcomes.
+fn may_recover(pod: &Pod) -> bool {
+    Obstacle::of_pod(pod)
+        .is_some_and(|obstacle| obstacle.kind == ObstacleKind::Node || obstacle.reason == "ContainerCreating")
 }
 
 fn is_backing_off(pod: &Pod) -> bool {

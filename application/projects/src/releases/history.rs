@@ -4,7 +4,10 @@ use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use crate::project::path_of;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
-use steersman_application::releases::{API_VERSION, RELEASE, Record, RecordName, Release, Spec, name_of};
+use std::collections::BTreeMap;
+use steersman_application::releases::{
+    API_VERSION, DROP_HOSTS, NO_SITE_CHECKS, RELEASE, Record, RecordName, Release, Spec, name_of,
+};
 use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::object::from_value;
 use steersman_domain::{Kind, Secret};
@@ -18,6 +21,28 @@ pub struct History<'a> {
     pub api: &'a ApiClient,
     pub namespace: &'a str,
     pub project: &'a str,
+}
+
+/// The checks that a release skips. By default it skips none.
+#[derive(Clone, Debug, Default)]
+pub struct Waivers {
+    /// The hostnames that the release may stop serving although they have visitors.
+    pub dropped_hosts: Vec<String>,
+    /// Judge the release by its pods alone.
+    pub no_site_checks: bool,
+}
+
+impl Waivers {
+    fn annotations(&self) -> BTreeMap<&'static str, String> {
+        let mut annotations = BTreeMap::new();
+        if !self.dropped_hosts.is_empty() {
+            annotations.insert(DROP_HOSTS, self.dropped_hosts.join(",").to_ascii_lowercase());
+        }
+        if self.no_site_checks {
+            annotations.insert(NO_SITE_CHECKS, "true".to_owned());
+        }
+        annotations
+    }
 }
 
 /// Returns the path of the Releases or the Previews of a namespace.
@@ -81,8 +106,8 @@ impl History<'_> {
     }
 
     /// Creates a release. Returns `None` if another client has taken its number.
-    pub async fn create(&self, spec: &Spec) -> anyhow::Result<Option<Release>> {
-        let metadata = json!({"name": name_of(self.project, spec.number)});
+    pub async fn create(&self, spec: &Spec, waivers: &Waivers) -> anyhow::Result<Option<Release>> {
+        let metadata = json!({"name": name_of(self.project, spec.number), "annotations": waivers.annotations()});
         let body =
             json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});
         let call = ApiRequest::post(collection(&RELEASE, self.namespace), &body);

@@ -27,7 +27,8 @@ pub(crate) async fn wait_for_earlier_releases(history: History<'_>) -> anyhow::R
     loop {
         let all = history.list().await?;
         let Some(other) = all.iter().find(|release| !release.phase().is_final()) else { return Ok(all) };
-        history.api.host.show(&format!("waiting for release {} by {}", other.metadata.name, author(other)));
+        let hint = if other.spec.rollback_to.is_some() { "" } else { ": `steer rollback` aborts it" };
+        history.api.host.show(&format!("waiting for release {} by {}{hint}", other.metadata.name, author(other)));
         let mut poll = Poll::new(history, other);
         while poll.next().await?.is_some_and(|status| !status.phase.is_final()) {}
     }
@@ -50,7 +51,8 @@ pub(crate) async fn follow(
 }
 
 fn detached_message(release: &Release) -> String {
-    format!("release {} goes on without this command: `steer releases` shows its result", release.metadata.name)
+    let hint = if release.spec.rollback_to.is_some() { "" } else { ", and `steer rollback` aborts it" };
+    format!("release {} goes on without this command: `steer releases` shows its result{hint}", release.metadata.name)
 }
 
 /// Returns the filter for the messages and logs of a release. Its record keeps the passwords that an undo removes.
@@ -89,8 +91,8 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
                 if !has_shown_cause || status.phase == Phase::Failed {
                     history.api.host.note(format!("error: release {name} has failed: {}", status.message));
                 }
-                if let (false, Some(container)) = (has_shown_cause, &status.failed_container) {
-                    print_log(history, container, &filter).await;
+                if !has_shown_cause {
+                    explain(history, &status, &filter).await;
                 }
                 has_shown_cause = true;
                 if status.phase == Phase::Undone {
@@ -101,6 +103,21 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
                 }
             }
         }
+    }
+}
+
+/// Prints the diagnosis of a failed release, the log of the container at fault, and what the release changed.
+async fn explain(history: History<'_>, status: &Status, filter: &Filter) {
+    let host = &history.api.host;
+    for finding in &status.findings {
+        filter.text(&finding.message).lines().for_each(|line| host.note(line));
+    }
+    if let Some(container) = &status.failed_container {
+        print_log(history, container, filter).await;
+    }
+    if !status.changes.is_empty() {
+        host.note("the release:");
+        status.changes.iter().for_each(|change| host.note(format!("  {change}")));
     }
 }
 

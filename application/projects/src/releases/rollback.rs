@@ -1,65 +1,128 @@
 //! Returns a project to an earlier release, by creating a new release with the same objects.
 
-use super::history::{History, next_number};
+use super::history::{History, Waivers, author, next_number};
 use super::{DATA_NOTE, diff, numbered, progress};
 use crate::api::{ApiRequest, Discovery};
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
-use steersman_application::releases::{Phase, Record, Release, Spec, current};
+use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, Record, Release, Spec, current};
 
-/// Rolls back to the release with this `number`, or to the last good one, and waits for the result.
+const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded";
+
+/// Which release to return to, and how. The defaults are those of `steer rollback`.
+#[derive(Clone, Debug)]
+pub struct RollbackOptions {
+    /// The release to return to. The default is the last good one.
+    pub number: Option<u64>,
+    /// The rollback is undone if the pods are not ready within this time.
+    pub timeout: Duration,
+    /// The checks to waive.
+    pub waivers: Waivers,
+}
+
+impl Default for RollbackOptions {
+    fn default() -> Self {
+        RollbackOptions {
+            number: None,
+            timeout: Duration::from_secs(DEFAULT_TIMEOUT_SECONDS),
+            waivers: Waivers::default(),
+        }
+    }
+}
+
+/// Rolls a project back and waits for the result. A release that is still in progress is aborted.
 ///
-/// The rollback is undone if the pods are not ready within `timeout`. If `interrupt` completes, this function stops
-/// waiting and the cluster continues the rollback.
+/// If `interrupt` completes, this function stops waiting and the cluster continues the rollback.
 ///
 /// # Errors
 /// When there is no such release, or its pods do not become ready.
 pub async fn rollback(
     history: History<'_>,
-    number: Option<u64>,
-    timeout: Duration,
+    options: &RollbackOptions,
     interrupt: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
     let host = &history.api.host;
     loop {
-        let all = progress::wait_for_earlier_releases(history).await?;
-        let target = match number {
+        let all = history.list().await?;
+        let unfinished: Vec<&Release> = all.iter().filter(|release| !release.phase().is_final()).collect();
+        // During an incident, two people often run the same command.
+        if let Some(other) = unfinished.last().filter(|other| other.phase() != Phase::Undoing)
+            && let Some(target) = other.spec.rollback_to
+            && options.number.is_none_or(|number| number == target)
+            && !options.waivers.no_site_checks
+        {
+            let name = &other.metadata.name;
+            host.show(&format!("release {name} by {} is already returning to release {target}", author(other)));
+            return progress::follow(history, other, interrupt).await;
+        }
+        let target = match options.number {
             Some(number) => numbered(&all, number)?,
+            None if !unfinished.is_empty() => current(&all).context(NOTHING_SUCCEEDED)?,
             None => match last_good(history, &all).await {
                 // Another release may have changed the workloads, or have removed the oldest record.
                 Err(_) if history.has_grown_since(&all).await => continue,
                 found => found?,
             },
         };
+        // The controller would refuse this too, but only after it has aborted the release in progress.
+        let number = target.spec.number;
+        ensure!(
+            unfinished.is_empty() || target.phase() == Phase::Succeeded,
+            "release {number} has not succeeded, so there is nothing to return to: `steer releases` lists the others"
+        );
         let spec = Spec {
             project: history.project.to_owned(),
             number: next_number(&all),
-            rollback_to: Some(target.spec.number),
-            timeout_seconds: Some(timeout.as_secs()),
+            rollback_to: Some(number),
+            timeout_seconds: Some(options.timeout.as_secs()),
             ..Spec::default()
         };
-        let Some(release) = history.create(&spec).await? else { continue };
-        host.show(&format!("release {} returns to release {}", release.metadata.name, target.spec.number));
+        let Some(release) = history.create(&spec, &options.waivers).await? else { continue };
+        for aborted in unfinished {
+            host.show(&format!("aborting release {} by {}", aborted.metadata.name, author(aborted)));
+        }
+        host.show(&format!("release {} returns to release {number}", release.metadata.name));
         host.note(format!("note: {DATA_NOTE}"));
         return progress::follow(history, &release, interrupt).await;
     }
 }
 
-/// Returns the last release with other objects than the current one, or the current one if the workloads have been
-/// changed since.
+/// Returns the last release that differs from the current one and was never rolled back. If the workloads were changed
+/// outside a release, returns the current one.
 async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Result<&'a Release> {
-    let running = current(all).context("no release of the project has succeeded")?;
+    let running = current(all).context(NOTHING_SUCCEEDED)?;
     if has_drifted(history, running).await? {
         return Ok(running);
     }
     let number = running.spec.number;
-    let state = state_of(history, running).await?;
+    let mut unwanted = vec![state_of(history, running).await?];
+    let mut last_rolled_back = None;
     for earlier in all.iter().rev().filter(|it| it.phase() == Phase::Succeeded && it.spec.number < number) {
-        if !diff::lines(&state, &state_of(history, earlier).await?).is_empty() {
+        let state = state_of(history, earlier).await?;
+        if unwanted.iter().any(|other| diff::lines(other, &state).is_empty()) {
+            continue;
+        }
+        if !was_rolled_back(earlier, all) {
             return Ok(earlier);
         }
+        unwanted.push(state);
+        last_rolled_back.get_or_insert(earlier.spec.number);
     }
-    bail!("release {number} runs, and no good release with other objects is kept")
+    match last_rolled_back {
+        Some(bad) => bail!(
+            "release {bad} was already rolled back, and no earlier good release is kept: to return to it anyway, run \
+             `steer rollback {bad}`"
+        ),
+        None => bail!("release {number} runs, and no good release with other objects is kept"),
+    }
+}
+
+/// Returns whether a later rollback went from this deploy back to an earlier release.
+fn was_rolled_back(release: &Release, all: &[Release]) -> bool {
+    let number = release.spec.number;
+    let mut later = all.iter().filter(|other| other.spec.number > number && other.phase() == Phase::Succeeded);
+    release.spec.rollback_to.is_none()
+        && later.any(|other| other.spec.rollback_to.is_some_and(|target| target < number))
 }
 
 /// Returns the objects of a release to which a rollback would return.

@@ -4,6 +4,7 @@
 //! does with their requests. All of that is derived from the objects. The [`Passage`] of a request leads on to the ways
 //! from each node, and their trials.
 
+mod certificates;
 mod ports;
 mod rule;
 
@@ -14,6 +15,7 @@ use super::table::{Choice, Found, Query, Table};
 use super::{ENTRY_NAMESPACE, path, source_of};
 use crate::network::connection::Passage;
 use crate::snapshot::Snapshot;
+pub use certificates::CERTIFICATE_OPTIONAL;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use steersman_domain::{Secret, Service};
@@ -131,6 +133,7 @@ impl<'a> Tracer<'a> {
             }
         }
         self.explain_problems(entry);
+        self.explain_certificate_fallback(entry);
         for rule in &entry.rules {
             self.explain_rule(entry, rule);
         }

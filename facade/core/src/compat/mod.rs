@@ -136,7 +136,7 @@ impl Default for KubernetesOrchestrator {
 }
 
 /// Returns the orchestrator that the whole process shares. It starts at the first call and lives as
-/// long as the process. It is the only global state of this crate.
+/// long as the process.
 ///
 /// New code should start a [`Cluster`] in `main`, and pass its [`Handle`] around.
 ///

@@ -79,7 +79,9 @@ fn answer_inquiries(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output =
         loop {
             match board.inquiries().next().await {
                 Inquiry::Visit { pod, visit, reply } => reply.send(response(&pod, &visit, clock.now()).map(Into::into)),
-                Inquiry::Diagnosis { objects, reply, .. } => reply.send(vec![format!("about {}", objects[0].meta().name)]),
+                Inquiry::Diagnosis { objects, reply, .. } => {
+                    reply.send(vec![format!("about {}", objects[0].meta().name)])
+                }
             }
         }
     }
@@ -155,7 +157,8 @@ fn a_route_changes_only_after_it_has_been_tried() {
         record.objects[1].manifest["spec"]["ports"][0]["targetPort"] = 3000.into();
         assert_ends(&deploy(env, 2, &record).await, Phase::Undone, "has to listen on 0.0.0.0:3000");
         let mut record = site("v1");
-        record.objects[2].manifest["metadata"]["annotations"]["nginx.ingress.kubernetes.io/rewrite-target"] = "/a".into();
+        record.objects[2].manifest["metadata"]["annotations"]["nginx.ingress.kubernetes.io/rewrite-target"] =
+            "/a".into();
         assert_ends(&deploy(env, 3, &record).await, Phase::Undone, "returned 404; before the release, it returned 200");
     };
     with_gateway(scenario, |history| {

@@ -12,6 +12,7 @@ use steersman_projects::project::Project;
 use steersman_projects::project::services::{Service, is_running};
 use steersman_projects::project::stage::Stage;
 use steersman_projects::project::waiting::{Until, Wait};
+use steersman_projects::watchdog::OnStall;
 
 #[derive(Debug, Args)]
 pub(super) struct Stop {
@@ -107,7 +108,7 @@ async fn start(project: &Project, names: BTreeSet<String>, until: Until) -> anyh
             started.insert(service.name());
         }
     }
-    let wait = Wait { services: names, until, resting, ignores_other_services: false };
+    let wait = Wait { services: names, until, resting, ignores_other_services: false, on_stall: OnStall::GiveUp };
     for service in wait.run(project).await?.iter().filter(|service| started.contains(service.name())) {
         report(project, service, "Started");
     }

@@ -23,6 +23,7 @@ use steersman_projects::project::services::{Service, status_of};
 use steersman_projects::project::stage::Stage;
 use steersman_projects::project::waiting::Until;
 use steersman_projects::sources::Compose;
+use steersman_projects::watchdog::OnStall;
 
 /// The images that an apply pulls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -254,6 +255,9 @@ impl Up {
     async fn start_services(&self, project: &Project, applied: &Applied) -> anyhow::Result<()> {
         let mut wait = applied.wait(if self.wait { Until::StartedAndReady } else { Until::Started });
         wait.ignores_other_services = self.start.no_deps;
+        if self.wait_timeout.is_some() {
+            wait.on_stall = OnStall::KeepWaiting;
+        }
         let names = wait.services.clone();
         let earlier: BTreeSet<&Str> =
             applied.before.iter().flat_map(Service::all_pods).filter_map(container_id).collect();

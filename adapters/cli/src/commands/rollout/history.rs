@@ -7,9 +7,10 @@ use crate::out;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde_json::{Value, json};
+use steersman_application::rollout::REVISION;
 use steersman_domain::views::{VerbatimTemplate, decode};
 use steersman_domain::{Kind, Map, Object, ObjectMeta, PodTemplateSpec, Str};
-use steersman_projects::follow::rollout::{CHANGE_CAUSE, REVISION};
+use steersman_projects::follow::rollout::CHANGE_CAUSE;
 use steersman_projects::typed;
 
 const TEMPLATE_HASH: &str = "pod-template-hash";

@@ -14,6 +14,7 @@ use steersman_domain::{Key, Object, Pod};
 use steersman_projects::diagnosis::Reporter;
 use steersman_projects::follow::rollout::{Progress, progress};
 use steersman_projects::typed;
+use steersman_projects::watchdog::{self, OnStall};
 
 /// The arguments of `rollout status`.
 #[derive(Debug, Args)]
@@ -23,72 +24,74 @@ pub struct Status {
     /// Watch until the rollout completes
     #[arg(short, long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     watch: bool,
-    /// Give up after this time, such as `30s` or `2m`; 0 waits without a limit
-    #[arg(long, default_value = "0s", value_parser = steersman_domain::spans::read)]
-    timeout: Duration,
+    /// Give up after this time, such as `30s` or `2m`; 0 means no time limit. Default: after 10 minutes without progress
+    #[arg(long, value_parser = steersman_domain::spans::read)]
+    timeout: Option<Duration>,
     /// Fail unless this revision is rolled out
     #[arg(long, value_name = "N", default_value_t = 0)]
     revision: i64,
 }
 
 pub(super) async fn run(status: Status) -> anyhow::Result<()> {
-    let following = follow(&status);
-    if status.timeout.is_zero() {
-        return following.await;
-    }
-    match tokio::time::timeout(status.timeout, following).await {
+    let Some(limit) = status.timeout.filter(|limit| !limit.is_zero()) else { return follow_all(&status).await };
+    match tokio::time::timeout(limit, follow_all(&status)).await {
         Ok(followed) => followed,
-        Err(_) => bail!("timed out after {:?} waiting for the rollout", status.timeout),
+        Err(_) => bail!("timed out after {limit:?} waiting for the rollout"),
     }
 }
 
-async fn follow(status: &Status) -> anyhow::Result<()> {
+async fn follow_all(status: &Status) -> anyhow::Result<()> {
     let api = Api::new(&status.which.target.client)?;
+    let on_stall = if status.timeout.is_some() { OnStall::KeepWaiting } else { OnStall::GiveUp };
     for workload in workloads(&status.which, &api).await? {
-        let kind = workload.object.kind();
-        let mut json = workload.json.clone();
-        let list = workload.resource.path(Some(&workload.namespace), None);
-        let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", workload.name));
-        let mut printed = String::new();
-        let mut printed_ports = BTreeSet::new();
-        let mut reporter = Reporter::new(&api.host);
-        let own = [Key::new(kind, &workload.namespace, &workload.name)];
-        'relist: loop {
-            if report(&api, &own, &typed::object(kind, &json), status, &mut printed, &mut reporter).await? {
-                break;
-            }
-            let mut watch = api.watch(list.clone(), typed::resource_version(&json));
-            loop {
-                let next = {
-                    let next = watch.next();
-                    tokio::pin!(next);
-                    loop {
-                        tokio::select! {
-                            biased;
-                            changed = &mut next => break changed,
-                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &workload, &mut printed_ports).await?,
-                        }
-                        if reporter.is_due() {
-                            reporter.print(&api, &own).await;
-                        }
-                    }
-                };
-                match next {
-                    Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
-                    Ok((_, changed)) => {
-                        if report(&api, &own, &typed::object(kind, &changed), status, &mut printed, &mut reporter)
-                            .await?
-                        {
-                            break 'relist;
-                        }
-                    }
-                    // The revision was compacted: list again and watch from there.
-                    Err(error) if has_status(&error, 410) => break,
-                    Err(error) => return Err(error),
-                }
-            }
-            json = api.json(ApiRequest::get(workload.path.clone())).await?;
+        let key = Key::new(workload.object.kind(), &workload.namespace, &workload.name);
+        watchdog::guard(&api, &[key], on_stall, Box::pin(follow(&api, &workload, status))).await?;
+    }
+    Ok(())
+}
+
+async fn follow(api: &Api, workload: &Workload, status: &Status) -> anyhow::Result<()> {
+    let kind = workload.object.kind();
+    let mut json = workload.json.clone();
+    let list = workload.resource.path(Some(&workload.namespace), None);
+    let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", workload.name));
+    let mut printed = String::new();
+    let mut printed_ports = BTreeSet::new();
+    let mut reporter = Reporter::new(&api.host);
+    let own = [Key::new(kind, &workload.namespace, &workload.name)];
+    'relist: loop {
+        if report(api, &own, &typed::object(kind, &json), status, &mut printed, &mut reporter).await? {
+            break;
         }
+        let mut watch = api.watch(list.clone(), typed::resource_version(&json));
+        loop {
+            let next = {
+                let next = watch.next();
+                tokio::pin!(next);
+                loop {
+                    tokio::select! {
+                        biased;
+                        changed = &mut next => break changed,
+                        () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(api, workload, &mut printed_ports).await?,
+                    }
+                    if reporter.is_due() {
+                        reporter.print(api, &own).await;
+                    }
+                }
+            };
+            match next {
+                Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
+                Ok((_, changed)) => {
+                    if report(api, &own, &typed::object(kind, &changed), status, &mut printed, &mut reporter).await? {
+                        break 'relist;
+                    }
+                }
+                // The revision was compacted: list again and watch from there.
+                Err(error) if has_status(&error, 410) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        json = api.json(ApiRequest::get(workload.path.clone())).await?;
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ use crate::project::services::Service;
 use crate::project::stage::Stage;
 use crate::project::waiting::{Until, Wait};
 use crate::sources::Compose;
+use crate::watchdog::OnStall;
 use actions::PlannedAction;
 pub use existing::{CLAIM, FILES, LiveObject};
 use images::Pull;
@@ -87,7 +88,13 @@ pub struct Applied {
 impl Applied {
     /// Returns the wait that starts the resting containers, and lasts until the services are so far.
     pub fn wait(&self, until: Until) -> Wait {
-        Wait { services: self.services.clone(), until, resting: self.resting.clone(), ignores_other_services: false }
+        Wait {
+            services: self.services.clone(),
+            until,
+            resting: self.resting.clone(),
+            ignores_other_services: false,
+            on_stall: OnStall::GiveUp,
+        }
     }
 }
 
@@ -227,7 +234,8 @@ async fn resume(project: &Project, compose: &Compose, before: &[Service], with_n
     if resting.is_empty() {
         return;
     }
-    let wait = Wait { services, until: Until::Resumed, resting, ignores_other_services: false };
+    let wait =
+        Wait { services, until: Until::Resumed, resting, ignores_other_services: false, on_stall: OnStall::GiveUp };
     match project.api.host.timeout(TIMEOUT, Box::pin(wait.run(project))).await {
         Some(Ok(_)) => {}
         Some(Err(error)) => project.api.host.note(format!("Warning: a stopped service has not started: {error:#}")),

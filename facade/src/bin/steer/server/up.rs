@@ -28,6 +28,7 @@ use steersman_projects::addresses::print_addresses;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::follow::{self, FollowOptions, Source, progress};
 use steersman_projects::sources::Sources;
+use steersman_projects::watchdog::OnStall;
 use steersman_serving::stop::{self, PodShutdown};
 use steersman_serving::{dashboard, notify};
 
@@ -373,7 +374,9 @@ async fn apply_and_follow(
     let source = Source::InProcess(cluster.handle().client());
     let following = FollowOptions { only, until_ready: false, explain_with: Some(ApiClient::clone(&api)) };
     if options.wait {
-        ignore_closed_output(steersman_projects::wait(source.clone(), &api, sources, &api.namespace).await)?;
+        ignore_closed_output(
+            steersman_projects::wait(source.clone(), &api, sources, &api.namespace, OnStall::GiveUp).await,
+        )?;
         ignore_closed_output(out::println("all ready"))?;
     }
     if options.wait || options.detach {

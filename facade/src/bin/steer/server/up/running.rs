@@ -10,6 +10,7 @@ use steersman_projects::addresses::print_addresses;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::follow::Source;
 use steersman_projects::sources::{Sources, is_project};
+use steersman_projects::watchdog::OnStall;
 
 /// Returns whether the start names a project, and asks nothing of the cluster that the running one lacks.
 pub(super) fn takes_project(options: &UpOptions, start: Option<&Start>) -> bool {
@@ -37,7 +38,14 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
         steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
         print_addresses(&api, &sources.documents(), &api.namespace).await?;
         if options.wait {
-            steersman_projects::wait(Source::Remote(ApiClient::clone(&api)), &api, &sources, &api.namespace).await?;
+            steersman_projects::wait(
+                Source::Remote(ApiClient::clone(&api)),
+                &api,
+                &sources,
+                &api.namespace,
+                OnStall::GiveUp,
+            )
+            .await?;
             out::println("all ready")?;
         }
         Ok(())
