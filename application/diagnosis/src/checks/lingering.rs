@@ -32,7 +32,7 @@ fn is_helper(container: &Container, completed: &Container) -> bool {
         || (container.image != completed.image && mentions(&container.image, HELPER_WORDS))
 }
 
-/// Returns whether the next run after that of a pod has been due for a while.
+/// Returns whether the CronJob's next run after this pod's run is more than two minutes overdue.
 fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
     let workload = view.workload(pod);
     let next_run = || {
@@ -46,6 +46,9 @@ fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
 
 /// Explains the pod of a Job in which a container has completed and another one keeps running. That one may just have
 /// more to do, so without a further sign this is only a note.
+///
+/// Nothing is reported for the first minute. If the user named the object, the note becomes a warning once the wait
+/// exceeds five minutes plus twice the completed container's run time.
 pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     pod.metadata.controller().filter(|owner| owner.kind == "Job")?;
     let mut containers = Observed::all(pod);

@@ -15,7 +15,8 @@ pub(super) const LOG_ERRORS: &str = "LogErrors";
 const REPEATED_WARNING: usize = 10;
 /// The same for the requests that a program rejects, if it has never served one.
 const REPEATED_REJECTION: usize = 10;
-/// The number of paths that such requests may have.
+/// The maximum number of distinct paths among those rejected requests. Scanners ask for many paths, so more than this
+/// is not reported. Requests for `/` and for paths typical of scanners, such as `/wp-login.php`, are not either.
 const MAX_REJECTED_PATHS: usize = 2;
 /// The number of further failures that a finding quotes.
 const MAX_QUOTED: usize = 5;
@@ -121,7 +122,8 @@ fn course_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure:
     if course == Course::Failing && failure.is_about_client() && digest.is_only_scanned() {
         return Course::Mixed;
     }
-    // A program that listens has got over the errors of its start, although it has logged nothing since.
+    // A burst of errors in the first 30 seconds (`GRACE`) is only a note if the program is now listening, even if it
+    // has logged nothing since.
     if course == Course::Failing
         && failure.weight != Weight::Request
         && failure.is_burst(now)

@@ -16,7 +16,8 @@ use steersman_domain::{Pod, VolumeMount};
 const MIN_WORD: usize = 3;
 /// A longer quotation is a sentence.
 const MAX_WORD: usize = 100;
-/// The number of files or variables that a clause names. With more, it says nothing.
+/// The number of files or variables that a clause names. With more, it says nothing. The last-resort hints (empty
+/// variables, unmounted volumes and configuration files) are given only if there are fewer than this.
 const MAX_NAMED: usize = 3;
 /// The number of volumes or mounts of a pod that are compared with each other.
 const MAX_VOLUMES: usize = 100;

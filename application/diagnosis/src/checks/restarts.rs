@@ -13,9 +13,10 @@ use steersman_kubernetes::human_duration;
 const SLOW: Duration = Duration::from_secs(600);
 /// The time in which a node restarts such a container.
 const RESTART: Duration = Duration::from_secs(60);
-/// The restarts that show a pace.
+/// The minimum number of restarts needed to estimate a restart rate, both for a note and for `RestartsRise`.
 const MIN_RESTARTS: u64 = 3;
-/// The factor by which two paces must differ.
+/// The factor by which two restart rates must differ. `RestartsRise` requires this multiple of the earlier rate, and a
+/// restart is no longer routine if the last run was this many times shorter than usual.
 const CLEAR: u64 = 4;
 /// The time whose restarts are compared with those of the week before.
 const LATELY: Duration = Duration::from_secs(6 * 3600);

@@ -7,9 +7,11 @@ use steersman_domain::Time;
 
 /// The number of repetitions from which an error is more than an accident.
 const REPEATED: usize = 3;
-/// The number of ordinary lines that show a program at work.
+/// The number of ordinary lines that show a program at work. It is also the number of 400 to 405 responses after which
+/// a path that no longer succeeds counts as failing.
 const WORK: usize = 5;
-/// A stretch is unusual if it is this many times as long as any other between two repetitions.
+/// A stretch is unusual if it is this many times as long as any other between two repetitions. For example, an error
+/// that recurred every 20 seconds counts as over after 80 seconds without it.
 const UNUSUAL: u32 = 4;
 /// A gap between two repetitions ends their series if it is this many times as long as the median gap.
 const BREAK: usize = 10;

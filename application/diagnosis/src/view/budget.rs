@@ -6,7 +6,8 @@ use crate::near;
 use std::collections::BTreeMap;
 use steersman_domain::Str;
 
-/// The steps of one run of the checks for a namespace. A step is a look at one object.
+/// The steps of one run of the checks for a namespace. A step is a look at one object. The checks run
+/// again, with a fresh budget, after each batch of reads.
 const MAX_STEPS: usize = 5_000_000;
 /// The steps that it takes to count the typing mistakes between two names.
 pub(crate) const COMPARISON: usize = 100;

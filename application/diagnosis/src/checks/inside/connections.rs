@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use steersman_domain::Pod;
 use steersman_domain::inspection::Sockets;
 
-/// The failed connections from which a pod counts as trying again and again. A start has a few.
+/// A pod counts as retrying in vain once this many connections, and more than half of all its attempts, have failed.
+/// A few failures are normal during startup.
 const REPEATED: u64 = 10;
 
 pub(super) fn failed_connections(view: &View<'_>, pod: &Pod, sockets: &Sockets) -> Vec<Finding> {

@@ -126,7 +126,10 @@ impl Miss {
         }
     }
 
-    /// Returns whether the programs of the pod have had their time to start.
+    /// Returns whether the programs of the pod have had their time to start, counted from the latest container start.
+    ///
+    /// A program that listens on some port or has passed a readiness probe gets 5 seconds if the user named the object,
+    /// and 30 seconds otherwise. Any other program gets 30 seconds or 2 minutes, respectively.
     pub(in crate::checks) fn is_settled(&self, view: &View<'_>, pod: &Pod) -> bool {
         let is_asked_for = matches!(view.subject, Subject::Object(_));
         // A probe that has passed shows that the start is over.
