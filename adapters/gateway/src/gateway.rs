@@ -7,14 +7,13 @@ use crate::record::{Counters, Recorder};
 use crate::tally::{Tally, TallyGuard, counted_address};
 use crate::tls::Configs;
 use crate::unmatched::{MatchedHosts, Sites};
-use crate::upstream::PinnedPod;
 use parking_lot::{Mutex, RwLock};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
-use steersman_application::gateway::{ClusterSettings, Entry, Options, Source, Table};
-use steersman_domain::Str;
+use steersman_application::gateway::{ClusterSettings, Entry, Options, ServiceRef, Source, Table};
+use steersman_domain::{Str, Uid};
 use steersman_network::proxy::Proxy;
 use tokio::sync::{Semaphore, watch};
 
@@ -43,6 +42,14 @@ pub struct Published {
     pub entry: Entry,
     /// The options beside it.
     pub options: Options,
+}
+
+/// The one pod that gets all requests for a Service port, whatever the endpoints of that Service are.
+#[derive(Debug)]
+pub(crate) struct PinnedPod {
+    pub(crate) service: ServiceRef,
+    pub(crate) pod: Uid,
+    pub(crate) address: SocketAddrV4,
 }
 
 /// The state of a route, which outlives changes of its entry.

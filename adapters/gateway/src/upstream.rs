@@ -11,12 +11,11 @@ use http::uri::{Authority, Scheme};
 use http::{Request, Response, StatusCode, Uri, Version};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
-use std::net::{IpAddr, SocketAddrV4};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::gateway::{Backend, KeyPair, ServiceRef, Target, Timeouts};
-use steersman_domain::Uid;
 use steersman_network::proxy::{EndpointHandle, Exchange, ServiceKey};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -47,14 +46,6 @@ pub(crate) fn pick(backends: &[Backend]) -> Option<&Backend> {
 pub(crate) struct Scratch {
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
     service: Mutex<Option<ServiceKey>>,
-}
-
-/// The one pod that gets all requests for a Service port, whatever the endpoints of that Service are.
-#[derive(Debug)]
-pub(crate) struct PinnedPod {
-    pub(crate) service: ServiceRef,
-    pub(crate) pod: Uid,
-    pub(crate) address: SocketAddrV4,
 }
 
 /// The destination of a request.

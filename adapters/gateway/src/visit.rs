@@ -3,10 +3,10 @@
 use crate::client::Client;
 use crate::download::ResponseBody;
 use crate::failure::Failure;
-use crate::gateway::{Gateway, Published};
+use crate::gateway::{Gateway, PinnedPod, Published};
 use crate::request::reroute;
 use crate::upload::RequestBody;
-use crate::upstream::{PinnedPod, Scratch};
+use crate::upstream::Scratch;
 use http::header::{
     ACCEPT, CONNECTION, COOKIE, HOST, LOCATION, ORIGIN, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, SET_COOKIE, UPGRADE,
     USER_AGENT,

@@ -170,7 +170,7 @@ fn a_rollback_aborts_the_release_in_progress_and_a_second_one_joins_it() {
         release(&api).await.expect("a good release");
 
         let slow = DeployOptions { observe: Duration::from_secs(3600), ..DeployOptions::default() };
-        let ctrl_c = env.sleep(Duration::from_secs(20));
+        let ctrl_c = env.advance(Duration::from_secs(20));
         let error =
             Box::pin(deploy(&shop(env, "web:2", &output), &NoImageStore, &slow, ctrl_c)).await.expect_err("left");
         assert!(error.to_string().ends_with("`steer rollback` aborts it"), "{error}");

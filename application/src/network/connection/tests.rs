@@ -189,6 +189,7 @@ fn targets_of(reachability: &Reachability) -> Vec<String> {
         Trial::FromHost(to) => format!("host to {to}"),
         Trial::ToListener(addresses) => addresses[0].to_string(),
         Trial::FromGateway { pod, .. } => pod.to_string(),
+        Trial::Visit(_) => unreachable!("only a release visits a site"),
     };
     reachability.trials().into_iter().flat_map(|(_, trials)| trials).map(target).collect()
 }

@@ -13,11 +13,11 @@ use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::{Settings, all_with_api};
 use steersman_application::gateway::visit::{Response, Visit};
 use steersman_application::releases::{
-    Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status,
+    Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status, content,
 };
 use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_domain::dynamic::builtin::INGRESS;
-use steersman_domain::{Pod, Service, Time};
+use steersman_domain::{Key, Kind, Pod, Service, Time};
 use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
 /// Returns what a pod answers to `/`.
@@ -123,6 +123,22 @@ fn site(image: &str) -> Record {
     Record { objects: objects.map(|object| entry(0, object)).into(), routes, changes, ..Record::default() }
 }
 
+/// Returns [`site`] with the blog exactly as it runs. A real plan includes the server's defaults too.
+fn site_with_unchanged_blog(env: &TestEnv, image: &str) -> Record {
+    let snapshot = env.cluster.snapshot();
+    let mut record = site(image);
+    let keys = [
+        Key::new(Kind::Deployment, "default", "blog"),
+        Key::new(Kind::Service, "default", "blog"),
+        INGRESS.key("default", "blog"),
+    ];
+    for (entry, key) in record.objects[3..].iter_mut().zip(keys) {
+        entry.manifest =
+            content(serde_json::from_slice(&snapshot.object(&key).expect("the blog runs").manifest()).expect("JSON"));
+    }
+    record
+}
+
 #[track_caller]
 fn assert_ends(status: &Status, phase: Phase, text: &str) {
     assert!(status.phase == phase && status.message.contains(text), "expected {phase} with {text:?}: {status:?}");
@@ -202,7 +218,8 @@ fn slow_starts_and_failing_neighbours_do_not_fail_a_release() {
         let slow = create(env, &Spec { timeout_seconds: Some(300), ..spec(2) }).await;
         project::send_record(env, &slow, &site("warming")).await;
         assert_ends(&result(env, 2).await, Phase::Succeeded, "http://web.example/ returned 200");
-        assert_ends(&deploy(env, 3, &site("noisy-neighbour")).await, Phase::Succeeded, "and 0 of ");
+        let noisy = site_with_unchanged_blog(env, "noisy-neighbour");
+        assert_ends(&deploy(env, 3, &noisy).await, Phase::Succeeded, "and 0 of ");
         assert_ends(&deploy(env, 4, &site("on-old-node")).await, Phase::Succeeded, "was not checked, because its node");
     };
     with_gateway(scenario, |history| _ = history.check_bounds("web", |state| state.available("web") == 2, 2, 3));
@@ -226,15 +243,13 @@ fn failures_after_the_check_undo_a_release() {
 
 #[test]
 fn a_site_counts_for_the_service_that_it_calls() {
-    let calling = |image: &str| {
-        let mut record = site(image);
-        let container = &mut record.objects[3].manifest["spec"]["template"]["spec"]["containers"][0];
-        container["env"] = json!([{"name": "API", "value": "http://web:8080"}]);
-        record
-    };
     let scenario = async |env: &mut TestEnv| {
-        assert_eq!(deploy(env, 2, &calling("v1")).await.phase, Phase::Succeeded);
-        assert_ends(&deploy(env, 3, &calling("noisy-neighbour")).await, Phase::Undone, "for blog.example");
+        let mut calling = site("v1");
+        let container = &mut calling.objects[3].manifest["spec"]["template"]["spec"]["containers"][0];
+        container["env"] = json!([{"name": "API", "value": "http://web:8080"}]);
+        assert_eq!(deploy(env, 2, &calling).await.phase, Phase::Succeeded);
+        let noisy = site_with_unchanged_blog(env, "noisy-neighbour");
+        assert_ends(&deploy(env, 3, &noisy).await, Phase::Undone, "for blog.example");
     };
     with_gateway(scenario, |_| {});
 }
@@ -249,8 +264,8 @@ fn a_rollback_interrupts_a_release_and_cancels_the_waiting_ones() {
         let began = env.now();
         assert_eq!(roll_back(env, 5, 1).await.phase, Phase::Succeeded);
         assert!(env.now() - began < Duration::from_secs(10));
+        env.until("the other pods have ended", |state| state.rolled_out("web", "v1", 2)).await;
         let state = env.state().await;
-        assert!(state.rolled_out("web", "v1", 2));
         assert_ends(&status(&state, 3), Phase::Undone, "the rollback app-5 interrupted it");
         assert_ends(&status(&state, 4), Phase::Failed, "the rollback app-5 cancelled it");
     };
