@@ -43,6 +43,7 @@ PROXY = nginx(OLD, f"proxy_pass http://api:{PORT}; proxy_hide_header X-Version;"
 MIGRATED = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
 WEBSOCKET = Request("/", 101, headers=WEBSOCKET_HEADERS)
 BLOG = f"blog.{HOST}"
+LOOPBACK = f"127.0.0.1:{PORT}"
 
 GET = f"GET https://{HOST}/"
 REFUSED = f"{GET} was refused"
@@ -64,14 +65,16 @@ def undone(name: str, first: Project, second: Project, *texts: str, **fields: An
 
 PORTS = [
     caught("wrong-port", NGINX, compose(nginx(NEW, listen=3000)), REFUSED, options=PAST_PORT_WAIT, visitors=()),
-    caught("wrong-port-defaults", NODE, compose(node(NEW, PORT=3000)), REFUSED, options=DEFAULTS, is_admin=True),
+    caught(
+        "wrong-port-defaults", NODE, compose(node(NEW, PORT=3000)), f"{REFUSED}.*:3000", options=DEFAULTS, is_admin=True
+    ),
     caught("wrong-site-port", NGINX, compose(nginx(NEW) | site(port=8080)), REFUSED, options=PAST_PORT_WAIT),
-    caught("loopback", NGINX, compose(nginx(NEW, listen=f"127.0.0.1:{PORT}")), REFUSED, options=DEFAULTS),
+    caught("loopback", NGINX, compose(nginx(NEW, listen=LOOPBACK)), f"{REFUSED}.*{LOOPBACK}", options=DEFAULTS),
     caught(
         "loopback-healthy",
         compose(gunicorn(OLD) | healthcheck()),
-        compose(gunicorn(NEW, SHOP, f"--bind=127.0.0.1:{PORT}") | healthcheck()),
-        REFUSED,
+        compose(gunicorn(NEW, SHOP, f"--bind={LOOPBACK}") | healthcheck()),
+        f"{REFUSED}.*{LOOPBACK}",
         options=DEFAULTS,
         visitors=(),
     ),
@@ -91,7 +94,9 @@ RESPONSES = [
         f"{GET} returned 400",
         options=DEFAULTS,
     ),
-    caught("wrong-document-root", NGINX, compose(nginx(NEW, "root /srv/missing;")), f"{GET} returned 404"),
+    caught(
+        "wrong-document-root", NGINX, compose(nginx(NEW, "root /srv/missing;")), f"{GET} returned 404", options=DEFAULTS
+    ),
     caught("denies-everyone", NGINX, compose(nginx(NEW, "deny all;")), f"{GET} returned 403", visitors=()),
     caught("staging-password", NGINX, compose(nginx(NEW, "return 401;")), f"{GET} returned 401", is_admin=True),
     caught("throttles-everyone", NODE, compose(node(NEW, {"*": 429})), f"{GET} returned 429"),
@@ -287,7 +292,7 @@ ROUTING = [
     ),
     caught("unknown-port-name", MANIFESTS, manifests(UPDATED, kubernetes_service(target_port="htpp")), HOST),
     caught("unknown-backend", MANIFESTS, manifests(UPDATED, ingress(backend="wbe")), "wbe", visitors=()),
-    caught("unknown-backend-port", MANIFESTS, manifests(UPDATED, ingress(port=8080)), HOST),
+    caught("unknown-backend-port", MANIFESTS, manifests(UPDATED, ingress(port=8080)), "ingress/web.*8080"),
     caught(
         "rewrite-target",
         MANIFESTS,

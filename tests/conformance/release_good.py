@@ -100,6 +100,7 @@ ROOTS = [
     unusual("always-401", {"*": 401}, Request(status=401)),
     unusual("always-404", {"/api/orders": 200}, ORDER),
     unusual("always-500", SHOP | {"/": 500}, ORDER),
+    replace(unusual("inherited-500", SHOP | {"/": 500}, ORDER), first_options=("--no-site-checks",)),
     good(
         "always-403",
         compose(nginx(OLD, "deny all;")),
@@ -221,7 +222,11 @@ VOLUMES = [
     ),
     good("adopts-start-first", compose(nginx(OLD) | VOLUME), compose(nginx(NEW) | START_FIRST | LATE_NGINX)),
     good(
-        "stop-first", compose(node(OLD) | VOLUME), compose(node(NEW, START_DELAY=10) | VOLUME), may_lose_requests=True
+        "stop-first",
+        compose(node(OLD) | VOLUME),
+        compose(node(NEW, START_DELAY=10) | VOLUME),
+        "downtime for statefulset/web",
+        may_lose_requests=True,
     ),
     good(
         "stop-first-warming",

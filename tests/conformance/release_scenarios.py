@@ -31,6 +31,8 @@ ROLLBACK_TIME = 20
 # Seconds until an outage or a failed release is reported, and between two attempts to read the report.
 REPORT_TIME = 100
 REPORT_INTERVAL = 5
+# The key in the Compose file, or the field that it becomes.
+READ_ONLY = "read_only|readOnlyRootFilesystem"
 
 
 def await_texts(trial: Trial, source: str, read: Callable[[], str], *texts: str) -> None:
@@ -84,7 +86,8 @@ def rollback_twice(trial: Trial) -> None:
 
 def why_explains_release(trial: Trial) -> None:
     trial.release()
-    trial.check_texts("`steer why`", trial.steer("why").output, f"{NAME}-2", *trial.row.texts)
+    changes = (f"Changed:.*({READ_ONLY})", "Changed:.*VERSION")
+    trial.check_texts("`steer why`", trial.steer("why").output, f"{NAME}-2", *trial.row.texts, *changes)
 
 
 def webhook_reports_release(trial: Trial) -> None:
@@ -144,7 +147,7 @@ SCENARIOS = [
         compose(gunicorn(NEW) | {"read_only": True}),
         DEFAULTS,
         1,
-        (r"compose\.yaml:\d+", "temporary directory", "Changed:.*read_only", "Changed:.*VERSION"),
+        (r"compose\.yaml:\d+", "temporary directory", READ_ONLY, "VERSION"),
         steps=why_explains_release,
     ),
     Row(

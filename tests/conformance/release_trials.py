@@ -56,6 +56,7 @@ class Row:
     # A project that another team has deployed to its own namespace.
     neighbour: Project | None = None
     is_admin: bool = False
+    first_options: tuple[str, ...] = ()
     # Replaces `Trial.release`, in a scenario with further steps.
     steps: Callable[["Trial"], None] | None = None
 
@@ -143,9 +144,9 @@ class Checkout:
     def steer(self, *words: str) -> Result:
         return self.finish(self.start(*words))
 
-    def deploy_first(self, project: Project) -> None:
+    def deploy_first(self, project: Project, *options: str) -> None:
         self.write(project)
-        if self.steer("deploy", "--observe=0s").code != 0:
+        if self.steer("deploy", "--observe=0s", *options).code != 0:
             raise Wrong(f"the first release of {self.name} failed")
 
     def remove(self) -> None:
@@ -175,7 +176,7 @@ class Trial(Checkout):
                 stack.callback(self.remove)
                 stack.callback(self.save_state)
                 self.connect(is_admin=row.is_admin)
-                self.deploy_first(row.first)
+                self.deploy_first(row.first, *row.first_options)
                 self.start_visitors()
                 began = time.monotonic()
                 (row.steps or Trial.release)(self)

@@ -23,7 +23,12 @@ def status_of(request: dict[str, str]) -> int:
     if "REQUIRE_HTTPS" in os.environ and request.get("HTTP_X_FORWARDED_PROTO") != "https":
         return 403
     if uploads := os.environ.get("UPLOADS"):
-        Path(uploads, "last-request").write_text(request["PATH_INFO"])
+        try:
+            Path(uploads, "last-request").write_text(request["PATH_INFO"])
+        except OSError as error:
+            # gunicorn would take this for an error of the socket, and close the connection.
+            print(error, file=sys.stderr)
+            return 500
     action = ROUTES.get(request["PATH_INFO"], ROUTES.get("*", 404))
     if action == "hang":
         time.sleep(3600)

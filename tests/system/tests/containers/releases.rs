@@ -5,7 +5,8 @@ use steersman_tests::steer::binary;
 use steersman_tests::tree::root;
 
 /// These rows need neither gunicorn nor Node.js. None of them shortens `--timeout`, so a busy machine only delays them.
-const ROWS: [&str; 6] = ["new-page", "start-first", "loopback", "syntax-error", "hostname-typo", "hostname-taken"];
+const ROWS: [&str; 6] =
+    ["new-page", "start-first", "wrong-document-root", "syntax-error", "hostname-typo", "hostname-taken"];
 
 #[test]
 #[ignore = "needs root"]
