@@ -265,8 +265,9 @@ TRAFFIC = [
     ),
     undone(
         "backend-fails",
-        compose(PROXY, api=node(OLD) | INTERNAL),
-        compose(PROXY, api=node(NEW, {"*": 500}) | INTERNAL),
+        # Without a health check, nginx may try the restored pod too early, and then avoids it for ten seconds.
+        compose(PROXY, api=node(OLD) | INTERNAL | healthcheck()),
+        compose(PROXY, api=node(NEW, {"/up": 200, "*": 500}) | INTERNAL | healthcheck()),
         HOST,
         "500|5xx",
     ),

@@ -73,6 +73,13 @@ PLAIN = [
         new_version=OLD,
     ),
     good(
+        "slow-backend",
+        compose(PROXY, api=gunicorn(OLD) | INTERNAL),
+        compose(PROXY, api=gunicorn(NEW, SHOP, "--timeout=120", IMPORT_DELAY=15) | INTERNAL),
+        may_lose_requests=True,
+        new_version=OLD,
+    ),
+    good(
         "fixes-outage",
         compose(node(OLD, SHOP | {"/api/orders": 500})),
         compose(node(NEW)),
@@ -99,7 +106,7 @@ SLOW = [
 ROOTS = [
     unusual("always-401", {"*": 401}, Request(status=401)),
     unusual("always-404", {"/api/orders": 200}, ORDER),
-    unusual("always-500", SHOP | {"/": 500}, ORDER),
+    # A first release has nothing to compare a 500 with, so it needs this flag or a check path.
     replace(unusual("inherited-500", SHOP | {"/": 500}, ORDER), first_options=("--no-site-checks",)),
     good(
         "always-403",

@@ -86,7 +86,7 @@ def rollback_twice(trial: Trial) -> None:
 
 def why_explains_release(trial: Trial) -> None:
     trial.release()
-    changes = (f"Changed:.*({READ_ONLY})", "Changed:.*VERSION")
+    changes = (f"This release changes.*({READ_ONLY})", "This release changes.*VERSION")
     trial.check_texts("`steer why`", trial.steer("why").output, f"{NAME}-2", *trial.row.texts, *changes)
 
 

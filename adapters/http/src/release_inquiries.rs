@@ -64,7 +64,8 @@ async fn make_visit(service: &ApiService, pod: &Pod, visit: Box<Visit>) -> Resul
 }
 
 async fn tcp_listeners(service: &ApiService, pod: &Pod) -> Option<Vec<SocketAddr>> {
-    let query = Query { container: pod.spec.containers.first()?.name.clone(), paths: Vec::new() };
+    // A query without a container asks for the pod's sockets.
+    let query = Query { container: Str::default(), paths: Vec::new() };
     let listeners = reader_of(service).inspect(&pod.key(), &query).await?.sockets?.listeners;
     let tcp = listeners.into_iter().filter(|listener| listener.protocol == Protocol::Tcp);
     Some(tcp.map(|listener| listener.address).take(MAX_LISTED_ADDRESSES).collect())
@@ -77,5 +78,8 @@ async fn diagnose(service: &ApiService, namespace: &Str, objects: Vec<Object>) -
     let now = service.api().now();
     let work = Box::pin(async move { examine(&reader, &Subject::Selection(objects), now).await });
     let diagnosis = service.run_diagnosis(&viewer, work).await.unwrap_or_default();
-    diagnosis.findings.iter().map(|finding| format!("{finding:#}").trim_end().to_owned()).collect()
+    // The old pods are expected to have the old settings while a release is in progress.
+    let relevant =
+        diagnosis.findings.iter().filter(|it| !["OutdatedFile", "OutdatedVariables"].contains(&it.reason.as_str()));
+    relevant.map(|finding| format!("{finding:#}").trim_end().to_owned()).collect()
 }

@@ -77,7 +77,10 @@ impl Edit {
                 Some(annotation) => annotation == IMAGE_SOURCE || annotation.ends_with("/restartedAt"),
                 None => field.path == "spec.nodeName" || field.path.starts_with("metadata.ownerReferences"),
             };
-            !is_implied && !BOOKKEEPING.iter().any(|start| field.path.starts_with(start))
+            let is_bookkeeping = BOOKKEEPING.iter().any(|start| field.path.starts_with(start));
+            // Annotations such as `rewrite-target` are how an Ingress is configured.
+            let is_routing = field.annotation().is_some_and(|key| key.contains("ingress.kubernetes.io/"));
+            !is_implied && (is_routing || !is_bookkeeping)
         })
     }
 

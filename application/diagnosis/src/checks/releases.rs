@@ -59,7 +59,7 @@ fn note_release(view: &View<'_>, key: &Key, release: &Release) {
 /// Returns what the diagnosis found before a release was rolled back, and what that release changed.
 fn explanation(status: &Status) -> Vec<String> {
     let findings = status.findings.iter().flat_map(|finding| finding.message.lines()).map(str::to_owned);
-    findings.chain(status.changes.iter().map(|change| format!("Changed: {change}"))).collect()
+    findings.chain(status.changes.iter().map(|change| format!("This release {change}"))).collect()
 }
 
 /// Returns a warning for each release that has just failed. The command that started it may be gone, so alerts report

@@ -207,7 +207,8 @@ impl Words<'_, '_> {
     /// Rewords a change, which has the form `PATH of OBJECT was VERB VALUES (CAUSE) by AUTHOR, AGE ago`.
     pub(super) fn change(&self, text: &str) -> String {
         let Some((subject, event)) = text.split_once(" was ") else { return text.to_owned() };
-        let (what, author) = event.split_at(event.rfind(" by ").or_else(|| event.rfind(", ")).unwrap_or(event.len()));
+        let start_of_author = [" (release ", " by ", ", "].into_iter().find_map(|word| event.rfind(word));
+        let (what, author) = event.split_at(start_of_author.unwrap_or(event.len()));
         // The keys are those of the service that has changed, which may be another one.
         let changed = subject.rsplit(' ').next().and_then(|it| service_of(self.view, self.service.namespace(), it));
         let Some(changed) = changed else {
